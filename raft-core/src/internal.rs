@@ -42,6 +42,7 @@ pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};
 pub use crate::node::workers::snapshot_worker::SnapshotKeeper;
 pub use crate::recover::scan::read_what_is_left;
+pub use crate::remedy::without_remedy;
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};
 pub use crate::store::error::unreadable_as_invalid;

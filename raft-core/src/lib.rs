@@ -121,6 +121,7 @@ mod former_incarnations;
 mod hard_state;
 mod node_map;
 mod queue;
+mod remedy;
 
 pub use change::MembershipChange;
 pub use config::{Config, ConfigError};

@@ -35,6 +35,18 @@ pub(crate) struct CopyReport {
     pub(crate) directory: Option<String>,
 }
 
+/// The response to a request that discards or destroys a replica.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Deleted {
+    pub(crate) node: u64,
+    pub(crate) group: u64,
+    /// The number of the copy that the host has made. `None` if it has made none.
+    pub(crate) copy: Option<u64>,
+    /// Whether the group has committed its destruction. `None` after a discard, and from a host of release 0.1.2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) committed: Option<bool>,
+}
+
 impl CopyReport {
     pub(crate) fn of(host: NodeId, copy: &ReplicaCopy) -> Self {
         Self {

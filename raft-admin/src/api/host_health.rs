@@ -8,6 +8,7 @@ use raft_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::node::millis;
+use crate::printable;
 
 /// The sums of the verdicts of a host's replicas, and the problems of the host itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,14 @@ pub struct HostVerdict {
     pub missing: usize,
     /// The number of running replicas whose group a recovery has continued without them.
     pub given_up: usize,
+    /// The groups of the first ten of those replicas.
+    pub given_up_groups: Vec<u64>,
+    /// The number of those replicas that lead others which were given up.
+    pub given_up_leaders: usize,
+    /// The last group whose replica the host has declined to create. `None` if there is none, or it has created that since.
+    pub declined_group: Option<u64>,
+    /// The reason why it has declined that replica.
+    pub decline_reason: Option<String>,
     /// The file of [`Host::unnamed_loss`](raft_core::host::Host::unnamed_loss), while it exists.
     pub unnamed_loss: Option<String>,
     /// The time for which the disk has completed no write although one waits, in milliseconds.
@@ -81,6 +90,11 @@ impl HostVerdict {
             findings: findings.map(|(it, count)| (name(it), *count)).collect(),
             faults: faults.collect(),
             missing: missing_replicas(status, &sums.expected),
+            declined_group: sums.declined.as_ref().map(|(group, _)| group.get()),
+            decline_reason: sums
+                .declined
+                .as_ref()
+                .map(|(_, reason)| printable::line(reason)),
             disk_waits: millis(sums.disk_waits),
             ..Self::default()
         }

@@ -12,7 +12,7 @@ pub(crate) mod samples;
 mod settings;
 
 pub(crate) use about::{About, Clock, Extended};
-pub(crate) use copies::{CopyList, CopyReport};
+pub(crate) use copies::{CopyList, CopyReport, Deleted};
 pub(crate) use host::{Drained, Rebalanced, link_name, state_name};
 pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
 pub use host_health::{FaultCount, GroupVerdict, HostVerdict};

@@ -8,7 +8,7 @@ use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTI
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use raft_core::consensus::{ChangeRefusal, TransferError};
-use raft_core::host::GroupError;
+use raft_core::host::{DestroyedGroup, GroupError};
 use raft_core::id::NodeId;
 use raft_core::node::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
@@ -181,6 +181,12 @@ impl From<GroupError> for Problem {
             GroupError::NoLeader(_) | GroupError::NotDeleted { .. } => Self::unknown(&error),
             other => Self::refused(&other),
         }
+    }
+}
+
+impl From<DestroyedGroup> for Problem {
+    fn from(destroyed: DestroyedGroup) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "no_replica", &destroyed)
     }
 }
 

@@ -52,11 +52,40 @@ pub fn tolerance(leader: &NodeReport) -> u64 {
     Verdict::new(leader, &[]).tolerance(&[]).unwrap_or(0)
 }
 
+/// The group of a replica on a host, which its URL names. The released report types have no room for a field.
+fn hosted_group(node: &NodeView) -> Option<u64> {
+    let (_, group) = node.url.as_ref()?.rsplit_once("/groups/")?;
+    group.parse().ok()
+}
+
+/// The end of a command for this group. Without it, `raftctl replace` would move all groups of a host.
+fn group_flag(nodes: &[NodeView]) -> String {
+    let group = nodes.iter().find_map(hosted_group);
+    group
+        .map(|group| format!(" --group {group}"))
+        .unwrap_or_default()
+}
+
+/// The remedy for a replica whose data is of no use. The one for a lone node would cost a host its other groups.
+fn start_afresh(node: &NodeView, if_lone: &str) -> String {
+    let id = node.id;
+    match hosted_group(node) {
+        Some(group) => {
+            format!("discard this replica (raftctl discard-group {group} --host {id} --yes)")
+        }
+        None if node.url.is_some() => if_lone.to_owned(),
+        None => format!(
+            "{if_lone}. On a host, which has other groups too, use only `raftctl discard-group`"
+        ),
+    }
+}
+
 /// The fault of a member with its remedy. `None` if it has none, or if the node's own report shows it.
 fn trouble_of(
     member: &MemberReport,
     view: Option<&NodeView>,
     verdict: &Verdict<'_>,
+    group_flag: &str,
 ) -> Option<String> {
     let (id, address, fault) = (member.id, &member.address, verdict.fault(member.id)?);
     let report = view.and_then(|view| view.report.as_ref());
@@ -70,16 +99,15 @@ fn trouble_of(
         }
         Fault::Silent(_) if !may_change => "start it",
         Fault::Silent(_) if member.voter => {
-            &format!("start it, or replace it (raftctl replace {id} NEW ADDRESS)")
+            &format!("start it, or replace it (raftctl replace {id} NEW ADDRESS{group_flag})")
         }
-        Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id})"),
+        Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id}{group_flag})"),
         // The group needs a learner only as a spare.
         _ if !member.voter => return None,
         Fault::GivenUp | Fault::DiskFull | Fault::DiskStalled | Fault::Repairing => return None,
         Fault::OldDisk => {
-            return Some(format!(
-                "node {id} {fault}: stop it, move its directory aside, and start it"
-            ));
+            let remedy = start_afresh(view?, "stop it, move its directory aside, and start it");
+            return Some(format!("node {id} {fault}: {remedy}"));
         }
         Fault::Probing => "it is starting, or has just failed",
         Fault::NoVote => "it gets one when it has caught up",
@@ -101,12 +129,12 @@ fn trouble_of(
 }
 
 /// A membership change in progress. It blocks every other one.
-fn pending_change(leader: &NodeReport) -> Option<String> {
+fn pending_change(leader: &NodeReport, group_flag: &str) -> Option<String> {
     let goal = leader.changing_to.as_ref()?;
     let is_joint = leader.voter_sets.len() > 1;
     let remedy = match is_joint {
         true => "wait for it",
-        false => "wait for it, or abort it (raftctl abort)",
+        false => &format!("wait for it, or abort it (raftctl abort{group_flag})"),
     };
     Some(format!(
         "a membership change is in progress, to {goal}: {remedy}"
@@ -141,7 +169,8 @@ fn missing(reports: &[&NodeReport]) -> String {
 }
 
 /// The remedy for a node that runs and is no member any more.
-fn removed(report: &NodeReport, leader: &NodeReport) -> Option<String> {
+fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
+    let report = node.report.as_ref()?;
     let is_member = leader.members.iter().any(|member| member.id == report.id);
     // A node that has lost its data was a member once, and would wait for its repair in vain.
     let waits_to_be_added = report.members.is_empty() && report.rebuilding.is_none();
@@ -149,21 +178,27 @@ fn removed(report: &NodeReport, leader: &NodeReport) -> Option<String> {
     let leader_knows = report.recovery_epoch == leader.recovery_epoch
         && report.membership_at <= leader.membership_at;
     (!is_member && !waits_to_be_added && leader_knows).then(|| {
-        format!(
-            "node {} was removed from the group: stop it, and keep its data until the group is healthy",
-            report.id
-        )
+        let remedy = start_afresh(
+            node,
+            "stop it, and keep its data until the group is healthy",
+        );
+        format!("node {} was removed from the group: {remedy}", report.id)
     })
 }
 
 /// The remedy for a node with a lower recovery epoch than its leader.
-fn given_up(report: &NodeReport, leader: &NodeReport) -> Option<String> {
-    let (id, epoch) = (report.id, report.recovery_epoch);
+fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
+    let id = node.id;
+    let epoch = node.report.as_ref()?.recovery_epoch;
     (epoch < leader.recovery_epoch).then(|| {
+        let if_lone = format!(
+            "stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY --follow PLAN --node {id} \
+             --store STORE --yes)"
+        );
         format!(
             "node {id} was given up by a recovery of the group (it is of epoch {epoch}), and what it acknowledges is \
-             not in the group: stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY \
-             --follow PLAN --node {id} --store STORE --yes)"
+             not in the group: {}",
+            start_afresh(node, &if_lone)
         )
     })
 }
@@ -179,16 +214,19 @@ impl Health {
             return health;
         };
         let leader = verdict.leader;
+        let group_flag = group_flag(nodes);
         let of_members = leader.members.iter().filter_map(|member| {
             let view = nodes.iter().find(|node| node.id == member.id);
-            trouble_of(member, view, &verdict)
+            trouble_of(member, view, &verdict, &group_flag)
         });
-        let mut troubles: Vec<String> = of_members.chain(pending_change(leader)).collect();
+        let mut troubles: Vec<String> = of_members
+            .chain(pending_change(leader, &group_flag))
+            .collect();
         troubles.extend(reports.iter().copied().flat_map(troubles_within));
         troubles.extend(nodes.iter().filter_map(tls_trouble));
-        let removed = reports.iter().filter_map(|report| removed(report, leader));
+        let removed = nodes.iter().filter_map(|node| removed(node, leader));
         troubles.extend(removed);
-        let given_up = reports.iter().filter_map(|report| given_up(report, leader));
+        let given_up = nodes.iter().filter_map(|node| given_up(node, leader));
         troubles.extend(given_up);
         let state = match troubles.is_empty() {
             true => HealthState::Healthy,
@@ -638,5 +676,30 @@ mod tests {
         assert!(!health.is_available());
         let text = health.to_string();
         assert!(text.contains("2 (node-2:7000), 3 (node-3:7000)"), "{text}");
+    }
+
+    #[test]
+    fn a_remedy_for_a_hosted_replica_touches_no_other_group() {
+        let mut recovered = leader([0, 0]);
+        recovered.recovery_epoch = 5;
+        let mut old_disk = follower(2);
+        old_disk.superseded_by = Some(9);
+        for (reports, remedy) in [
+            ([recovered, follower(2)], "discard-group 7 --host 2"),
+            ([leader([0, 0]), old_disk], "discard-group 7 --host 2"),
+            ([leader([0, 0]), follower(8)], "discard-group 7 --host 8"),
+            ([leader([0, 9_000]), follower(2)], "ADDRESS --group 7"),
+        ] {
+            let mut nodes = views(&reports);
+            for node in &mut nodes {
+                node.url = Some(format!("http://host-{}/raft/groups/7", node.id));
+            }
+            let text = Health::of(&nodes).to_string();
+            assert!(text.contains(remedy), "{text}");
+            assert!(
+                !text.contains("directory") && !text.contains("stop it"),
+                "{text}"
+            );
+        }
     }
 }

@@ -12,8 +12,8 @@ pub(super) fn troubles_of(host: &HostReport, all: &[&HostReport]) -> Vec<String>
     let id = host.id;
     let of_older_release = HostVerdict::default();
     let verdict = host.verdict.as_ref().unwrap_or(&of_older_release);
-    let mut troubles = of_replicas(host, verdict);
-    troubles.extend(of_findings(id, verdict));
+    let mut troubles = of_replicas(host, verdict, all);
+    troubles.extend(of_findings(id, verdict, awaits_leaders(host, all)));
     troubles.extend(as_member(id, all));
     troubles.extend(of_machine(host, verdict));
     troubles.extend(of_backups(host, all));
@@ -32,17 +32,48 @@ pub(super) fn troubles_of(host: &HostReport, all: &[&HostReport]) -> Vec<String>
     troubles
 }
 
-fn of_replicas(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
+/// The number of the host's replicas whose group may have no leader.
+pub(super) fn without_leader(host: &HostReport, all: &[&HostReport]) -> usize {
+    match awaits_leaders(host, all) {
+        true => 0,
+        false => host.groups.leaderless,
+    }
+}
+
+/// Whether the host's replicas that know no leader are empty ones, for each of which a leader elsewhere waits. A replica
+/// that a leader has just created is in this state until the leader's first message arrives.
+fn awaits_leaders(host: &HostReport, all: &[&HostReport]) -> bool {
+    let Some(verdict) = &host.verdict else {
+        return false;
+    };
+    let faults = faults_of(host.id, all);
+    let with_fault = |fault| faults.get(fault).copied().unwrap_or(0);
+    let unrepaired = verdict.count(Finding::Unrepaired);
+    let catching_up = verdict.count(Finding::CatchingUp);
+    // A leader's report may be a moment newer than the host's.
+    let just_heard = with_fault("no_vote")
+        .saturating_sub(catching_up)
+        .saturating_sub(verdict.count(Finding::OldDisk));
+    // An empty replica that knows no members also counts as missing.
+    let not_running = verdict
+        .missing
+        .saturating_sub(unrepaired)
+        .saturating_add(host.groups.stopped);
+    let awaited = with_fault("silent")
+        .saturating_add(with_fault("probing"))
+        .saturating_add(just_heard)
+        .saturating_sub(not_running);
+    host.groups.leaderless <= awaited.min(unrepaired.saturating_add(catching_up))
+}
+
+fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) -> Vec<String> {
     let id = host.id;
     let groups = &host.groups;
     // This count is all that an older release tells about the members.
     let behind = some(groups.behind, "group").filter(|_| host.verdict.is_none());
     let each = [
-        some(verdict.given_up, "replica").map(|it| format!(
-            "host {id} has {it} that a recovery has given up, whose state is not the group's: keep clients away from the \
-             host, and use `discard-group` or empty its directory"
-        )),
-        some(groups.leaderless, "replica").map(|it| {
+        given_up(id, verdict),
+        some(without_leader(host, all), "replica").map(|it| {
             format!("host {id} has {it} without a leader: see `groups --state leaderless`")
         }),
         some(groups.stopped, "stopped replica").map(|it| {
@@ -51,10 +82,7 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
         some(groups.starting, "replica").map(|it| {
             format!("host {id} is starting {it}: if that lasts, see `groups --state starting`")
         }),
-        some(verdict.missing, "replica").map(|it| format!(
-            "host {id} lacks {it} that its peers expect: wait for the repair before you stop another host. If this lasts, \
-             compare `groups --member {id}` with `groups --host {id}`"
-        )),
+        missing(id, verdict, all),
         behind.map(|it| {
             format!("host {id} leads {it} with a member that is behind: see `groups --behind`")
         }),
@@ -62,7 +90,41 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
     each.into_iter().flatten().collect()
 }
 
-fn of_findings(id: u64, verdict: &HostVerdict) -> impl Iterator<Item = String> {
+fn given_up(id: u64, verdict: &HostVerdict) -> Option<String> {
+    let replicas = some(verdict.given_up, "replica")?;
+    let mut groups = Vec::from_iter(verdict.given_up_groups.iter().map(u64::to_string));
+    if verdict.given_up > groups.len() {
+        groups.push("...".into());
+    }
+    Some(format!(
+        "host {id} has {replicas} that a recovery has given up, whose state is not the group's: keep clients away, and use \
+         `discard-group ID --host {id}` for these groups: {}",
+        groups.join(", ")
+    ))
+}
+
+fn missing(id: u64, verdict: &HostVerdict, all: &[&HostReport]) -> Option<String> {
+    let replicas = some(verdict.missing, "replica")?;
+    let mut sentences = vec![format!(
+        "host {id} lacks {replicas} that its peers expect: wait for the repair before you stop another host. If this lasts, \
+         compare `groups --member {id}` with `groups --host {id}`"
+    )];
+    if let Some((group, reason)) = verdict.declined_group.zip(verdict.decline_reason.as_ref()) {
+        sentences.push(format!("It has last declined group {group}: {reason}"));
+    }
+    if all.iter().any(|host| without_leader(host, all) > 0) {
+        sentences.push(format!(
+            "A repair needs a quorum: if `copies --host {id}` lists a group that has no leader, use `bring-back`"
+        ));
+    }
+    Some(sentences.join(". "))
+}
+
+fn of_findings(
+    id: u64,
+    verdict: &HostVerdict,
+    awaits_leaders: bool,
+) -> impl Iterator<Item = String> {
     Finding::ALL.iter().filter_map(move |finding| {
         let groups = some(verdict.count(*finding), "group")?;
         let text = match finding {
@@ -76,15 +138,18 @@ fn of_findings(id: u64, verdict: &HostVerdict) -> impl Iterator<Item = String> {
                 "still gets its data or its vote in {groups}: wait for that before you stop another host"
             ),
             Finding::OldDisk => format!(
-                "has no vote in {groups}, because a different disk has it: remove the host there, and add it again"
+                "has no vote in {groups}, because a different disk has it: `remove` and `add` it with `--group ID`"
+            ),
+            Finding::Unrepaired if awaits_leaders => format!(
+                "is about to be repaired in {groups}: wait for that before you stop another host"
             ),
             Finding::Unrepaired => format!(
                 "lacks its data or its vote in {groups} without a leader: start the other voters. If they have lost their \
                  data too, use `recover DIRECTORY --group ID`"
             ),
             Finding::QuorumLost => format!(
-                "finds too few voters with a running replica in {groups}: restart stopped replicas, or bring the old disks \
-                 back. If they are permanently lost, stop this host, and use `recover DIRECTORY --group ID`"
+                "finds too few voters with a running replica in {groups}: restart stopped replicas, or bring back the old \
+                 disks or the `copies`. If they are permanently lost, stop this host, and use `recover DIRECTORY --group ID`"
             ),
             Finding::SlowMachine => format!(
                 "has a slow state machine in {groups}: look for slow commands and CPU contention"

@@ -6,7 +6,7 @@ use raft_core::host::Finding;
 use serde::{Deserialize, Serialize};
 
 use super::advice::HealthState;
-use super::host_advice::{as_member, counted, faults_of, troubles_of};
+use super::host_advice::{as_member, counted, faults_of, troubles_of, without_leader};
 use crate::api::{HostReport, HostView};
 
 /// The response to `GET /hosts`.
@@ -19,7 +19,7 @@ pub(crate) struct HostsReport {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HostHealth {
-    /// Unavailable if any group cannot commit, or any running replica knows no leader.
+    /// Unavailable if any group cannot commit, or any running replica knows no leader and is not about to be repaired.
     pub(crate) state: HealthState,
     /// How many more hosts every group can lose. `None` without groups, and if a host of an older release leads some.
     pub(crate) tolerance: Option<u64>,
@@ -74,6 +74,15 @@ impl HostsReport {
 impl HostHealth {
     fn of(hosts: &[HostView]) -> Self {
         let reports = reports_of(hosts);
+        let silent = hosts.iter().filter(|host| host.report.is_none());
+        // These may lead groups, or may have died a moment ago.
+        let uncertain = silent
+            .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
+        let uncertain = uncertain.count() as u64;
+        let knows_all_leaders = uncertain == 0 && reports.iter().all(|it| it.verdict.is_some());
+        let has_outage = reports.iter().any(|host| {
+            has_outage(host, &reports) || (knows_all_leaders && has_stopped_group(host, &reports))
+        });
         let mut troubles = Vec::new();
         for host in hosts {
             let id = host.id;
@@ -84,22 +93,17 @@ impl HostHealth {
                 )),
                 None => {
                     let error = host.error.as_deref().unwrap_or_default();
+                    let remedy = match has_outage {
+                        true => "start it, because a group without a quorum cannot replace it".to_owned(),
+                        false => format!("start it, or use `replace {id} NEW`"),
+                    };
                     troubles.push(format!(
-                        "host {id} does not answer ({error}): start it, or use `replace {id} NEW`"
+                        "host {id} does not answer ({error}): {remedy}"
                     ));
                     troubles.extend(as_member(id, &reports));
                 }
             }
         }
-        let silent = hosts.iter().filter(|host| host.report.is_none());
-        // These may lead groups, or may have died a moment ago.
-        let uncertain = silent
-            .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
-        let uncertain = uncertain.count() as u64;
-        let knows_all_leaders = uncertain == 0 && reports.iter().all(|it| it.verdict.is_some());
-        let has_outage = reports.iter().any(|host| {
-            has_outage(host) || (knows_all_leaders && has_stopped_group(host, &reports))
-        });
         let (state, word) = match () {
             () if has_outage => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
@@ -115,7 +119,7 @@ impl HostHealth {
             Some(1) => "; every group can lose 1 more host".to_owned(),
             Some(more) => format!("; every group can lose {more} more hosts"),
         };
-        let led = reports.iter().map(|it| it.groups.leader);
+        let led = reports.iter().copied().map(groups_led);
         let led = counted(led.fold(0, usize::saturating_add), "group");
         let summary = format!(
             "{word}: {} of {} hosts answer, and lead {led}{can_lose}",
@@ -146,15 +150,21 @@ fn has_link(id: u64, state: &str, all: &[&HostReport]) -> bool {
     peers.any(|peer| peer.id == id && peer.link == state)
 }
 
-fn has_outage(host: &HostReport) -> bool {
+fn has_outage(host: &HostReport, all: &[&HostReport]) -> bool {
     let verdict = host.verdict.as_ref();
-    host.groups.leaderless > 0 || verdict.is_some_and(|it| it.count(Finding::Unavailable) > 0)
+    without_leader(host, all) > 0 || verdict.is_some_and(|it| it.count(Finding::Unavailable) > 0)
 }
 
 /// Whether the host has a stopped replica that no leader misses. Its group then has none.
 fn has_stopped_group(host: &HostReport, all: &[&HostReport]) -> bool {
     let missed = faults_of(host.id, all).into_values();
     host.groups.stopped > missed.fold(0, usize::saturating_add)
+}
+
+/// A leader that a recovery has given up would count its group a second time.
+fn groups_led(host: &HostReport) -> usize {
+    let given_up = host.verdict.as_ref().map_or(0, |it| it.given_up_leaders);
+    host.groups.leader.saturating_sub(given_up)
 }
 
 fn least_tolerance(all: &[&HostReport]) -> Option<u64> {
@@ -172,7 +182,7 @@ impl fmt::Display for HostHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::PeerReport;
+    use crate::api::{FaultCount, HostVerdict, PeerReport};
 
     #[test]
     fn a_lone_node_is_not_taken_for_a_dead_host() {
@@ -199,5 +209,55 @@ mod tests {
             troubles[1].starts_with("host 3 does not answer"),
             "{troubles:?}"
         );
+    }
+
+    /// Host 2 has a replica without a leader, and these findings. Host 1 leads a group in which host 2 has this fault.
+    fn health_with(findings: &[&str], fault: &str) -> HostHealth {
+        let mut leading = HostReport {
+            id: 1,
+            ..HostReport::default()
+        };
+        leading.groups.leader = 1;
+        leading.verdict = Some(HostVerdict {
+            faults: vec![FaultCount {
+                member: 2,
+                fault: fault.into(),
+                groups: 1,
+            }],
+            ..HostVerdict::default()
+        });
+        let mut emptied = HostReport {
+            id: 2,
+            ..HostReport::default()
+        };
+        emptied.groups.leaderless = 1;
+        emptied.verdict = Some(HostVerdict {
+            findings: findings
+                .iter()
+                .map(|name| ((*name).to_owned(), 1))
+                .collect(),
+            ..HostVerdict::default()
+        });
+        HostHealth::of(&[leading, emptied].map(|report| HostView {
+            id: report.id,
+            report: Some(report),
+            ..HostView::default()
+        }))
+    }
+
+    #[test]
+    fn an_empty_replica_is_an_outage_only_if_no_leader_waits_for_it() {
+        for fault in ["silent", "probing", "no_vote"] {
+            let health = health_with(&["unrepaired"], fault);
+            assert_eq!(health.state, HealthState::Degraded, "{health}");
+            assert!(!health.to_string().contains("recover"), "{health}");
+        }
+        for health in [
+            health_with(&["unrepaired"], "disk_full"),
+            health_with(&["unrepaired", "catching_up"], "no_vote"),
+            health_with(&[], "silent"),
+        ] {
+            assert_eq!(health.state, HealthState::Unavailable, "{health}");
+        }
     }
 }

@@ -51,6 +51,8 @@ pub(super) struct Expectations {
 
 /// A round of backups is overdue after 1.5 intervals, but not before this time.
 const BACKUPS_OVERDUE_MIN: Duration = Duration::from_secs(60);
+/// A report must not grow with the number of groups.
+const NAMED_GROUPS_MAX: usize = 10;
 
 impl std::ops::Deref for HostShared {
     type Target = Endpoint;
@@ -96,6 +98,11 @@ impl HostShared {
         }
         let summary = self.host.group(group).await?;
         let summary = summary.filter(|it| it.state != GroupState::Deleting);
+        if summary.is_none()
+            && let Some(destroyed) = self.host.destroyed(group).await?
+        {
+            return Err(destroyed.into());
+        }
         Err(match summary.ok_or(GroupError::Unknown(group))?.problem {
             Some(reason) => {
                 let text = format!(
@@ -141,9 +148,13 @@ impl HostShared {
             .filter_map(|it| self.host.node(it))
         {
             verdict.given_up += 1;
+            if verdict.given_up <= NAMED_GROUPS_MAX {
+                verdict.given_up_groups.push(node.identity().group.get());
+            }
             // The replicas that were given up may have elected a leader among themselves.
-            let seems_ready = node.watch().borrow().leader.is_some();
-            ready = ready.saturating_sub(usize::from(seems_ready));
+            let leader = node.watch().borrow().leader;
+            verdict.given_up_leaders += usize::from(leader == Some(node.id()));
+            ready = ready.saturating_sub(usize::from(leader.is_some()));
         }
         let mut readiness = self.readiness();
         let expectations = self.expectations.borrow();

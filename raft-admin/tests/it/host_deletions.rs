@@ -4,7 +4,7 @@ use raft_admin::http::HttpClient;
 use raft_admin::server::Access;
 use raft_core::host::HostLimits;
 use raft_core::id::GroupId;
-use raft_core::node::ProposeOptions;
+use raft_core::node::{ProposeOptions, ReadMode};
 use raft_test_support::cluster_test;
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
     says(
         &run("discard-group 7 --host 1 --yes --accept-loss").await,
         0,
-        "deleted",
+        "set aside as copy 1",
     );
     says(&run("copies").await, 0, "shard 7");
     assert_eq!(json_of(&run("copies 8 --json").await), json!([]));
@@ -74,7 +74,7 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
     says(
         &run("discard-group 7 --host 1 --yes --accept-loss --erase").await,
         0,
-        "deleted",
+        "no copy is kept",
     );
     assert_eq!(json_of(&run("copies --json").await), json!([]));
 }
@@ -127,7 +127,14 @@ async fn a_replica_that_cannot_be_copied_is_erased_only_if_its_group_has_the_dat
     let hosts = &Hosts::with_limits(3, limits).await;
     hosts.create([7], 3).await;
     hosts.create([8], 1).await;
-    comes_to(hosts, 1, "discard-group 7 --host 1 --yes", 0, "deleted").await;
+    comes_to(
+        hosts,
+        1,
+        "discard-group 7 --host 1 --yes",
+        0,
+        "no copy is kept",
+    )
+    .await;
     assert_rejected(
         hosts.post(1, "/groups/8/discard?accept_loss", "").await,
         409,
@@ -178,6 +185,66 @@ async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
         "only voter",
     );
     assert_eq!(hosts.ids(1, "").await, [7]);
+}
+
+#[cluster_test(host = "only a host deletes replicas")]
+async fn an_operator_is_told_of_a_destruction_without_a_quorum_and_how_to_undo_it() {
+    let hosts = &Hosts::start(3).await;
+    let run = async |words| run(hosts, 1, words).await;
+    hosts.create([7], 3).await;
+    for id in 1..=3 {
+        let node = hosts.host(id).node(GROUP).unwrap();
+        until(
+            async || node.read_barrier(ReadMode::Linearizable).await,
+            Result::is_ok,
+        )
+        .await
+        .unwrap();
+    }
+    stop_replica(hosts, 2).await;
+    stop_replica(hosts, 3).await;
+    // A leader would still append the destruction.
+    hosts.await_ids(1, "state=leaderless", &[7]).await;
+    let destroyed = run("destroy-group 7 --yes").await;
+    says(&destroyed, 0, "host 1 has acted alone");
+    says(&destroyed, 0, "set aside as copy 1");
+    hosts.await_ids(2, "", &[]).await;
+    hosts.await_ids(3, "", &[]).await;
+    says(&run("status --group 7").await, 1, "by one member alone");
+
+    says(
+        &run("bring-back 7 --host 1").await,
+        0,
+        "have no replica: 2, 3",
+    );
+    comes_to(hosts, 1, "status", 1, "use `bring-back`").await;
+    let second = says(&run("bring-back 7 --host 2").await, 0, "brought back");
+    assert!(!second.contains("no quorum"), "{second}");
+    comes_to(hosts, 1, "status", 0, "healthy").await;
+    says(&run("bring-back 7 --host 3").await, 1, "drop-copy");
+    comes_to(hosts, 1, "drop-copy 7 --host 3 --yes", 0, "erased").await;
+}
+
+#[cluster_test(host = "only a host deletes replicas")]
+async fn a_destroyed_group_is_reported_as_destroyed() {
+    let hosts = &Hosts::start(1).await;
+    hosts.create([7], 1).await;
+    let done = json_of(&run(hosts, 1, "destroy-group 7 --yes --json").await);
+    assert_eq!(
+        done,
+        json!({ "node": 1, "group": 7, "copy": null, "committed": true })
+    );
+    for command in [
+        "destroy-group 7 --yes",
+        "status --group 7",
+        "create-group 7 1=a:1",
+    ] {
+        says(
+            &run(hosts, 1, command).await,
+            1,
+            "group 7 was destroyed, and",
+        );
+    }
 }
 
 async fn post(group: &Group, id: usize, path: &str, body: &str) -> (u16, Value) {

@@ -7,20 +7,23 @@ use std::fs;
 use std::path::PathBuf;
 
 use futures_util::future::join_all;
+use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, HostAdmin};
 use raft_backends::{StoreConfig, StoreKind};
 use raft_conformance::files::read_files;
+use raft_core::FormerIncarnations;
 use raft_core::host::{GroupInfo, Host, StoredGroup};
 use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::memory::Network;
 use raft_core::node::{Node, ProposeOptions};
 use raft_core::store::DirectoryPerGroup;
+use raft_core::store::StableRecord as _;
 use raft_core::units::ByteSize;
 use raft_core::{MembershipChange, ReadMode};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::{Last, listen, raftctl, says, until, voters};
+use crate::common::{Last, fetch, listen, raftctl, says, until, voters};
 use crate::hosts::serve;
 
 /// The directories of hosts, named by their ids.
@@ -368,7 +371,8 @@ async fn abandoned_hosts_fence_only_their_replicas_of_the_recovered_group() {
         }
     }
     stop(hosts).await;
-    place.run("recover 1 --group 7 --yes", 0, "done");
+    let advice = place.run("recover 1 --group 7 --yes", 0, "discard-group 7 --host 3");
+    assert!(!advice.contains("director"), "{advice}");
 
     let hosts = place.start(&[1, 2, 3]).await;
     let listening = join_all(hosts.iter().map(|_| listen("http", "/raft"))).await;
@@ -385,6 +389,14 @@ async fn abandoned_hosts_fence_only_their_replicas_of_the_recovered_group() {
     };
     until(async || fenced(7), |it| *it == [false, true, true]).await;
     assert_eq!(fenced(8), [false; 3]);
+    // Hosts 2 and 3 elect a second leader of group 7.
+    let url = format!("{}/hosts", urls[0]);
+    let status = async || fetch(&HttpClient::new(), &url).await.1;
+    until(status, |it| {
+        it.contains(r#""given_up_leaders":1"#)
+            && it.contains("works: 3 of 3 hosts answer, and lead 2 groups")
+    })
+    .await;
     stop(hosts).await;
 }
 
@@ -547,4 +559,22 @@ async fn the_copy_of_a_discarded_replica_supplies_a_corrupt_entry() {
         "done",
     );
     assert_eq!(place.commands(1), 4);
+}
+
+#[tokio::test]
+async fn the_reason_of_a_rebuild_does_not_forbid_the_start() {
+    for kind in [StoreKind::Wal, StoreKind::Redb] {
+        let place = Place::with_commands(kind, &[1, 2, 3]).await;
+        place.corrupt_text(1, "<7/1>");
+        let mut store = place.store(1).open_or_rebuild_host().unwrap();
+        let stores = store.open(GroupId::new(7)).unwrap();
+        let reason = FormerIncarnations::load(stores.stable.as_ref())
+            .unwrap()
+            .unwrap()
+            .reason;
+        assert!(
+            reason.contains("corrupt") && !reason.contains("do not start"),
+            "{reason}"
+        );
+    }
 }

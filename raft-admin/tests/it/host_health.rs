@@ -160,6 +160,7 @@ async fn after_two_lost_disks_the_status_advises_a_recovery() {
     served.lose_disk(2).await;
     served.lose_disk(3).await;
     served.status_says(1, "3 replicas without a leader").await;
+    served.status_says(1, "cannot replace it").await;
     served.restart(2).await;
     served.restart(3).await;
     served.status_says(1, "use `recover DIRECTORY").await;
@@ -225,6 +226,27 @@ async fn a_host_whose_groups_were_recovered_without_it_is_not_ready() {
     served.probe_says(2, 200, "ready").await;
     announce(json!({ "1": 5, "2": 5, "3": 5 })).await;
     served.probe_says(2, 503, "a recovery").await;
+    served
+        .status_says(0, "--host 2` for these groups: 1, 2, 3")
+        .await;
+}
+
+#[tokio::test]
+async fn the_reason_why_a_host_declines_a_replica_is_shown_until_it_has_the_replica() {
+    let served = Served::start(|_| {}).await;
+    served.hosts.books[&3].state().failing.insert(9);
+    let create = served.hosts.host(1).create(group(9), members(3));
+    let created = tokio::spawn(create.within(PATIENCE).into_future());
+    served.status_says(1, "declined group 9: ").await;
+    let repeated = served
+        .run("create-group 9 1=a:1 2=b:1 3=c:1 --if-absent --within 1ms")
+        .await;
+    says(&repeated, 1, "Host 3 has declined its replica: ");
+    served.hosts.books[&3].state().failing.clear();
+    served.hosts.host(1).restart(group(9)).await.unwrap();
+    served.becomes_healthy().await;
+    assert_eq!(served.hosts.status(3).await.health.declined, None);
+    created.abort();
 }
 
 #[tokio::test]

@@ -4,16 +4,20 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
+use axum::Router;
+use axum::routing::post;
 use bytes::Bytes;
 use raft_admin::http::HttpClient;
-use raft_admin::server::{Access, AdminOptions};
+use raft_admin::server::{Access, AdminOptions, Problem};
+use raft_core::host::GroupError;
+use raft_core::id::GroupId;
 use raft_core::memory::Network;
 use raft_core::node::ReadMode;
 use raft_core::recover::{force_membership, plan};
 use raft_test_support::{Disk, cluster_test, is_hosted, succeeds};
 use tokio::task::spawn_blocking;
 
-use crate::common::{Last, fetch, listen, said, says, tokens, until};
+use crate::common::{Last, fetch, listen, output_of, raftctl, said, says, serve, tokens, until};
 use crate::group::{Group, route};
 
 /// Three voters, each with its admin API on axum's own server. They do not know each other's URLs.
@@ -339,4 +343,20 @@ async fn a_wrong_url_is_not_blamed_on_the_group() {
         let said = group.fails(&format!("status --nodes {wrong}"), words).await;
         assert!(!said.contains("UNAVAILABLE"), "{said}");
     }
+}
+
+/// A host deletes its replica some time after its removal, perhaps between two requests of one command.
+#[tokio::test]
+async fn a_command_passes_over_a_host_that_has_just_deleted_its_replica() {
+    let no_replica = async || Problem::from(GroupError::Unknown(GroupId::new(0)));
+    let removed = serve(Router::new().route("/snapshot", post(no_replica))).await;
+    let leader = serve(Router::new().route("/snapshot", post(async || "{}"))).await;
+    let both = raftctl(&format!("snapshot --nodes {removed},{leader}"));
+    says(&output_of(both).await, 0, "the snapshot is taken");
+    let alone = raftctl(&format!("snapshot --nodes {removed}"));
+    says(
+        &output_of(alone).await,
+        1,
+        "raftctl: this host has no replica",
+    );
 }

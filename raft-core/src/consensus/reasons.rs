@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::id::NodeId;
+use crate::remedy::ON_A_HOST;
 
 /// The reason why the last known leader no longer leads, as far as the node can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +112,7 @@ impl fmt::Display for Obstacle {
                  the group: it waits for a member that has the data, and does not vote in a bootstrap election. If \
                  no member has an intact log, stop the nodes and join their logs (`raftctl recover DIRECTORY \
                  --from OTHER`). Only if the group never held data, move the directory of this node aside and \
-                 start it again"
+                 start it again. {ON_A_HOST}"
             ),
             Self::MajorityReplaced(replaced) => write!(
                 f,

@@ -1,5 +1,6 @@
 //! The errors of a host's methods.
 
+use std::fmt;
 use std::sync::Arc;
 
 use super::machines::LABEL_BYTES_MAX;
@@ -48,7 +49,7 @@ pub enum GroupError {
     /// The new group has elected no leader in time. Its replica stays, and goes on trying.
     #[error(
         "group {0} has elected no leader yet, which needs every initial voter: check that they run at their addresses, \
-         and have room for the group. It goes on trying until you destroy it"
+         and that none declines the group, which `raftctl status` and its log would show. It goes on trying until you destroy it"
     )]
     NoLeader(GroupId),
     /// The replica did not start, so it cannot tell the other members which group they are to delete. Nothing has changed.
@@ -122,4 +123,31 @@ pub enum GroupError {
          member knows it, create the group again with its label, `if_absent` and only this host, which keeps its data"
     )]
     LabelLost(GroupId),
+}
+
+/// A host's record that a group was [destroyed](super::Host::destroy). `Display` explains it to an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DestroyedGroup {
+    /// The group.
+    pub group: GroupId,
+    /// Whether the group has committed its destruction. Otherwise one member has acted alone.
+    pub is_committed: bool,
+}
+
+impl fmt::Display for DestroyedGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let group = self.group;
+        match self.is_committed {
+            true => write!(
+                f,
+                "group {group} was destroyed, and its id cannot be used again"
+            ),
+            false => write!(
+                f,
+                "group {group} was destroyed by one member alone. To undo that, use `raftctl bring-back` on a quorum of its \
+                 hosts, while `raftctl copies {group}` lists their data"
+            ),
+        }
+    }
 }

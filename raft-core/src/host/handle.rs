@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::error::GroupError;
+use super::error::{DestroyedGroup, GroupError};
 use super::groups::Groups;
 use super::limits::HostLimits;
 use super::shell::callers::{Answer, Awaited};
@@ -151,6 +151,14 @@ impl Host {
     /// [`GroupError`]. A deletion that has begun goes on after a crash, and if the future is dropped.
     pub async fn destroy(&self, group: GroupId) -> Result<(), GroupError> {
         (self.change(group, Awaited::Deleted, move |groups| groups.destroy(group))).await
+    }
+
+    /// The destruction of a group, if that is why this host deletes or has deleted its replica. It is known after a restart too.
+    ///
+    /// # Errors
+    /// The reason why the host stopped, if it has.
+    pub async fn destroyed(&self, group: GroupId) -> Result<Option<DestroyedGroup>, StopReason> {
+        self.ask(move |groups| groups.destroyed(group)).await
     }
 
     /// Deletes this host's replica without telling its group, as if its disk were lost. If the host is still a member, the

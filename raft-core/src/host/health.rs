@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 
 /// Something that the health verdict has found about a running replica. A replica may have several findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -66,6 +66,9 @@ pub struct HealthSums {
     pub peers_are_electing: bool,
     /// The time for which the disk has completed no write although one waits.
     pub disk_waits: Duration,
+    /// The last group whose replica this host has declined to create, with the reason for people. `None` if there is none, or
+    /// the host has created that replica since.
+    pub declined: Option<(GroupId, String)>,
 }
 
 impl Finding {

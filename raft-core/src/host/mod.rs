@@ -90,7 +90,7 @@ pub(crate) mod work;
 
 pub use builder::HostBuilder;
 pub use create::Create;
-pub use error::GroupError;
+pub use error::{DestroyedGroup, GroupError};
 pub use handle::Host;
 pub use health::{Finding, GroupHealth, HealthSums};
 pub use limits::HostLimits;

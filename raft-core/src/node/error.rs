@@ -10,6 +10,7 @@ use crate::config::ConfigError;
 use crate::consensus::{ChangeRefusal, Fault, RecoveryError, Refusal, TransferError};
 use crate::hard_state::Identity;
 use crate::id::{LogId, LogIndex, NodeId, Term};
+use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
 use crate::state_machine::StateMachineError;
 use crate::store::StoreError;
 
@@ -441,7 +442,7 @@ pub enum StartError {
     /// The stores hold data, but the record of their owner is missing.
     #[error(
         "the stores hold data ({what}) but no identity record, so their owner is unknown; keep them for \
-         inspection and bring the node back with empty stores as a new member"
+         inspection and bring the node back with empty stores as a new member. {ON_A_HOST}"
     )]
     NoIdentity {
         /// The data that was found.
@@ -452,8 +453,8 @@ pub enum StartError {
     Store(#[from] StoreError),
     /// The stored parts do not fit together.
     #[error(
-        "the stores are corrupt: {0}; keep the directory for inspection, and do not start the node on it: bring \
-         the node back with an intact copy, or as a new member with an empty directory"
+        "the stores are corrupt: {0}{KEEP_DIRECTORY}, and do not start the node on it: bring \
+         the node back with an intact copy, or as a new member with an empty directory. {ON_A_HOST}"
     )]
     Damaged(#[from] RecoveryError),
     /// The state machine has applied an entry that is not in the log.

@@ -4,6 +4,7 @@ use crate::codec::CodecError;
 use crate::consensus::RecoveryError;
 use crate::hard_state::Identity;
 use crate::id::{LogId, NodeId, RecoveryEpoch};
+use crate::remedy::ON_A_HOST;
 use crate::store::StoreError;
 
 /// The reason why a plan was rejected, or not carried out completely. It is safe to repeat what was done.
@@ -87,7 +88,8 @@ pub enum RecoverError {
     NotEmpty(NodeId),
     /// The node is to follow another one, but has more entries than that one.
     #[error(
-        "node {node} holds entries through {last}, the plan only through {planned}: recover node {node} instead, or move its directory aside and start it on an empty one"
+        "node {node} holds entries through {last}, the plan only through {planned}: recover node {node} instead, or move \
+         its directory aside and start it on an empty one. {ON_A_HOST}"
     )]
     Ahead {
         /// The owner of the stores.

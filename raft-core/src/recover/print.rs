@@ -64,7 +64,7 @@ impl RecoveryPlan {
                 f,
                 "  WARNING: these are a majority of the old membership. If they run with their data, they \
                  elect a leader without node {node}, and acknowledge writes that the recovered group never \
-                 gets. Keep them off, or move their directories aside"
+                 gets. No client may reach them while they have that data"
             )?;
         }
         if self.kept_can_decide {

@@ -3,6 +3,7 @@
 use std::io;
 
 use crate::id::LogIndex;
+use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
 
 /// The reason why a store could not do what it was asked. Final for the node: it stops, and never retries
 /// (rule 4).
@@ -21,9 +22,10 @@ pub enum StoreError {
     },
     /// Stored data is corrupt, or the disk cannot read it. Never used for data that was not stored.
     #[error(
-        "{place}: corrupt at {what}: {detail}; keep the directory for inspection, and do not start the node on \
-         it: bring the node back with an intact copy, by the store's `rebuild`, or as a new member with an empty \
-         directory. If no member has an intact copy, `raftctl recover --from` joins the intact parts"
+        "{place}: corrupt at {what}: {detail}{KEEP_DIRECTORY}, and do not start the node on it: bring the node back \
+         with an intact copy, by the store's `rebuild`, or as a new member with an empty directory. {ON_A_HOST}, or \
+         `self_repair` if the host does not start. If no member has an intact copy, `raftctl recover --from` joins the \
+         intact parts"
     )]
     #[doc(alias("Corrupt", "corruption"))]
     Damaged {
@@ -70,7 +72,7 @@ pub enum StoreError {
         "the node had stopped to protect its data, and does not start by itself: {reason}. Compare it with the \
          other members. If this node's data is the data to keep, recover the group from it (raft_core::recover, or \
          the program's `recover` command). If the other members are right, move this directory aside and start the \
-         node on an empty one. If nothing is wrong any more, let it start again as it is (ProtectiveStop::settle, \
+         node on an empty one. {ON_A_HOST}. If nothing is wrong any more, let it start again as it is (ProtectiveStop::settle, \
          or `recover --resume`)"
     )]
     Protected {

@@ -33,6 +33,7 @@ use super::support::reserve::{WriteSize, with_reserve};
 use super::{MigrationMarker, SnapshotStore, StableKey, StableRecord, StoreError};
 use crate::codec::{self, CodecError};
 use crate::former_incarnations::FormerIncarnations;
+use crate::remedy::without_remedy;
 use crate::snapshot::SnapshotMeta;
 
 /// The rebuild of a store on files in one directory. For authors of such stores; everybody else calls the
@@ -98,6 +99,7 @@ impl<'a> Rebuild<'a> {
         reason: &str,
         records: impl FnOnce() -> Result<StableRecords, StoreError>,
     ) -> Result<(), StoreError> {
+        let reason = without_remedy(reason);
         // A snapshot of an unknown format must stop the rebuild before it has moved anything.
         ReadOnlySnapshots::open(self.path(SNAPSHOTS))?.list()?;
         match self.is_under_way() {

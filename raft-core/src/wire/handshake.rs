@@ -273,13 +273,13 @@ fn two_epochs(one: Identity, other: Identity) -> String {
     if old.epoch == RecoveryEpoch::default() {
         return format!(
             "{epochs}: the group was recovered without node {0}. Stop node {0}, move its directory aside, and start \
-             it as a new member with epoch {1}",
+             it as a new member with epoch {1} (a host: use discard-group)",
             old.node, new.epoch
         );
     }
     format!(
         "{epochs}: the group was recovered twice, and one recovery has to end. Stop its nodes, move \
-         their directories aside, and start them as new members with the other epoch"
+         their directories aside, and start them as new members with the other epoch (hosts: use discard-group)"
     )
 }
 

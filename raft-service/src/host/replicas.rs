@@ -75,7 +75,10 @@ impl Replicas {
             return Ok(replica);
         }
         let Some(summary) = self.host().group(group).await? else {
-            return Err(GroupError::Unknown(group).into());
+            return Err(match self.host().destroyed(group).await? {
+                Some(destroyed) => destroyed.into(),
+                None => GroupError::Unknown(group).into(),
+            });
         };
         // It may have started meanwhile.
         self.running(group).ok_or_else(|| {

@@ -9,6 +9,7 @@ use raft_admin::failure::{Failure, OrFail};
 use raft_admin::signals::stop_signal;
 use raft_backends::OpenError;
 use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::internal::without_remedy;
 use raft_core::node::Node;
 use raft_core::store::StoreError;
 use serde::de::DeserializeOwned;
@@ -266,6 +267,7 @@ fn damage_or(
 }
 
 async fn rebuild(config: &ServiceConfig, reason: &str) -> Result<(), Failure> {
+    let reason = without_remedy(reason);
     tracing::warn!(
         "node {} is being repaired, and gets its data from the other nodes: {reason}",
         config.id

@@ -8,6 +8,7 @@ use raft_core::FormerIncarnations;
 use raft_core::id::GroupId;
 use raft_core::internal::{
     former_incarnations, move_unsound_snapshots, name_for_damaged, names_for_damaged,
+    without_remedy,
 };
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{StableKey, StableRecord, StoreError};
@@ -39,6 +40,7 @@ pub(super) fn rebuild(
     reason: &str,
     config: &WalConfig,
 ) -> Result<(), StoreError> {
+    let reason = without_remedy(reason);
     let aside = directory.join(unfinished_or_next(directory, main)?);
     let mut rebuild = Rebuild {
         old: Files::new(main, found.state),

@@ -12,7 +12,9 @@ use std::path::Path;
 use std::{fs, io};
 
 use raft_core::id::GroupId;
-use raft_core::internal::{LOST_RECORD, former_incarnations, name_for_damaged, unless_corrupt};
+use raft_core::internal::{
+    LOST_RECORD, former_incarnations, name_for_damaged, unless_corrupt, without_remedy,
+};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     HostStore, StableRecord, StoreError, create_directory, publish, sync_directory,
@@ -34,6 +36,7 @@ pub(crate) fn begin<S: HostStore>(
     reason: &str,
     create: impl FnOnce(&Path) -> Result<S, StoreError>,
 ) -> Result<(), StoreError> {
+    let reason = without_remedy(reason);
     name_for_damaged(directory)?;
     let unfinished = directory.join(REBUILDING).with_extension("tmp");
     remove(&unfinished)?;

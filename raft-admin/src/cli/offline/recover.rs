@@ -370,7 +370,8 @@ fn next_steps_on_hosts(plan: &RecoveryPlan, file: &Path) -> String {
         .filter(|(node, _)| !plan.membership.contains(**node));
     for (lost, address) in left_out {
         steps.push(format!(
-            "keep host {lost} ({address}) off, or move its directory aside: it may not run with its old data"
+            "if host {lost} ({address}) returns, keep the clients of group {group} away from it, and delete only its old \
+             replica: {program} discard-group {group} --host {lost} --yes"
         ));
     }
     let old = &plan.found.membership;

@@ -110,13 +110,18 @@ pub(super) enum Miss {
     Elsewhere(Failure),
     /// As `Elsewhere`, and nothing responds at this URL.
     Down(Failure),
+    /// As `Elsewhere`, and this host has no replica of the group. It may have been removed a moment ago.
+    NoReplica(Failure),
     /// No node will carry out the request.
     Refused(Failure),
 }
 
 impl Miss {
     pub(super) fn failure(self) -> Failure {
-        let (Self::Elsewhere(failure) | Self::Down(failure) | Self::Refused(failure)) = self;
+        let (Self::Elsewhere(failure)
+        | Self::Down(failure)
+        | Self::NoReplica(failure)
+        | Self::Refused(failure)) = self;
         failure
     }
 }
@@ -553,12 +558,17 @@ impl Session<'_> {
         let within = self.within().unwrap_or(LEADER_WITHIN);
         loop {
             let mut last = None;
+            let mut no_replica = None;
             for node in self.nodes_of_newest_epoch().await? {
                 match act(node).await {
                     Ok(value) => return Ok(value),
                     Err(Miss::Refused(failure)) => return Err(failure),
+                    Err(Miss::NoReplica(failure)) => no_replica = Some(failure),
                     Err(miss) => last = Some(miss.failure()),
                 }
+            }
+            if let Some(failure) = no_replica.filter(|_| last.is_none()) {
+                return Err(failure);
             }
             if began.elapsed() >= within {
                 let last = last.map_or(String::new(), |last| format!(" ({last})"));
@@ -614,6 +624,9 @@ async fn refusal(node: &str, answer: Response, only_reads: bool) -> Miss {
     let had_no_effect = |code: &str| matches!(code, "not_leader" | "stopped" | "unavailable");
     match json::<Problem>(node, answer).await {
         Ok(problem) if had_no_effect(&problem.code) => Miss::Elsewhere(Failure::of(&problem)),
+        Ok(problem) if problem.code == "no_replica" && !only_reads => {
+            Miss::NoReplica(Failure::of(&problem))
+        }
         Ok(problem) => failed(Failure::of(&problem)),
         Err(_) => {
             let text =

@@ -4,9 +4,9 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use raft_core::host::GroupError;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::groups::{Named, deleted, report};
+use super::groups::{Named, report};
 use super::loss::check_drop;
 use super::parameters::{ACCEPT_LOSS, COPY, check_query, invalid, is_set, value};
 use crate::api::{CopyList, CopyReport, GroupReport, Problem};
@@ -47,7 +47,7 @@ pub(super) async fn drop_copy(
         check_drop(&api, copy.ok_or(GroupError::UnknownCopy { group, number })?).await?;
     }
     api.host.drop_copy(group, number).await?;
-    Ok(deleted(&api, group))
+    Ok(Json(json!({ "node": api.id.get(), "group": group.get() })))
 }
 
 fn number(uri: &Uri) -> Result<u64, Problem> {

@@ -2,18 +2,17 @@
 
 use axum::Json;
 use axum::extract::{FromRequestParts, RawPathParams, Request, State};
-use axum::http::Uri;
 use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
 use raft_core::host::{GroupError, GroupQuery};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
-use serde_json::{Value, json};
 
 use super::loss::check_discard;
 use super::parameters::{ACCEPT_LOSS, ERASE, IF_ABSENT, invalid, is_set, pairs, parse};
-use crate::api::{GroupList, GroupReport, NewGroup, NewMember, Problem};
+use crate::api::{Deleted, GroupList, GroupReport, NewGroup, NewMember, Problem};
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::state::Addressed;
 
@@ -53,7 +52,13 @@ pub(super) async fn create(
     if is_set(&uri, IF_ABSENT)? {
         create = create.if_absent();
     }
-    create.await?;
+    let created = create.await;
+    if matches!(created, Err(GroupError::Deleted(_)))
+        && let Some(destroyed) = api.host.destroyed(group).await?
+    {
+        return Err(Problem::new(StatusCode::CONFLICT, "refused", &destroyed));
+    }
+    created?;
     report(&api, group).await
 }
 
@@ -68,20 +73,28 @@ pub(super) async fn restart(
 pub(super) async fn destroy(
     State(api): State<HostApi>,
     Named(group): Named,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<Deleted>, Problem> {
+    let earlier = newest_copy(&api, group, None).await?;
     api.host.destroy(group).await?;
-    Ok(deleted(&api, group))
+    let destroyed = api.host.destroyed(group).await?;
+    Ok(Json(Deleted {
+        node: api.id.get(),
+        group: group.get(),
+        copy: newest_copy(&api, group, earlier).await?,
+        committed: Some(destroyed.is_some_and(|it| it.is_committed)),
+    }))
 }
 
 pub(super) async fn discard(
     State(api): State<HostApi>,
     Named(group): Named,
     uri: Uri,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<Deleted>, Problem> {
     let erases = is_set(&uri, ERASE)?;
     if !is_set(&uri, ACCEPT_LOSS)? {
         check_discard(&api, group).await?;
     }
+    let earlier = newest_copy(&api, group, None).await?;
     let done = match erases {
         true => api.host.erase(group).await,
         false => api.host.discard(group).await,
@@ -94,11 +107,31 @@ pub(super) async fn discard(
         }
         done => done?,
     }
-    Ok(deleted(&api, group))
+    Ok(Json(Deleted {
+        node: api.id.get(),
+        group: group.get(),
+        copy: newest_copy(&api, group, earlier).await?,
+        committed: None,
+    }))
 }
 
-pub(super) fn deleted(api: &HostShared, group: GroupId) -> Json<Value> {
-    Json(json!({ "node": api.id.get(), "group": group.get() }))
+/// The number of the host's newest copy of a group, if it is later than `after`.
+async fn newest_copy(
+    api: &HostShared,
+    group: GroupId,
+    after: Option<u64>,
+) -> Result<Option<u64>, Problem> {
+    let mut after = after.unwrap_or(0);
+    let mut newest = None;
+    loop {
+        let page = api.host.copies(after).await?;
+        let Some(last) = page.last() else {
+            return Ok(newest);
+        };
+        after = last.number;
+        let found = page.iter().rfind(|copy| copy.group == group);
+        newest = found.map(|copy| copy.number).or(newest);
+    }
 }
 
 pub(super) async fn report(api: &HostShared, group: GroupId) -> Result<Json<GroupReport>, Problem> {

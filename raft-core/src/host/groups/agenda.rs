@@ -19,6 +19,8 @@ pub(super) struct Agenda {
     pub(super) may_repair: bool,
     /// The groups whose replica corruption has stopped since the host started.
     pub(super) corrupt: BTreeMap<GroupId, Corrupt>,
+    /// The last group for which the host has failed to create a replica, with the reason, until it has created that.
+    pub(super) declined: Option<(GroupId, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -176,6 +176,7 @@ impl<D: Driver> Groups<D> {
         let running = counts.leader + counts.follower + counts.leaderless;
         HealthSums {
             disk_waits: self.disk_waits(),
+            declined: self.agenda.declined.clone(),
             ..self.verdicts.sums(running)
         }
     }

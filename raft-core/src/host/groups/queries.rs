@@ -126,6 +126,12 @@ impl<D: Driver> Groups<D> {
             stopped = groups.stopped,
             "groups have changed"
         );
+        if now.groups_declined > former.groups_declined
+            && let Some((group, reason)) = &self.agenda.declined
+        {
+            // Not a warning, because a service may decline a replica on purpose until it can open it.
+            tracing::info!(%group, reason, "declined a replica");
+        }
     }
 
     pub(super) fn summary_deadline(&self) -> Option<Timestamp> {

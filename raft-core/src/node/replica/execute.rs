@@ -19,6 +19,7 @@ use crate::node::events::NodeEvent;
 use crate::node::requests::retention::Removal;
 use crate::node::workers::jobs::{Delivery, Job};
 use crate::node::workers::log_reader::Fetch;
+use crate::remedy::ON_A_HOST;
 
 impl Replica {
     /// Executes one effect, or turns it into outputs. Never steps the core.
@@ -201,8 +202,9 @@ impl Replica {
             own = %self.identity.incarnation,
             voting = %by,
             "another incarnation of this node has its vote, so this one abstains and does not count towards a \
-             quorum. If an old disk was put back, move its directory aside and start the node on an empty one; \
-             otherwise remove it from the group and add it again (MembershipChange::remove, then add_voter)"
+             quorum. If an old disk was put back, move its directory aside and start the node on an empty one. \
+             {ON_A_HOST}. If the disk is not an old one, remove the node from the group \
+             and add it again (MembershipChange::remove, then add_voter)"
         );
         self.publish(NodeEvent::IncarnationSuperseded { by });
     }

@@ -21,6 +21,7 @@ const WORDS: Ring = &[
     "message",
     "node_map",
     "queue",
+    "remedy",
     "restoration",
     "snapshot",
     "time",

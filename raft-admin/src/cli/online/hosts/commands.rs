@@ -46,15 +46,17 @@ pub enum HostCommand {
     /// Restart one replica of a group, for instance after its state machine has failed.
     RestartGroup(RestartGroup),
     /// Delete one replica without telling its group, so that the leader creates and repairs it. Fails if the group needs its
-    /// data or its vote. The host keeps a copy for a while. Without --yes, only describe it.
+    /// data or its vote. The host keeps a copy for a while if it can. Without --yes, only describe it.
     #[command(args = ExtraFlags::of_discard())]
     #[command(mut_arg("host", |host| host.required(true)))]
     DiscardGroup(DeleteGroup),
-    /// Delete a group with all its data on every host, permanently. Without --yes, only describe it.
+    /// Delete a group with all its data on every host, permanently. If the group has no quorum, one host acts alone, and the
+    /// hosts set the data aside. Without --yes, only describe it.
     DestroyGroup(DeleteGroup),
     /// List the copies of deleted replicas that the hosts have set aside.
     Copies(ListCopies),
-    /// Make a copy that was set aside the host's replica again. The host must have no replica of the group with data.
+    /// Make a copy that was set aside the host's replica again. The host must have no replica of the group with data. A
+    /// destroyed group elects a leader only when the copies of a quorum are back.
     BringBack(NamedCopy),
     /// Erase a copy that was set aside, before it expires. Without --yes, only describe it.
     DropCopy(DropCopy),

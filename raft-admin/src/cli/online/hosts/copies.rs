@@ -7,7 +7,7 @@ use raft_core::units::HumanDuration;
 use serde_json::Value;
 
 use super::fleet::{Fleet, some_of};
-use super::groups::survey_of;
+use super::groups::{replicas, survey_of};
 use crate::api::{CopyList, CopyReport, GroupReport};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, Session};
@@ -119,7 +119,9 @@ impl NamedCopy {
                 "warning: the copy is incomplete, so the replica has no vote until a leader has repaired it: {problem}"
             ));
         }
-        session.tell(&replica, &format_args!("brought back {}", described(&copy)))
+        let mut lines = vec![format!("brought back {}", described(&copy))];
+        lines.extend(missing_quorum(&session, &replica).await);
+        session.tell(&replica, &lines.join("\n"))
     }
 
     /// The URL of the host, and the copy.
@@ -159,6 +161,24 @@ impl DropCopy {
         let done: Value = session.post(&url, &path, &()).await?;
         session.tell(&done, &format_args!("erased {lost}"))
     }
+}
+
+/// The next step, if too few voters are known to have a replica of this group.
+async fn missing_quorum(session: &Session<'_>, replica: &GroupReport) -> Option<String> {
+    let group = replica.id;
+    // The copy is back, so a host that fails to answer must not fail the command.
+    let fleet = Fleet::survey(session).await.ok()?;
+    let found = replicas(session, &fleet, group).await.ok()?;
+    let voters = replica.members.iter().filter(|it| it.voter).map(|it| it.id);
+    let (present, absent): (Vec<u64>, Vec<u64>) =
+        voters.partition(|id| found.iter().any(|(host, _)| host == id));
+    (!absent.is_empty() && present.len() <= absent.len()).then(|| {
+        format!(
+            "the group has no quorum yet. These hosts are down or have no replica: {}. Start them, and bring back their \
+             copies too: see `copies {group}`",
+            some_of(&absent)
+        )
+    })
 }
 
 fn described(copy: &CopyReport) -> String {

@@ -5,7 +5,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::fleet::{Fleet, Listed, some_of};
-use crate::api::{Extended, GroupList, GroupReport, NewGroup, NewMember};
+use crate::api::{Deleted, Extended, GroupList, GroupReport, NewGroup, NewMember};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::{Table, complain};
@@ -81,6 +81,14 @@ pub struct DeleteGroup {
     yes: bool,
     #[command(flatten)]
     client: AdminClient,
+}
+
+/// The replica that gets a request to delete.
+struct Target {
+    host: u64,
+    url: String,
+    /// The group with its label, for people.
+    name: String,
 }
 
 /// The host whose replica a row describes.
@@ -200,13 +208,43 @@ impl CreateGroup {
             true => "/groups?if_absent=true",
             false => "/groups",
         };
-        let created: GroupReport = session.post(url, path, &new).await?;
+        for (host, _) in fleet.answering() {
+            if found.is_empty() && is_named(host.id) && host.disk_is_full {
+                complain(format_args!(
+                    "warning: the disk of host {} is full, and the first election needs every voter: free some space",
+                    host.id
+                ));
+            }
+        }
+        let created: GroupReport = match session.post(url, path, &new).await {
+            Ok(created) => created,
+            Err(failure) => return Err(self.with_declines(&session, failure).await),
+        };
         let outcome = if found.is_empty() {
             "is created"
         } else {
             "exists"
         };
         session.tell(&created, &format_args!("group {id} {outcome}"))
+    }
+
+    /// Adds the reasons of the hosts that have declined their replica. The host that creates the group does not learn them.
+    async fn with_declines(&self, session: &Session<'_>, failure: Failure) -> Failure {
+        let Ok(fleet) = Fleet::survey(session).await else {
+            return failure;
+        };
+        let declines = fleet.answering().filter_map(|(host, _)| {
+            let verdict = host
+                .verdict
+                .as_ref()
+                .filter(|it| it.declined_group == Some(self.id))?;
+            let reason = verdict.decline_reason.as_ref()?;
+            Some(format!(
+                ". Host {} has declined its replica: {reason}",
+                host.id
+            ))
+        });
+        Failure::new(format!("{failure}{}", String::from_iter(declines)))
     }
 
     /// The group has left all the named voters, and a host that is not one of them would reject the request.
@@ -238,34 +276,96 @@ impl RestartGroup {
 
 impl DeleteGroup {
     pub(super) async fn discard(&self) -> Result<(), Failure> {
-        self.run("discard", |host| format!("the replica on host {host}"))
-            .await
+        let session = self.client.open_hosts()?;
+        let target = self.find(&session).await?;
+        let replica = format!("the replica on host {} of {}", target.host, target.name);
+        self.confirm(&format!("this deletes {replica}"))?;
+        let done = self.send(&session, &target, "discard").await?;
+        session.tell(
+            &done,
+            &format_args!("deleted {replica}: {}", fate_of_data(&done)),
+        )
     }
 
     pub(super) async fn destroy(&self) -> Result<(), Failure> {
-        self.run("destroy", |_| "the data on every host".to_owned())
-            .await
+        let session = self.client.open_hosts()?;
+        let target = self.find(&session).await?;
+        let Target { host, name, .. } = &target;
+        self.confirm(&format!(
+            "this deletes the data on every host of {name}. If the group cannot commit that, host {host} acts alone"
+        ))?;
+        let done = self.send(&session, &target, "destroy").await?;
+        let text = match done.committed {
+            Some(false) => format!(
+                "host {host} has acted alone, because {name} could not commit its destruction: {}\n\
+                 the other members set their replicas aside when they hear of it, and may serve the group until then",
+                fate_of_data(&done)
+            ),
+            Some(true) | None => format!(
+                "deleted the data on every host of {name}. A host that is down deletes its replica when it returns"
+            ),
+        };
+        session.tell(&done, &text)
     }
 
-    async fn run(&self, route: &str, lost: fn(u64) -> String) -> Result<(), Failure> {
-        let (session, id) = (self.client.open_hosts()?, self.id);
-        let fleet = survey_of(&session, self.host).await?;
-        let mut found = replicas(&session, &fleet, id).await?;
+    async fn find(&self, session: &Session<'_>) -> Result<Target, Failure> {
+        let id = self.id;
+        let fleet = survey_of(session, self.host).await?;
+        let mut found = replicas(session, &fleet, id).await?;
         // A replica that runs can tell the other members.
         found.sort_by_key(|(_, replica)| replica.members.is_empty());
         let Some((host, GroupReport { label, .. })) = found.first() else {
-            let text = format!("no replica of group {id} was found: see `groups`");
-            return Err(Failure::new(text));
+            return Err(not_found(session, &fleet, id).await);
         };
-        let lost = format!("{} of group {id} (label {label:?})", lost(*host));
-        if !self.yes {
-            let text = format!("nothing was done: this deletes {lost}. To confirm, add --yes");
-            return Err(Failure::new(text));
-        }
-        let path = format!("/groups/{id}/{route}{}", session.overrides().query());
-        let done: Value = session.post(fleet.host(*host)?.1, &path, &()).await?;
-        session.tell(&done, &format_args!("deleted {lost}"))
+        Ok(Target {
+            host: *host,
+            url: fleet.host(*host)?.1.to_owned(),
+            name: format!("group {id} (label {label:?})"),
+        })
     }
+
+    fn confirm(&self, effect: &str) -> Result<(), Failure> {
+        match self.yes {
+            true => Ok(()),
+            false => Err(Failure::new(format!(
+                "nothing was done: {effect}. To confirm, add --yes"
+            ))),
+        }
+    }
+
+    async fn send(
+        &self,
+        session: &Session<'_>,
+        target: &Target,
+        route: &str,
+    ) -> Result<Deleted, Failure> {
+        let path = format!("/groups/{}/{route}{}", self.id, session.overrides().query());
+        session.post(&target.url, &path, &()).await
+    }
+}
+
+fn fate_of_data(done: &Deleted) -> String {
+    match done.copy {
+        Some(copy) => format!(
+            "the data is set aside as copy {copy}. See `copies {}`",
+            done.group
+        ),
+        None => "no copy is kept".to_owned(),
+    }
+}
+
+/// The failure for a group without replicas. A host that has destroyed its replica says so in each answer for the group.
+async fn not_found(session: &Session<'_>, fleet: &Fleet, group: u64) -> Failure {
+    let path = format!("/groups/{group}/status");
+    let answers = fleet
+        .each(async |url| session.look::<Value>(url, &path).await)
+        .await;
+    let mut reasons = answers
+        .into_iter()
+        .filter_map(|(_, answer)| Some(answer.err()?.to_string()));
+    let destroyed = reasons.find(|reason| reason.contains("was destroyed"));
+    let reason = destroyed.as_deref().unwrap_or("see `groups`");
+    Failure::new(format!("no replica of group {group} was found: {reason}"))
 }
 
 /// All hosts, or only one, which must answer.
@@ -279,7 +379,7 @@ pub(super) async fn survey_of(session: &Session<'_>, only: Option<u64>) -> Resul
 }
 
 /// The replicas of one group, in any state, with their hosts.
-async fn replicas(
+pub(super) async fn replicas(
     session: &Session<'_>,
     fleet: &Fleet,
     group: u64,

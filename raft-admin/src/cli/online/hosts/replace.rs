@@ -177,14 +177,17 @@ impl Replacement<'_> {
                         .await
                     {
                         Ok(_) => return Ok(()),
-                        Err(Miss::Refused(failure)) if refusals + 1 == REFUSALS_MAX => {
+                        Err(Miss::Refused(failure) | Miss::NoReplica(failure))
+                            if refusals + 1 == REFUSALS_MAX =>
+                        {
                             return Err(failure);
                         }
                         Err(miss) => {
-                            if matches!(miss, Miss::Refused(_)) && self.session.within().is_none() {
+                            let is_refusal = matches!(miss, Miss::Refused(_) | Miss::NoReplica(_));
+                            if is_refusal && self.session.within().is_none() {
                                 began += sent.elapsed();
                             }
-                            refusals += usize::from(matches!(miss, Miss::Refused(_)));
+                            refusals += usize::from(is_refusal);
                             miss.failure()
                         }
                     }

@@ -97,7 +97,8 @@ impl<D: Driver> Groups<D> {
         let key = match self.slots.key_of(copy.group) {
             Some(key) if self.runs_empty(key) => key,
             Some(_) => {
-                let reason = "this host has a replica of the group, which may have data: use that, or discard it first";
+                let reason = "this host has a replica of the group, which may have data. If the leader has repaired it, \
+                              the copy is not needed: use `raftctl drop-copy`. Otherwise discard it first";
                 return Err(copy_failed(copy.name(), reason));
             }
             None => {

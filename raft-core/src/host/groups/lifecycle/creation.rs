@@ -214,12 +214,16 @@ impl<D: Driver> Groups<D> {
         {
             return destruction.map_or((), |notice| self.notify(from, group, notice));
         }
-        if self.leaves_at.is_none() && self.check_room().is_ok() {
-            let key = self
-                .slots
-                .insert(GroupInfo::new(group, &origin.label), encoded)
-                .key;
-            self.start(key);
+        if self.leaves_at.is_some() {
+            return;
+        }
+        match self.check_room() {
+            Ok(()) => {
+                let info = GroupInfo::new(group, &origin.label);
+                let key = self.slots.insert(info, encoded).key;
+                self.start(key);
+            }
+            Err(error) => self.agenda.declined = Some((group, error.to_string())),
         }
     }
 

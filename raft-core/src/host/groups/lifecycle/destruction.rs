@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use crate::change::MembershipChange;
 use crate::consensus::RoleName;
 use crate::host::catalog::{Cause, Origin, Tombstone};
-use crate::host::error::GroupError;
+use crate::host::error::{DestroyedGroup, GroupError};
 use crate::host::groups::agenda::Task;
 use crate::host::groups::deletion::{Evidence, decide};
 use crate::host::groups::driver::Driver;
@@ -167,6 +167,14 @@ impl<D: Driver> Groups<D> {
             None => self.tombstones.get(&group)?,
         };
         tombstone.is_destruction().then_some(*tombstone)
+    }
+
+    pub(in crate::host) fn destroyed(&self, group: GroupId) -> Option<DestroyedGroup> {
+        let is_committed = matches!(self.destruction(group)?.cause, Cause::DestroyedInLog { .. });
+        Some(DestroyedGroup {
+            group,
+            is_committed,
+        })
     }
 
     /// The notice that tells `peer` of the group's destruction. `invitation` is the peer's membership, if it has sent that.

@@ -109,6 +109,9 @@ impl<D: Driver> Groups<D> {
         let record = record.map(|entry| entry.encode(who.group, self.settings.identity));
         self.counters.groups_created += u64::from(is_new);
         self.tombstones.remove(&who.group);
+        self.agenda
+            .declined
+            .take_if(|(group, _)| *group == who.group);
         let opening = Opening {
             who,
             incarnation: Incarnation::new(self.rng.next_u64().max(1)),
@@ -263,6 +266,7 @@ impl<D: Driver> Groups<D> {
         } else {
             tracing::debug!(%group, %error, "declined a replica");
             self.counters.groups_declined += 1;
+            self.agenda.declined = Some((group, problem));
             self.slots.remove(key);
         }
         let source = Arc::new(error);

@@ -1,0 +1,15 @@
+//! Advice that several errors share. Their code cannot tell a lone node from a replica on a host.
+
+/// Follows any advice to move or empty a node's directory.
+pub(crate) const ON_A_HOST: &str =
+    "Never do that on a host, whose directory has other groups too: use `raftctl discard-group`";
+
+/// Follows the description of a corrupt store.
+pub(crate) const KEEP_DIRECTORY: &str = "; keep the directory for inspection";
+
+/// The text of a corruption error without its advice, which is wrong once a rebuild has begun.
+pub fn without_remedy(error: &str) -> &str {
+    error
+        .split_once(KEEP_DIRECTORY)
+        .map_or(error, |(finding, _)| finding)
+}
