@@ -81,10 +81,7 @@ pub fn recover_with_state(
     machine: Box<dyn StateMachine>,
     state: Option<(BackupMeta, bytes::Bytes)>,
 ) -> Result<Recovered, StartError> {
-    let state = state.map(|(meta, data)| InitialState {
-        meta,
-        data: Box::new(io::Cursor::new(data)),
-    });
+    let state = state.map(|(meta, data)| InitialState::new(meta, Box::new(io::Cursor::new(data))));
     stores::recover(who, config, stores, machine, state, false)
 }
 

@@ -10,6 +10,7 @@ use super::handle::Host;
 use super::limits::HostLimits;
 use super::machines::StateMachines;
 use super::set_aside::listing::StoredCopies;
+use super::shell::executor::Executor;
 use super::shell::start::{Contents, Launch, start};
 use crate::config::Config;
 use crate::id::{ClusterId, NodeId};
@@ -132,7 +133,7 @@ impl<H> HostBuilder<H> {
             limits,
             ..
         } = self;
-        let load = move || {
+        let load = move |_: &Executor| {
             let catalog = Catalog::load(store.as_mut(), identity)?;
             let contents = Contents::Host {
                 copies: Box::new(StoredCopies::load(store.directory(), &catalog)?),
@@ -145,6 +146,7 @@ impl<H> HostBuilder<H> {
                 identity,
                 config,
                 transport,
+                inbox: None,
                 contents,
             })
         };

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
+use super::shell::executor::Executor;
+use super::shell::leader_search::LeaderSearch;
 use super::shell::start::{Contents, Launch, start};
 use crate::config::Config;
 use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
@@ -36,7 +38,7 @@ struct NodeParts {
     config: Config,
     stores: Stores,
     machine: Box<dyn StateMachine>,
-    initial_state: Option<InitialState>,
+    initial_state: Option<InitialState<'static>>,
     transport: Arc<dyn Transport>,
     session_meter: Option<SessionMeter>,
 }
@@ -141,6 +143,10 @@ impl<H> NodeBuilder<H> {
     /// backup of a different [cluster](NodeBuilder::cluster) is rejected, unless it is [for
     /// any](BackupMeta::for_any_cluster).
     ///
+    /// The call may stay in the program. Before [`start`](NodeBuilder::start) stores the backup, it listens for 2 s, and
+    /// for up to ten more election timeouts if it hears a member with data. If the group has a leader, the node has lost
+    /// its disk, and gets the leader's state instead.
+    ///
     /// Term and membership of the former group are forgotten; its log index and its time continue.
     /// `data` is verified
     /// against the size and the checksum in `meta`, and by the machine's
@@ -149,8 +155,7 @@ impl<H> NodeBuilder<H> {
     /// restore the state, until the node gets empty stores. The machine itself must handle a state that
     /// a different version of it has written.
     pub fn initial_state(mut self, meta: BackupMeta, data: impl Read + Send + 'static) -> Self {
-        let data = Box::new(data);
-        self.parts.initial_state = Some(InitialState { meta, data });
+        self.parts.initial_state = Some(InitialState::new(meta, Box::new(data)));
         self
     }
 
@@ -200,37 +205,56 @@ impl<H> NodeBuilder<H> {
             state.meta.check(parts.who.cluster)?;
         }
         let (id, parts) = (parts.who.node, self.parts);
-        let started = start(id, self.runtime, || parts.recover()).await?;
+        let started = start(id, self.runtime, |executor| parts.recover(executor)).await?;
         Ok((self.handle)(started.lone.ok_or(StartError::Panicked)?))
     }
 }
 
 impl NodeParts {
     /// Prepares the stores and the state machine. Blocks.
-    fn recover(self) -> Result<Launch, StartError> {
-        let (who, config) = (&self.who, &self.config);
+    fn recover(self, executor: &Executor) -> Result<Launch, StartError> {
+        let who = &self.who;
         check_initial_addresses(who, &self.stores, self.transport.address_form())?;
+        let configured = who
+            .initial_membership
+            .as_ref()
+            .map(peers_of)
+            .unwrap_or_default();
+        let search = LeaderSearch {
+            transport: Arc::clone(&self.transport),
+            config: self.config.clone(),
+            members: configured.clone(),
+        };
+        let mut inbox = None;
+        let initial_state = self.initial_state.map(|state| {
+            state.unless_led(Box::new(|identity, snapshots| {
+                let searched = search.run(executor, identity, snapshots)?;
+                inbox = Some(searched.inbox);
+                Ok(searched.leader)
+            }))
+        });
         let recovered = recover(
             who,
-            config,
+            &self.config,
             self.stores,
             self.machine,
-            self.initial_state,
+            initial_state,
             false,
-        )?;
+        );
+        if recovered.is_err() && inbox.is_some() {
+            let transport = Arc::clone(&self.transport);
+            executor.complete(async move { transport.stop() })?;
+        }
         let contents = Contents::Lone {
-            recovered: Box::new(recovered),
-            configured: who
-                .initial_membership
-                .as_ref()
-                .map(peers_of)
-                .unwrap_or_default(),
+            recovered: Box::new(recovered?),
+            configured,
             session_meter: self.session_meter,
         };
         Ok(Launch {
             identity: HostIdentity::new(who.cluster, who.node),
             config: self.config,
             transport: self.transport,
+            inbox,
             contents,
         })
     }

@@ -9,6 +9,8 @@ mod claims;
 pub(super) mod common;
 mod disk_space;
 pub(super) mod event_loop;
+pub(super) mod executor;
+pub(super) mod leader_search;
 mod log_thread;
 mod mailbox;
 mod open_files;

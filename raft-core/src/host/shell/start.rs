@@ -1,16 +1,15 @@
 //! Starts a host from its builder's parts, and runs it to its end. Read this file from top to bottom:
 //!
 //! 1. [`start`] gives the host a thread, and waits for the first handles.
-//! 2. [`run`] reads the stores, and picks the runtime.
+//! 2. [`run`] picks the runtime, and reads the stores.
 //! 3. [`serve`] runs the event loop there, and tells the caller.
 //! 4. Before that, [`assemble`] starts the transport and the threads, and makes the event loop.
 //! 5. [`Ended::join`] waits for the threads, and reports that the host has stopped or did not start.
 
 use std::sync::{Arc, Mutex, RwLock};
-use std::time::Duration;
 use std::{io, thread};
 
-use tokio::runtime::{self, Handle};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tracing::Instrument;
 
@@ -19,6 +18,7 @@ use super::callers::Callers;
 use super::common::Common;
 use super::disk_space::DiskSpace;
 use super::event_loop::{Calls, EventLoop};
+use super::executor::{Executor, RUNTIME_END_MAX};
 use super::log_thread::Log;
 use super::pool::{Pool, PoolSize};
 use super::sources::Sources;
@@ -55,6 +55,8 @@ pub(in crate::host) struct Launch {
     pub(in crate::host) identity: HostIdentity,
     pub(in crate::host) config: Config,
     pub(in crate::host) transport: Arc<dyn Transport>,
+    /// The inbox of the transport, if that is started already.
+    pub(in crate::host) inbox: Option<(Inbox, InboxReceiver)>,
     pub(in crate::host) contents: Contents,
 }
 
@@ -85,8 +87,6 @@ pub(in crate::host) struct Started {
 /// Returns the first handles to the caller of [`start`], or the error.
 type Caller = oneshot::Sender<Result<Started, StartError>>;
 
-/// The time that the host's own runtime waits for remaining tasks of the transport after everything has stopped.
-const RUNTIME_END_MAX: Duration = Duration::from_secs(5);
 const READERS: PoolSize = PoolSize::fixed(4);
 const APPLIERS: PoolSize = PoolSize::elastic(64);
 const SNAPSHOT_THREADS: PoolSize = PoolSize::elastic(2);
@@ -97,40 +97,53 @@ const CHORE_THREADS: PoolSize = PoolSize::elastic(4);
 pub(in crate::host) async fn start(
     node: NodeId,
     runtime: Option<Handle>,
-    load: impl FnOnce() -> Result<Launch, StartError> + Send + 'static,
+    load: impl FnOnce(&Executor) -> Result<Launch, StartError> + Send + 'static,
 ) -> Result<Started, StartError> {
     let (caller, outcome) = oneshot::channel();
     // This thread ends last, after it has joined the others, so no thread can join it.
     thread::Builder::new()
         .name(format!("raft-{node}"))
-        .spawn(move || match load() {
-            Ok(launch) => run(launch, runtime, caller),
-            Err(error) => refuse(caller, error),
-        })
+        .spawn(move || run(runtime, load, caller))
         .map_err(StartError::Thread)?;
     outcome.await.unwrap_or(Err(StartError::Panicked))
 }
 
 /// Runs the host to its end. Blocks.
-fn run(launch: Launch, runtime: Option<Handle>, caller: Caller) {
-    if let Some(runtime) = runtime {
-        runtime.spawn(async move {
-            let ended = serve(launch, None, Timer::of_runtime, caller).await;
-            // If the runtime ends first, the threads end by themselves.
-            let _ = tokio::task::spawn_blocking(|| ended.join()).await;
-        });
-        return;
+fn run(
+    runtime: Option<Handle>,
+    load: impl FnOnce(&Executor) -> Result<Launch, StartError>,
+    caller: Caller,
+) {
+    let executor = match Executor::new(runtime) {
+        Ok(executor) => executor,
+        Err(error) => {
+            drop(load);
+            return refuse(caller, error);
+        }
+    };
+    match load(&executor) {
+        Ok(launch) => run_on(executor, launch, caller),
+        Err(error) => {
+            executor.shut_down();
+            refuse(caller, error);
+        }
     }
-    match runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(own) => {
+}
+
+fn run_on(executor: Executor, launch: Launch, caller: Caller) {
+    match executor {
+        Executor::Given(runtime) => {
+            runtime.spawn(async move {
+                let ended = serve(launch, None, Timer::of_runtime, caller).await;
+                // If the runtime ends first, the threads end by themselves.
+                let _ = tokio::task::spawn_blocking(|| ended.join()).await;
+            });
+        }
+        Executor::Own(own) => {
             let own = SharedRuntime::new(own);
             let loan = launch.config.blocking_sync_timeout.map(|it| own.loan(it));
             let host = serve(launch, loan, Timer::of_system, caller);
             own.run(host, RUNTIME_END_MAX).join();
-        }
-        Err(error) => {
-            drop(launch);
-            refuse(caller, StartError::Thread(error));
         }
     }
 }
@@ -182,13 +195,16 @@ async fn serve(
 /// Starts the transport and the threads, and makes the first handles and the event loop. Called on the runtime that will run
 /// the event loop.
 fn assemble(
-    launch: Launch,
+    mut launch: Launch,
     loan: Option<RuntimeLoan>,
     timer: Timer,
     threads: &Threads,
     reports: mpsc::UnboundedReceiver<Report>,
 ) -> Result<(Started, EventLoop), StartError> {
-    let (inbox, inbound) = start_transport(&launch)?;
+    let (inbox, inbound) = match launch.inbox.take() {
+        Some(started) => started,
+        None => start_transport(&launch)?,
+    };
     let clock = Clock::start_for_reads(timer.is_of_system());
     let (common, transport) = (common(&launch), launch.transport);
     let (pools, disk) =

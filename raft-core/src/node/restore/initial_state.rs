@@ -14,7 +14,8 @@ use std::sync::Arc;
 use super::checking::{next_piece, take_all};
 use super::identifiers::check_index;
 use crate::checkpoint::store::NodeSnapshots;
-use crate::id::{ChainLink, LogId, LogIndex, Term};
+use crate::hard_state::Identity;
+use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::node::backup::BackupMeta;
 use crate::node::error::StartError;
@@ -26,24 +27,45 @@ use crate::store::{LogStore, StoreError};
 const PIECE_BYTES: usize = 64 << 10;
 
 /// The bytes that a state machine has written, with their description.
-pub(crate) struct InitialState {
+pub(crate) struct InitialState<'a> {
     pub(crate) meta: BackupMeta,
-    pub(crate) data: Box<dyn Read + Send>,
+    data: Box<dyn Read + Send>,
+    find_leader: Option<FindLeader<'a>>,
 }
 
-impl InitialState {
-    /// Stores the state as the first snapshot of empty stores. Returns the snapshot's description.
+/// Returns the leader of the group, if the node with this identity and this store hears one. Blocks.
+type FindLeader<'a> =
+    Box<dyn FnOnce(Identity, Arc<NodeSnapshots>) -> Result<Option<NodeId>, StartError> + Send + 'a>;
+
+impl<'a> InitialState<'a> {
+    pub(crate) fn new(meta: BackupMeta, data: Box<dyn Read + Send>) -> Self {
+        Self {
+            meta,
+            data,
+            find_leader: None,
+        }
+    }
+
+    /// The same state, which is not stored if the group has a leader already.
+    pub(crate) fn unless_led(mut self, find_leader: FindLeader<'a>) -> Self {
+        self.find_leader = Some(find_leader);
+        self
+    }
+
+    /// Stores the state as the first snapshot of empty stores. Returns the snapshot's description, or `None` if the
+    /// group has a leader, which will send its own state.
     ///
     /// Its checksum is part of the identity of the snapshot's last entry. So founding members with
     /// different states notice this as soon as one of them leads. If `check` or the description refuses the
     /// state, the stores stay empty.
     pub(crate) fn found(
         mut self,
+        identity: Identity,
         membership: Membership,
         check: Option<&RestoreCheck>,
-        snapshots: &NodeSnapshots,
+        snapshots: &Arc<NodeSnapshots>,
         log: &mut dyn LogStore,
-    ) -> Result<SnapshotMeta, StartError> {
+    ) -> Result<Option<SnapshotMeta>, StartError> {
         // The log continues above the backup, so that no index in the state is handed out again.
         let index = self.meta.snapshot.id().index.max(LogIndex::FIRST);
         check_index(index).map_err(StartError::InitialState)?;
@@ -70,15 +92,29 @@ impl InitialState {
             sink.write_all(&piece).map_err(unwritable)?;
             Ok(piece)
         };
-        if let Err(error) = take_all(announced, check, next, StartError::UnreadableState) {
-            sink.discard();
-            return Err(error);
+        let verified = take_all(announced, check, next, StartError::UnreadableState);
+        // The search comes second, so that a rejected state leaves the transport unstarted.
+        let leader = verified.and_then(|()| match self.find_leader {
+            Some(find_leader) => find_leader(identity, Arc::clone(snapshots)),
+            None => Ok(None),
+        });
+        match leader {
+            Ok(None) => {}
+            Ok(Some(leader)) => {
+                sink.discard();
+                tracing::info!(%leader, "the group exists: the node gets its leader's state, not the initial state");
+                return Ok(None);
+            }
+            Err(error) => {
+                sink.discard();
+                return Err(error);
+            }
         }
         let meta = sink.finish()?;
         log.purge_prefix(first)?;
         log.sync()?;
         tracing::info!(%meta, was = %self.meta, "the group is bootstrapped with an initial state");
-        Ok(meta)
+        Ok(Some(meta))
     }
 }
 
@@ -91,7 +127,7 @@ fn unwritable(error: io::Error) -> StartError {
     error.into()
 }
 
-impl fmt::Debug for InitialState {
+impl fmt::Debug for InitialState<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("InitialState")
             .field("meta", &self.meta)

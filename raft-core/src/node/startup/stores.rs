@@ -109,7 +109,7 @@ pub(crate) fn recover(
     config: &Config,
     mut stores: Stores,
     machine: Box<dyn StateMachine>,
-    initial_state: Option<InitialState>,
+    initial_state: Option<InitialState<'_>>,
     is_hosted: bool,
 ) -> Result<Recovered, StartError> {
     MigrationMarker::check(stores.stable.as_ref())?;
@@ -132,8 +132,14 @@ pub(crate) fn recover(
     let former = FormerIncarnations::load(stable.as_ref())?;
     let joins_host = is_hosted && who.initial_membership.is_none();
     if contents.is_none() && damaged_before.is_none() && !joins_host {
-        let (machine, snapshots, log) = (machine.as_ref(), snapshots.as_ref(), log.as_mut());
-        let founded = bootstrap(who, identity.epoch, initial_state, machine, snapshots, log)?;
+        let founded = bootstrap(
+            who,
+            identity,
+            initial_state,
+            machine.as_ref(),
+            &snapshots,
+            log.as_mut(),
+        )?;
         list.extend(founded);
     }
     let purged = log.bounds()?.purged;
@@ -276,17 +282,17 @@ fn claim(
 }
 
 /// Makes the initial membership the first entry of an empty log, or, with an initial state, a snapshot of
-/// that entry. `epoch` is that of the stores, whatever the configuration says now.
+/// that entry. The epoch in `identity` counts, whatever the configuration says now.
 fn bootstrap(
     who: &Who,
-    epoch: RecoveryEpoch,
-    initial_state: Option<InitialState>,
+    identity: Identity,
+    initial_state: Option<InitialState<'_>>,
     machine: &dyn StateMachine,
-    snapshots: &NodeSnapshots,
+    snapshots: &Arc<NodeSnapshots>,
     log: &mut dyn LogStore,
 ) -> Result<Option<SnapshotMeta>, StartError> {
     // A group of a later epoch was recovered. Nodes join it, and never found it again.
-    let founds = epoch == RecoveryEpoch::default();
+    let founds = identity.epoch == RecoveryEpoch::default();
     let Some(membership) = who.initial_membership.clone().filter(|_| founds) else {
         tracing::warn!(
             node = %who.node,
@@ -296,8 +302,7 @@ fn bootstrap(
     };
     if let Some(state) = initial_state {
         let check = machine.restore_check();
-        let founded = state.found(membership, check.as_ref(), snapshots, log)?;
-        return Ok(Some(founded));
+        return state.found(identity, membership, check.as_ref(), snapshots, log);
     }
     tracing::info!(node = %who.node, %membership, "empty stores: bootstrapping with the initial membership");
     log.append(&[first_entry(membership)?])?;

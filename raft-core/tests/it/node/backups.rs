@@ -5,13 +5,14 @@
 use std::io::{self, Cursor, Write};
 
 use raft_core::change::MembershipChange;
-use raft_core::id::ClusterId;
+use raft_core::id::{ClusterId, LogIndex};
 use raft_core::node::{BackupMeta, Outcome, RestoreError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotSink, StoreError};
 use raft_test_support::{
-    Book, Cluster, ReplicaBuilder, assert_matches, assert_says, cluster_test, fails, found_if_new,
-    in_memory, known_leader, lines, on_snapshot_create, soon, succeeds, write_at_once,
+    Book, Cluster, Disk, ReplicaBuilder, assert_matches, assert_says, cluster_test, fails,
+    found_if_new, in_memory, known_leader, lines, on_snapshot_create, soon, succeeds,
+    write_at_once,
 };
 
 /// A backup of a group of three after `lines` lines.
@@ -90,6 +91,69 @@ async fn a_state_that_is_not_what_it_should_be_is_refused_and_leaves_the_stores_
     succeeds(node.found()).await;
     known_leader(&node).await;
     assert_eq!(book.lines(), lines(0..5));
+}
+
+/// With this description a log begins at index 1, as it did with every backup in release 0.1.1.
+fn at_first_index(meta: &BackupMeta) -> BackupMeta {
+    let mut meta = meta.clone();
+    meta.snapshot.header.last.id.index = LogIndex::FIRST;
+    meta
+}
+
+async fn replace_disk(cluster: &mut Cluster, id: u64, meta: &BackupMeta, bytes: &[u8]) {
+    cluster.stop_node(id).await;
+    cluster.disks.insert(id, Disk::default());
+    start_with_state(cluster, id, meta, bytes).await;
+}
+
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
+async fn an_empty_disk_heals_wherever_the_group_began_with_the_initial_state() {
+    let (meta, bytes) = backup_of(20).await;
+    for began in [at_first_index(&meta), meta.clone()] {
+        // A log that began at index 1 ends before the backup's index, or after it.
+        for count in [22, 60] {
+            let mut cluster = begun_with(&began, &bytes).await;
+            let leader = cluster.write_at_leader(20..count).await;
+            replace_disk(&mut cluster, leader, &meta, &bytes).await;
+            cluster.write_at_leader(count..count + 1).await;
+            cluster.all_reach(&lines(0..count + 1)).await;
+
+            // The quorum needs the healed node now.
+            let healed = cluster.node(leader);
+            let incarnation = healed.identity().incarnation;
+            let id = healed.id();
+            succeeds(healed.wait_for(move |it| it.raft.membership.admits(id, incarnation))).await;
+            cluster.write_at_leader(count + 1..count + 2).await;
+            cluster.stop_node(cluster.other_than(leader)).await;
+            cluster.write_at_leader(count + 2..count + 3).await;
+        }
+    }
+}
+
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
+async fn the_empty_disk_of_the_only_initial_member_heals_despite_its_initial_state() {
+    let (meta, bytes) = backup_of(20).await;
+    let mut cluster = Cluster::unstarted(1);
+    start_with_state(&mut cluster, 1, &at_first_index(&meta), &bytes).await;
+    found_if_new(cluster.node(1)).await;
+    for id in [2, 3] {
+        cluster.join(id).await;
+        let change = MembershipChange::new().add_voter(id, format!("memory:{id}"));
+        succeeds(cluster.node(1).change_membership(change)).await;
+    }
+    cluster.write_at_leader(20..22).await;
+    replace_disk(&mut cluster, 1, &meta, &bytes).await;
+    cluster.all_reach(&lines(0..22)).await;
+}
+
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
+async fn a_survivor_without_a_quorum_keeps_no_node_from_storing_the_initial_state() {
+    let (meta, bytes) = backup_of(5).await;
+    let mut cluster = Cluster::stopped(3).await;
+    cluster.start_node(3).await;
+    cluster.disks.insert(1, Disk::default());
+    start_with_state(&mut cluster, 1, &meta, &bytes).await;
+    assert_eq!(cluster.book(1).lines(), lines(0..5));
 }
 
 /// Another backup would not help.

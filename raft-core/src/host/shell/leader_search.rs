@@ -1,0 +1,126 @@
+//! Finds out whether the group of a node with empty stores has a leader, before the node stores an initial state.
+//!
+//! The stored state counts as committed at the backup's index, and no store can take that back. But release 0.1.1 began a
+//! group's log at index 1, so such a group has a different entry at that index, or none yet.
+//!
+//! Only a leader counts. The survivor of a group without a quorum must not keep its successor from being bootstrapped.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+use tracing::Instrument;
+
+use super::executor::Executor;
+use crate::config::Config;
+use crate::hard_state::Identity;
+use crate::id::{LogIndex, NodeId, Term};
+use crate::membership::Peer;
+use crate::message::{Body, Message, ReadId};
+use crate::node::StartError;
+use crate::node::check_config::inbox_bytes_max;
+use crate::store::SnapshotStore;
+use crate::store::rng::entropy;
+use crate::transport::{Inbound, Inbox, InboxReceiver, Transport};
+
+/// The wait for any member of an existing group. It covers several of a leader's attempts to reconnect.
+const MEMBER_WAIT: Duration = Duration::from_secs(2);
+/// The additional wait for a leader once a member was heard, in election timeouts. This node may have been the leader.
+const ELECTION_WAIT: u32 = 10;
+/// The pause between two questions to a member, which may be lost.
+const ASK_EVERY: Duration = Duration::from_millis(250);
+
+pub(in crate::host) struct LeaderSearch {
+    pub(in crate::host) transport: Arc<dyn Transport>,
+    pub(in crate::host) config: Config,
+    /// The initial members.
+    pub(in crate::host) members: Vec<Peer>,
+}
+
+/// The outcome of a search. The transport keeps running, because it can be started only once.
+pub(in crate::host) struct Searched {
+    pub(in crate::host) leader: Option<NodeId>,
+    pub(in crate::host) inbox: (Inbox, InboxReceiver),
+}
+
+impl LeaderSearch {
+    /// Starts the transport, and listens for a leader. Blocks.
+    pub(in crate::host) fn run(
+        self,
+        executor: &Executor,
+        identity: Identity,
+        snapshots: Arc<dyn SnapshotStore>,
+    ) -> Result<Searched, StartError> {
+        let (inbox, mut inbound) = Inbox::new(inbox_bytes_max(&self.config), snapshots);
+        // Rejects every snapshot until the event loop publishes the real term, because the stores are still being prepared.
+        inbox.set_term_and_commit(Term::new(u64::MAX), LogIndex::ZERO);
+        let search = async move {
+            let started = self.transport.start(identity, inbox.clone());
+            started.map_err(|source| StartError::Transport {
+                address: self.transport.local_address(),
+                source,
+            })?;
+            let leader = self.listen(identity, &inbox, &mut inbound).await;
+            let inbox = (inbox, inbound);
+            Ok(Searched { leader, inbox })
+        };
+        let span = tracing::info_span!("raft", node = %identity.node, group = %identity.group);
+        executor.complete(search.instrument(span))?
+    }
+
+    async fn listen(
+        &self,
+        identity: Identity,
+        inbox: &Inbox,
+        inbound: &mut InboxReceiver,
+    ) -> Option<NodeId> {
+        let began = Instant::now();
+        let mut wait = MEMBER_WAIT;
+        let mut ask_at = began;
+        let mut addresses = BTreeMap::new();
+        let mut leader = None;
+        while leader.is_none() && began.elapsed() < wait {
+            if ask_at <= Instant::now() {
+                self.ask_members(identity);
+                ask_at = Instant::now() + ASK_EVERY;
+            }
+            match timeout_at(ask_at, inbound.control.recv()).await {
+                Ok(Some(Inbound::Message(message, _))) if message.founding.is_some() => {
+                    wait = MEMBER_WAIT + ELECTION_WAIT * self.config.election_timeout;
+                    leader = matches!(message.body, Body::Heartbeat { .. }).then_some(message.from);
+                }
+                Ok(Some(Inbound::AddressStated { node, address })) => {
+                    addresses.insert(node, address);
+                }
+                // Messages may be lost, and the transport repeats its other notices.
+                Ok(_) | Err(_) => {}
+            }
+        }
+        // A connection states its address only once.
+        for (node, address) in addresses {
+            inbox.address_stated(node, address);
+        }
+        leader
+    }
+
+    /// Every node rejects a read of term zero, and its answer shows whether it has data of a group.
+    fn ask_members(&self, identity: Identity) {
+        for member in self.members.iter().filter(|it| it.id != identity.node) {
+            let question = Message {
+                group: identity.group,
+                from: identity.node,
+                incarnation: identity.incarnation,
+                founding: None,
+                to: member.id,
+                term: Term::ZERO,
+                body: Body::ReadIndex {
+                    read: ReadId(entropy()),
+                    lease: false,
+                    time_within: None,
+                },
+            };
+            self.transport.send(member, question);
+        }
+    }
+}
