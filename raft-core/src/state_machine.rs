@@ -1,4 +1,14 @@
-//! The contract of the state machine: the one trait that a user implements.
+//! The contract of the state machine. Implement one of these traits:
+//!
+//! | for | implement |
+//! |---|---|
+//! | a service with its state in memory; begin here | `Replicated`, of the crate `raft-service` |
+//! | a state in memory, with a snapshot format of your own | [`TypedStateMachine`](crate::typed::TypedStateMachine) |
+//! | a state in a database | [`DurableStateMachine`](crate::typed::DurableStateMachine) |
+//! | commands as bytes, or a wrapper around a machine | [`StateMachine`] |
+//! | commands as bytes, and sessions in a database | that, and [`DurableSessions`](crate::sessions::DurableSessions) |
+//!
+//! A node runs each of them as a [`StateMachine`], so the rules of that trait hold for all.
 
 mod replay;
 mod view;
@@ -31,6 +41,9 @@ pub use self::view::{SnapshotView, StateMachineError};
 /// the commands after its snapshot again when it starts. So `apply` is the wrong place for an effect that must
 /// happen once, such as an email or a payment. Let the proposer cause it when it has the response, or a
 /// process that reads the machine's state.
+///
+/// **Wrappers.** A machine that wraps a different one should forward every method, because a default hides what the inner
+/// machine does. A method that a later release adds has a default with which an existing wrapper stays correct.
 #[doc(alias("FSM", "RaftStateMachine", "IStateMachine"))]
 pub trait StateMachine: Send + 'static {
     /// Applies commands in log order and returns one response for each.
@@ -103,7 +116,7 @@ pub trait StateMachine: Send + 'static {
     /// initial state of a new group is checked before it is stored; if the check fails, the group is not
     /// bootstrapped. Bytes that pass and still cannot be restored stop every member, or fail every start.
     ///
-    /// Called once, when the node starts.
+    /// Called when the node starts, and by the default of [`StateMachine::upgrade_first_format`].
     fn restore_check(&self) -> Option<RestoreCheck> {
         None
     }
@@ -118,12 +131,15 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Converts a command from an entry of format 1, which only the first release wrote, before it is
-    /// [applied](StateMachine::apply). By default the command stays as it is.
+    /// [applied](StateMachine::apply). The result must depend on the command alone.
     ///
-    /// [`Sessions`](crate::sessions::Sessions) converts its own commands here, so a machine that wraps
-    /// `Sessions` must pass the call on. The result must depend on the command alone.
+    /// [`Sessions`](crate::sessions::Sessions) converts its own commands here. The default does the same for a wrapper
+    /// that returns the [check](StateMachine::restore_check) of `Sessions`, and otherwise leaves the command as it is.
     fn upgrade_first_format(&self, command: Bytes) -> Bytes {
-        command
+        match self.restore_check() {
+            Some(check) => (check.upgrade_first_format)(command),
+            None => command,
+        }
     }
 
     /// The last command whose effect is durable, for a machine that keeps its state on disk; `None` for a
@@ -179,6 +195,8 @@ pub struct RestoreCheck {
     rewrite_head: RewriteHead,
     /// Set if the machine has sessions. It travels here because every wrapper passes this check on.
     pub(crate) replay: Option<BeginReplay>,
+    /// The machine's [`StateMachine::upgrade_first_format`], for a wrapper that is older than that method.
+    pub(crate) upgrade_first_format: fn(Bytes) -> Bytes,
 }
 
 type RewriteHead = fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>;
@@ -221,6 +239,7 @@ impl RestoreCheck {
             check: Arc::new(check),
             rewrite_head: |_| Ok(Vec::new()),
             replay: None,
+            upgrade_first_format: |command| command,
         }
     }
 

@@ -53,6 +53,8 @@ struct Running {
     queues: BTreeMap<(NodeId, Lane), Arc<Queue>>,
     /// The lanes of a host.
     routes: Routes,
+    /// Whether [`Transport::set_members`] was called. A wrapper that is older than that method does not forward it.
+    knows_members: bool,
 }
 
 impl StreamTransport {
@@ -130,6 +132,7 @@ impl StreamTransport {
             context,
             queues: BTreeMap::new(),
             routes: Routes::default(),
+            knows_members: false,
         });
         Ok(())
     }
@@ -187,7 +190,8 @@ impl Transport for StreamTransport {
     }
 
     fn set_members(&self, members: &[Peer]) {
-        if let State::Running(running) = &*self.state() {
+        if let State::Running(running) = &mut *self.state() {
+            running.knows_members = true;
             running.context.contacts.set_members(members);
         }
     }
@@ -304,9 +308,14 @@ impl Running {
             context,
             queues,
             routes,
+            knows_members,
         } = self;
         if context.is_host {
             return routes.with_queue(context, (to, group), lane, put);
+        }
+        if !*knows_members && !to.address.is_empty() {
+            // Otherwise a copy that dials first would pass for the member, and the member be rejected.
+            context.contacts.of(to.id).set_recorded(&to.address);
         }
         let address = context.address_of(to)?;
         let queue = queues.entry((to.id, lane)).or_insert_with(|| {

@@ -168,6 +168,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
             }
         });
         check.replay = Some(super::replay::begin);
+        check.upgrade_first_format = upgrade_first_format;
         Some(check.rewriting_head(saved::without_client_sessions))
     }
 
@@ -188,7 +189,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     }
 
     fn upgrade_first_format(&self, command: Bytes) -> Bytes {
-        Request::decode_first_format(command).encode()
+        upgrade_first_format(command)
     }
 
     fn last_applied(&self) -> Option<LogId> {
@@ -215,6 +216,10 @@ impl<M: fmt::Debug> fmt::Debug for Sessions<M> {
             .field("sessions", &self.table.len())
             .finish_non_exhaustive()
     }
+}
+
+fn upgrade_first_format(command: Bytes) -> Bytes {
+    Request::decode_first_format(command).encode()
 }
 
 fn apply_in_memory<M: StateMachine>(

@@ -89,10 +89,7 @@ impl Contacts {
         }
         for ((id, _), contact) in peers.iter() {
             let address = members.get(id).copied().unwrap_or_default();
-            contact.known.send_modify(|known| {
-                known.is_accepted &= known.recorded == address;
-                address.clone_into(&mut known.recorded);
-            });
+            contact.set_recorded(address);
         }
     }
 
@@ -161,6 +158,18 @@ impl Contacts {
 }
 
 impl Contact {
+    /// Records the peer's address in the membership, which is empty if it is not a member.
+    pub(crate) fn set_recorded(&self, address: &str) {
+        self.known.send_if_modified(|known| {
+            let is_new = known.recorded != address;
+            if is_new {
+                known.is_accepted = false;
+                address.clone_into(&mut known.recorded);
+            }
+            is_new
+        });
+    }
+
     /// The address to try if `address` fails, if there is one.
     pub(crate) fn other_than(&self, address: &str) -> Option<String> {
         self.known.borrow().other_than(address).map(str::to_owned)

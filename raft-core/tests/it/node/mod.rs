@@ -41,3 +41,4 @@ mod threads;
 mod typed;
 mod versions;
 mod waits;
+mod wrappers;

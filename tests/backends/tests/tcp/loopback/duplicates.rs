@@ -66,3 +66,15 @@ async fn a_member_whose_address_a_different_node_has_taken_has_moved() {
     two.transport.set_members(&[former]);
     moved.reaches(&mut two, 7).await;
 }
+
+#[tokio::test]
+async fn a_copy_is_rejected_behind_a_wrapper_that_does_not_forward_the_members() {
+    let mut member = stating("member:1");
+    let copy = stating("copy:1");
+    let mut two = End::start(2);
+    two.reaches(&mut member, 6).await;
+    copy.beat(&two.peer(), 7);
+    duplicate(&mut two).await;
+    copy.is_rejected(RefusalReason::DuplicateNode).await;
+    member.reaches(&mut two, 8).await;
+}
