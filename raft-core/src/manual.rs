@@ -46,3 +46,9 @@ pub mod your_first_service {}
 
 /// How to choose, write and test a store or a transport: see `docs/backends.md`.
 pub mod your_own_backend {}
+
+// In its errors, rustc calls a trait by the alphabetically first name that no other item has. That would be the former
+// name `typed::Machine` for `TypedStateMachine`, so a second item gets it here, where no glob import meets it.
+// `scripts/check-diagnostics.sh` checks the effect.
+#[doc(hidden)]
+pub use self::upgrades as Machine;

@@ -24,6 +24,9 @@ use crate::transport::Transport;
 /// Implement it for a machine of your own that wraps one of these, for instance to count commands. The
 /// implementation promises that the inner machine gets the commands unchanged, and that its responses are
 /// returned unchanged.
+#[diagnostic::on_unimplemented(
+    note = "if `{Self}` is a `TypedStateMachine`, wrap it in `TypedAdapter`: its node is a `TypedNode<TypedAdapter<{Self}>>`"
+)]
 pub trait TypedCommands: StateMachine {
     /// The type of the commands.
     type Command: Serialize + DeserializeOwned;
