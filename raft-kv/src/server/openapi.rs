@@ -7,8 +7,7 @@ pub(super) async fn document() -> Json<Value> {
     let parsed = |text| serde_json::from_str(text).expect("a test parses both documents");
     let mut document: Value = parsed(raft_admin::server::OPENAPI);
     if let Some(Value::Object(paths)) = document.get_mut("paths") {
-        let mounted =
-            |(path, item): (String, _)| (format!("/raft{}", path.trim_end_matches('/')), item);
+        let mounted = |(path, item): (String, _)| (format!("/raft{path}"), item);
         *paths = std::mem::take(paths).into_iter().map(mounted).collect();
     }
     merge(&mut document, parsed(include_str!("openapi.json")));

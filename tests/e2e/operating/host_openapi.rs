@@ -71,7 +71,7 @@ async fn ask(url: &str, (method, path): (&str, &str), body: &str) -> Value {
 fn operations(document: &Value) -> Vec<(String, String, &Value)> {
     let paths = document["paths"].as_object().unwrap().iter();
     let each = paths.flat_map(|(path, item)| {
-        let path = format!("/raft{}", path.trim_end_matches('/'));
+        let path = format!("/raft{path}");
         let methods = item.as_object().unwrap().iter();
         methods.map(move |(method, it)| (method.to_uppercase(), path.clone(), it))
     });
@@ -91,7 +91,9 @@ async fn the_document_has_the_routes_and_permissions_of_a_host() {
         assert_eq!(names_group, path.contains("{group}"), "{path}");
         (&**method, &**path, it["x-permission"].as_str().unwrap())
     });
-    let described = BTreeSet::from_iter(described);
+    let mut described = BTreeSet::from_iter(described);
+    // No path of the document can name the mount point.
+    described.insert(("GET", "/raft", "none"));
 
     let url_of = |path: &str| {
         // The other routes need a running replica.

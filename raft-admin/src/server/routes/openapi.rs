@@ -4,13 +4,14 @@ use axum::Json;
 use serde_json::{Map, Value, json};
 
 /// The OpenAPI 3.1 document of the admin API, as JSON. Its paths are relative to the place where the API is mounted.
+///
+/// That place itself redirects to the web UI. It is not listed, because a path cannot be empty, and `/` is a different URL.
 pub const OPENAPI: &str = include_str!("openapi.json");
 
 /// The paths and components that only a host has.
 const OF_HOST: &str = include_str!("openapi-host.json");
 /// The paths that a host serves both for itself and for each group.
-const OF_BOTH: [&str; 7] = [
-    "/",
+const OF_BOTH: [&str; 6] = [
     "/page",
     "/page.css",
     "/page.js",
@@ -25,7 +26,7 @@ pub(super) async fn of_host() -> Json<Value> {
     let (mut document, host): (Value, Value) = (parsed(OPENAPI), parsed(OF_HOST));
     if let Some(Value::Object(paths)) = document.get_mut("paths") {
         for (path, item) in std::mem::take(paths) {
-            let below = format!("/groups/{{group}}{}", path.trim_end_matches('/'));
+            let below = format!("/groups/{{group}}{path}");
             paths.insert(below, for_group(item.clone()));
             if OF_BOTH.contains(&path.as_str()) {
                 paths.insert(path, item);
