@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages platforms versions rolling s3 complete loom seeds mutations coverage simulation fuzz)
+steps=(advisories peers packages image diagnostics platforms versions rolling s3 complete loom seeds mutations coverage simulation fuzz)
 
 usage() {
   cat <<'END'
@@ -14,6 +14,8 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   advisories   known vulnerabilities and withdrawn versions of dependencies
   peers        the benchmark of other Raft libraries compiles
   packages     the crates can be packaged, and used outside the checkout
+  image        the Dockerfile's build command works on the files that Docker gets
+  diagnostics  the compiler's errors name the traits of the manual
   platforms    the minimum Rust version, macOS and Windows
   versions     the lone nodes and the hosts of each release are upgraded one at a time
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
@@ -44,6 +46,14 @@ step_peers() {
 step_packages() {
   scripts/check-packages.sh
   run_tests --run-ignored all -E 'test(the_guide_builds_and_runs_a_service_outside_the_checkout)'
+}
+
+step_image() {
+  scripts/check-image.sh --build
+}
+
+step_diagnostics() {
+  scripts/check-diagnostics.sh
 }
 
 step_platforms() {

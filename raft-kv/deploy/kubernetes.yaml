@@ -1,4 +1,4 @@
-# Three nodes, each on a machine of its own if there are as many:
+# Three nodes, each in a zone and on a machine of its own if there are as many:
 #   kv certs --cluster orders --node 1,2,3 --operator ann --directory certs
 #   kubectl create secret generic kv-certs $(ls certs/authority.pem certs/node-* | sed 's/^/--from-file=/')
 #   kubectl apply -f raft-kv/deploy/kubernetes.yaml
@@ -13,6 +13,15 @@ spec:
   selector: { app: kv }
   ports:
     - { name: raft, port: 7001 }
+    - { name: http, port: 8001 }
+---
+# For clients: only the pods that are ready.
+apiVersion: v1
+kind: Service
+metadata: { name: kv-client }
+spec:
+  selector: { app: kv }
+  ports:
     - { name: http, port: 8001 }
 ---
 apiVersion: policy/v1
@@ -35,6 +44,11 @@ spec:
     spec:
       terminationGracePeriodSeconds: 30
       securityContext: { fsGroup: 1000 }
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule enforces it, but starts no pod on machines without a zone.
+          labelSelector: { matchLabels: { app: kv } }
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -56,10 +70,13 @@ spec:
           ports:
             - { name: raft, containerPort: 7001 }
             - { name: http, containerPort: 8001 }
-          readinessProbe: { httpGet: { path: /raft/readyz, port: http, scheme: HTTPS } }
+          # The whole state is in memory, so raise the request as it grows. A CPU limit would delay heartbeats.
+          resources: { requests: { cpu: 500m, memory: 512Mi } }
+          # /raft/readyz waits up to 3 s for a quorum, and the default timeout is 1 s.
+          readinessProbe: { httpGet: { path: /raft/readyz, port: http, scheme: HTTPS }, timeoutSeconds: 5 }
           # A node answers when it has verified its log, which takes long if the log is large.
-          startupProbe: { httpGet: { path: /raft/healthz, port: http, scheme: HTTPS }, failureThreshold: 360 }
-          livenessProbe: { httpGet: { path: /raft/healthz, port: http, scheme: HTTPS } }
+          startupProbe: { httpGet: { path: /raft/healthz, port: http, scheme: HTTPS }, timeoutSeconds: 5, failureThreshold: 360 }
+          livenessProbe: { httpGet: { path: /raft/healthz, port: http, scheme: HTTPS }, timeoutSeconds: 5 }
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: certs, mountPath: /certs, readOnly: true }

@@ -12,6 +12,7 @@ const SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../raft-kv/deploy/start-node.sh"
 );
+const KUBERNETES: &str = include_str!("../../raft-kv/deploy/kubernetes.yaml");
 /// Addresses of this machine that no other test uses, so that all nodes can have the same ports.
 const NODES: [&str; 3] = ["127.0.71.1", "127.0.71.2", "127.0.71.3"];
 const FOURTH: &str = "127.0.71.4";
@@ -123,11 +124,10 @@ fn names_after<'a>(file: &'a str, word: &str) -> Vec<&'a str> {
 
 #[test]
 fn the_files_name_the_nodes_as_their_containers_are_named() {
-    let kubernetes = include_str!("../../raft-kv/deploy/kubernetes.yaml");
-    assert!(kubernetes.contains("replicas: 3") && kubernetes.contains("serviceName: kv"));
-    assert!(kubernetes.contains("imagePullPolicy: IfNotPresent"));
+    assert!(KUBERNETES.contains("replicas: 3") && KUBERNETES.contains("serviceName: kv"));
+    assert!(KUBERNETES.contains("imagePullPolicy: IfNotPresent"));
     let pods = (0..3).map(|at| format!("kv-{at}.kv"));
-    let listed = names_after(kubernetes, "name: NODES, value: ");
+    let listed = names_after(KUBERNETES, "name: NODES, value: ");
     assert_eq!(listed, pods.collect::<Vec<_>>());
     let compose = include_str!("../../raft-kv/deploy/compose.yaml");
     let hosts = compose
@@ -135,4 +135,38 @@ fn the_files_name_the_nodes_as_their_containers_are_named() {
         .filter_map(|line| line.split_once("hostname: "));
     let hosts: Vec<&str> = hosts.map(|(_, host)| host).collect();
     assert_eq!(names_after(compose, "NODES: "), hosts);
+}
+
+fn number_after(text: &str, words: &str) -> u64 {
+    let (_, after) = text.split_once(words).expect(words);
+    after.split([' ', ',']).next().unwrap().parse().unwrap()
+}
+
+#[test]
+fn kubernetes_waits_longer_for_a_probe_than_the_node_does() {
+    let manual = include_str!("../../docs/http-api.md");
+    let node_waits = number_after(manual, "A linearizable read succeeds within ");
+    for probe in ["readinessProbe", "startupProbe", "livenessProbe"] {
+        let line = KUBERNETES.lines().find(|line| line.contains(probe));
+        assert!(
+            number_after(line.unwrap(), "timeoutSeconds: ") > node_waits,
+            "{probe}"
+        );
+    }
+}
+
+#[test]
+fn kubernetes_gives_clients_only_ready_pods() {
+    let mut services = KUBERNETES
+        .split("---")
+        .filter(|it| it.contains("kind: Service"));
+    assert!(services.any(|it| !it.contains("publishNotReadyAddresses")));
+}
+
+#[test]
+fn the_systemd_unit_may_write_to_the_backup_directory_of_the_manual() {
+    let manual = include_str!("../../docs/backup-and-recovery.md");
+    let directory = names_after(manual, "[backup]\ndirectory = ")[0].trim_matches('"');
+    let unit = include_str!("../../raft-kv/deploy/kv.service");
+    assert_eq!(names_after(unit, "\nReadWritePaths=-"), [directory]);
 }
