@@ -53,6 +53,11 @@ impl Failure {
         }
         Self::new(text)
     }
+
+    /// The part of [`OrFail::or_fail`] that need not be compiled for each call.
+    fn of_attempt(attempt: &str, error: &dyn Error) -> Self {
+        Self::new(format!("{attempt}: {}", Self::of(error)))
+    }
 }
 
 /// A `main` that returns the failure prints this.
@@ -64,7 +69,7 @@ impl fmt::Debug for Failure {
 
 impl<T, E: Error> OrFail<T> for Result<T, E> {
     fn or_fail(self, attempt: impl FnOnce() -> String) -> Result<T, Failure> {
-        self.map_err(|error| Failure::new(format!("{}: {}", attempt(), Failure::of(&error))))
+        self.map_err(|error| Failure::of_attempt(&attempt(), &error))
     }
 }
 

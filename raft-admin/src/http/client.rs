@@ -17,7 +17,7 @@ use axum::http::Version;
 use axum::http::header::HOST;
 use axum::http::uri::{PathAndQuery, Scheme, Uri};
 use axum::response::Response;
-use hyper::body::Body as _;
+use hyper::body::{Body as _, Incoming};
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use raft_core::id::ClusterId;
@@ -40,6 +40,13 @@ struct Pool {
     client: Client<Connector, Body>,
     /// The time for which an idle connection is used again.
     reuse: Duration,
+}
+
+impl Pool {
+    /// Not `async`, because each crate that awaits such a function compiles its body, and with it Hyper's client.
+    fn send(&self, request: Request) -> legacy::ResponseFuture {
+        self.client.request(request)
+    }
 }
 
 /// The scheme, the host and the port of a server, and the chosen address of the host.
@@ -160,7 +167,7 @@ impl HttpClient {
         answer.map_err(|error| RequestError::of(&url, &error))
     }
 
-    /// Sends the request through this pool, or a new one. Keeps the pool for later requests if there is an answer.
+    /// Sends the request through this pool, or a new one.
     async fn exchange(
         &self,
         origin: &Origin,
@@ -168,7 +175,17 @@ impl HttpClient {
         request: Request,
     ) -> Result<Response, legacy::Error> {
         let pool = pool.unwrap_or_else(|| self.new_pool(origin, REUSE_MAX));
-        let answer = pool.client.request(request).await;
+        let answer = pool.send(request).await;
+        self.update_pool(origin, pool, answer)
+    }
+
+    /// Keeps the pool for later requests if there is an answer, and forgets it otherwise.
+    fn update_pool(
+        &self,
+        origin: &Origin,
+        pool: Pool,
+        answer: Result<Response<Incoming>, legacy::Error>,
+    ) -> Result<Response, legacy::Error> {
         let answer = answer.inspect_err(|_| drop(self.pools().remove(origin)))?;
         let reuse = kept_by_server(&answer).map_or(REUSE_MAX, |kept| REUSE_MAX.min(kept / 2));
         let mut pools = self.pools();

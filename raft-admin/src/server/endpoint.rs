@@ -1,14 +1,16 @@
 //! The part of the admin API that exists once in a process, whether that runs a lone node or a host.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, REFERER};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
+use futures_util::future::BoxFuture;
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::store::StoreError;
 use raft_transport_stream::tls::Credentials;
@@ -168,7 +170,9 @@ impl Endpoint {
     pub(super) async fn pass_on(&self, request: Request) -> Result<Response, Problem> {
         let url = request.uri().to_string();
         let api = url.rsplit_once('/').map_or(url.as_str(), |(api, _)| api);
-        self.relay(api, self.in_own_name(request)).await
+        // Boxed for the same reason as `exchange`.
+        let relayed: BoxFuture<'_, _> = Box::pin(self.relay(api, self.in_own_name(request)));
+        relayed.await
     }
 
     /// Sends a request as it is, and waits as long as the admin API at the URL `api` is not frozen.
@@ -214,13 +218,30 @@ impl Endpoint {
         within: Duration,
     ) -> Result<T, String> {
         let url = format!("{node}{path}");
-        let exchange = async {
-            let body = serde_json::to_vec(body).map_err(|error| error.to_string())?;
-            let request = Request::builder().method(method).uri(&url);
+        let body = serde_json::to_vec(body).map_err(|error| error.to_string())?;
+        let exchange = self.exchange(method, &url, node.address, body);
+        let Ok(answer) = timeout(within, exchange).await else {
+            return Err(format!("{url} has not answered within {within:?}"));
+        };
+        serde_json::from_slice(&answer?).map_err(|error| format!("{url}: {error}"))
+    }
+
+    /// Sends a JSON body, and returns the body of a successful answer.
+    ///
+    /// The future is boxed, because the compiler would prove again for each route and task that all of it is `Send`.
+    fn exchange<'a>(
+        &'a self,
+        method: Method,
+        url: &'a str,
+        address: Option<SocketAddr>,
+        body: Vec<u8>,
+    ) -> BoxFuture<'a, Result<Bytes, String>> {
+        Box::pin(async move {
+            let request = Request::builder().method(method).uri(url);
             let request = request.header(CONTENT_TYPE, "application/json");
             let request = request.body(Body::from(body));
             let mut request = request.map_err(|error| format!("{url}: {error}"))?;
-            if let Some(address) = node.address {
+            if let Some(address) = address {
                 request.extensions_mut().insert(ConnectTo(address));
             }
             let answer = self
@@ -237,9 +258,7 @@ impl Endpoint {
                     Err(_) => format!("{url} is not an admin API"),
                 });
             }
-            serde_json::from_slice(&body).map_err(|error| format!("{url}: {error}"))
-        };
-        let limited = timeout(within, exchange).await;
-        limited.unwrap_or_else(|_| Err(format!("{url} has not answered within {within:?}")))
+            Ok(body)
+        })
     }
 }

@@ -29,7 +29,11 @@ pub struct HostAdmin {
 impl HostAdmin {
     /// Starts the API. Call this within a Tokio runtime.
     pub fn new(host: Host, options: impl Into<AdminOptions>) -> Self {
-        let options = options.into();
+        Self::start(host, options.into())
+    }
+
+    /// Not generic, so that the tasks are compiled here, and not in each program.
+    fn start(host: Host, options: AdminOptions) -> Self {
         let api = HostShared::new(host, &options);
         tokio::spawn(announce::run_on_host(Arc::downgrade(&api)));
         tokio::spawn(tasks::host::enter_service(Arc::downgrade(&api)));

@@ -88,8 +88,13 @@ use tasks::{announce, autopilot, backup, join};
 /// # }
 /// ```
 pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
-    let options = options.into();
-    let (access, pilot) = (options.access.clone(), options.autopilot.clone());
+    start(node, options.into())
+}
+
+/// Not generic, so that the tasks are compiled here, and not in each program.
+fn start(node: Node, options: AdminOptions) -> Router {
+    let access = options.access.clone();
+    let pilot = options.autopilot.clone();
     #[cfg(feature = "metrics")]
     let publish_every = options.publish_every;
     let joins_at = options.joins_at.clone();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
 use super::directory::Location;
@@ -38,7 +38,13 @@ pub(super) async fn own_view(api: &Shared) -> NodeView {
 }
 
 /// Asks all nodes at the same time.
-pub(super) async fn survey(api: &Shared) -> ClusterReport {
+///
+/// The future is boxed, because the compiler would prove again for each route and task that all of it is `Send`.
+pub(super) fn survey(api: &Shared) -> BoxFuture<'_, ClusterReport> {
+    Box::pin(ask_all(api))
+}
+
+async fn ask_all(api: &Shared) -> ClusterReport {
     let own = own_view(api).await;
     let members = own.report.iter().flat_map(|report| &report.members);
     let mut ids: BTreeSet<u64> = members.map(|member| member.id).collect();

@@ -41,6 +41,17 @@ impl LocalCluster {
         count: u16,
         adjust: impl Fn(&mut ServerConfig),
     ) -> Result<Self, Failure> {
+        Self::write_configs(program, directory, name, count, &adjust)
+    }
+
+    /// Not generic, so that it is compiled once, and not for each caller.
+    fn write_configs(
+        program: &Path,
+        directory: &Path,
+        name: &str,
+        count: u16,
+        adjust: &dyn Fn(&mut ServerConfig),
+    ) -> Result<Self, Failure> {
         let ports = free_ports(2 * usize::from(count))?;
         let mut free = ports
             .into_iter()

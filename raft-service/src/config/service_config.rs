@@ -62,6 +62,9 @@ pub(crate) enum Members {
 /// The names and values of the environment variables that override keys.
 type Variables = [(String, String)];
 
+/// Takes the section `[app]`, whose type only the program knows, out of the file.
+type TakeApp<'a> = &'a mut dyn FnMut(&mut TomlDocument<'_>) -> Result<(), TomlError>;
+
 impl ServiceConfig {
     /// Reads and checks a file, with the environment variables of the service `name`. Also returns the section `[app]`.
     ///
@@ -124,11 +127,30 @@ impl ServiceConfig {
         variables: &Variables,
         members: Members,
     ) -> Result<(Self, A), Failure> {
-        let read = Self::deserialize(text, variables);
-        let (mut config, others, app) = read.map_err(|error| Failure::of(&error))?;
+        let mut app = None;
+        let mut take_app = |file: &mut TomlDocument<'_>| {
+            app = Some(file.take_section("app")?);
+            Ok(())
+        };
+        let config = Self::checked(text, variables, members, &mut take_app)?;
+        Ok((
+            config,
+            app.expect("every valid file is given to `take_app`"),
+        ))
+    }
+
+    /// Not generic, so that the parser of the whole file is compiled here, and not in each program.
+    fn checked(
+        text: &str,
+        variables: &Variables,
+        members: Members,
+        take_app: TakeApp<'_>,
+    ) -> Result<Self, Failure> {
+        let read = Self::deserialize(text, variables, take_app);
+        let (mut config, others) = read.map_err(|error| Failure::of(&error))?;
         if members == Members::Hosts {
             config.check_host().map_err(Failure::new)?;
-            return Ok((config, app));
+            return Ok(config);
         }
         let server = &mut config.server;
         if members == Members::Optional && server.peers.is_empty() && server.join.is_empty() {
@@ -148,7 +170,7 @@ impl ServiceConfig {
             }
         };
         checked.map_err(Failure::new)?;
-        Ok((config, app))
+        Ok(config)
     }
 
     fn check_host(&self) -> Result<(), String> {
@@ -182,18 +204,20 @@ impl ServiceConfig {
         }
     }
 
-    /// The unchecked configuration, its `others`, and its section `[app]`.
-    fn deserialize<A: DeserializeOwned>(
+    /// The unchecked configuration, and its `others`.
+    fn deserialize(
         text: &str,
         variables: &Variables,
-    ) -> Result<(Self, Vec<Address>, A), TomlError> {
+        take_app: TakeApp<'_>,
+    ) -> Result<(Self, Vec<Address>), TomlError> {
         let mut file = TomlDocument::parse(text)?;
         let is_first_release = first_release::is_written_for_it(&file);
         for (name, value) in variables {
             let path = name.split("__").skip(1).map(str::to_ascii_lowercase);
             file.set(name, path, value);
         }
-        let (raw, app) = (file.clone().take_section("app")?, file.take_section("app")?);
+        let raw = file.clone().take_section("app")?;
+        take_app(&mut file)?;
         let backup = file.take_section("backup")?;
         let raft = file.clone().take::<Table>("raft").ok().flatten();
         let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
@@ -210,7 +234,7 @@ impl ServiceConfig {
             app: raw,
             has_host_section,
         };
-        Ok((config, others.unwrap_or_default(), app))
+        Ok((config, others.unwrap_or_default()))
     }
 
     /// The cluster's initial membership. `None` if this node joins a cluster.

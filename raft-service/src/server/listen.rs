@@ -82,7 +82,7 @@ pub(super) fn host_api(
     config: &ServiceConfig,
     credentials: Option<Arc<Credentials>>,
     tuning: &Arc<Tuning>,
-    routes: impl FnOnce(Replicas) -> Router,
+    routes: Box<dyn FnOnce(Replicas) -> Router + Send>,
 ) -> (Api, Replicas) {
     let (live, options, access) = settings(parts, config, credentials.clone());
     let host = tuning.host().clone();
