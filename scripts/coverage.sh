@@ -30,7 +30,7 @@ program="$target/release/simulate"
 
 # Build scripts are instrumented too, and would leave their profiles among the sources.
 say "building the instrumented simulator"
-LLVM_PROFILE_FILE="$target/build.profraw" RUSTFLAGS="-C instrument-coverage" CARGO_PROFILE_RELEASE_DEBUG=false \
+LLVM_PROFILE_FILE="$target/build.profraw" RUSTFLAGS="-C instrument-coverage" \
   cargo build --locked --release -p raft-sim --bin simulate --target-dir "$target"
 
 simulate=("$program" run --hours "$hours" --seed 0)

@@ -96,7 +96,7 @@ need_rocksdb() {
   export BINDGEN_EXTRA_CLANG_ARGS="${BINDGEN_EXTRA_CLANG_ARGS:--I$(cc -print-file-name=include)}"
   # With a compiler cache, the second profile and the next clone cost a minute.
   command -v ccache >/dev/null && export CXX="${CXX:-ccache c++}"
-  echo "RocksDB is built from source, once: about 20 minutes on 2 cores"
+  echo "RocksDB is built from source, once, which takes long: see docs/backends.md"
 }
 
 need_libclang() {
@@ -141,10 +141,10 @@ need_promtool() {
 }
 
 # The default settings make the next build quick, and this one slow. These take much less time for a single build.
-# Backtraces then have function names, but no line numbers.
+# Backtraces then have function names, but no line numbers. No setting of a dependency changes, so those that the demo has
+# compiled are reused.
 choose_single_build() {
   export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
-  export CARGO_PROFILE_TEST_CODEGEN_UNITS="${CARGO_PROFILE_TEST_CODEGEN_UNITS:-1}"
   export CARGO_PROFILE_TEST_DEBUG="${CARGO_PROFILE_TEST_DEBUG:-false}"
   # Windows cannot start a shell script as a program.
   case "$OSTYPE" in msys* | cygwin*) return ;; esac

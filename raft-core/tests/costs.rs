@@ -236,7 +236,7 @@ const WORK: [Work; 5] = [
         name: "a write alone",
         run: || write_batches(1),
         writes: COUNTED_BATCHES,
-        expected: 18_840.0,
+        expected: 15_760.0,
     },
     Work {
         name: "a write among 64",
