@@ -84,11 +84,12 @@ else
   if command -v cargo-nextest >/dev/null; then
     finish cargo nextest run "${options[@]}" ${skipped[@]+"${skipped[@]}"}
   else
-    # Cargo runs one test binary at a time, and leaves cores idle at the end of each. So `programs`, whose tests mostly
-    # wait for other processes, runs beside all others.
-    RUST_TEST_THREADS=$((RUST_TEST_THREADS / 2 + 1))
+    # Cargo runs one test binary at a time, and leaves cores idle at the end of each. So three sets of about equal length
+    # run side by side: `programs`, the binaries named `it`, and the rest.
+    RUST_TEST_THREADS=$((RUST_TEST_THREADS / 3 + 2))
     beside cargo test "${options[@]}" --no-fail-fast --test 'p*'
-    finish cargo test "${options[@]}" --no-fail-fast --lib --bins --test '[!p]*' ${skipped[@]+"${skipped[@]}"}
+    beside cargo test "${options[@]}" --no-fail-fast --lib --bins --test '[!pi]*'
+    finish cargo test "${options[@]}" --no-fail-fast --test 'i*' ${skipped[@]+"${skipped[@]}"}
   fi
 fi
 printf '\nThe tests passed in %s s.\n%s\n' "$SECONDS" "$left_out"
