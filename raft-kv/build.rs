@@ -1,4 +1,5 @@
 //! Finds the Cargo.lock that the demonstration uses as its input: the workspace's, or in a package its own.
+//! Also tells the demonstration whether it is optimised.
 
 use std::env;
 use std::error::Error;
@@ -12,5 +13,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rustc-env=DEMO_INPUT={lock}");
+    println!("cargo::rustc-env=DEMO_OPT_LEVEL={}", env::var("OPT_LEVEL")?);
     Ok(())
 }

@@ -6,7 +6,7 @@ set -euo pipefail
 output="${1:+$(realpath "$1")}"
 cd "$(dirname "$0")/.."
 
-command='cargo run -p raft-examples --bin kv -- demo'
+command='cargo run -p raft-kv -- demo'
 picture="$(mktemp examples/demo.XXXXXX)"
 trap 'rm -f "$picture"' EXIT
 

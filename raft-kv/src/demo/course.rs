@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::input::Input;
 use super::options::DemoOptions;
-use super::report::{Casualty, Report};
+use super::report::{Casualty, Report, build_note};
 use super::stream::{Measured, Stream};
 use super::verify::verify;
 use crate::api::DigestReport;
@@ -71,6 +71,9 @@ impl Course {
         };
         say(format_args!("\n{report}\n"));
         report.verdict()?;
+        if let Some(note) = build_note(env!("DEMO_OPT_LEVEL")) {
+            say(format_args!("{note}\n"));
+        }
         if self.options.keep {
             self.leave_running();
             return Ok(());

@@ -102,6 +102,13 @@ impl fmt::Display for Report<'_> {
     }
 }
 
+/// The warning for a build with this `opt-level`, if its figures do not show the library's speed.
+pub(super) fn build_note(opt_level: &str) -> Option<&'static str> {
+    let note = "these figures are from an unoptimised build; for real ones, run:\n  \
+                cargo run --release -p raft-kv -- demo";
+    matches!(opt_level, "0" | "1").then_some(note)
+}
+
 fn rate(count: u64, took: Duration) -> String {
     let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX).max(1);
     thousands(count.saturating_mul(1_000) / millis)
@@ -113,4 +120,15 @@ fn millis(duration: Duration) -> String {
 
 fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unoptimised_build_warns_of_its_figures() {
+        assert!(build_note("0").is_some());
+        assert_eq!(build_note("3"), None);
+    }
 }
