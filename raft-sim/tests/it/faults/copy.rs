@@ -140,7 +140,8 @@ fn write(file: &Path, content: &[u8]) {
 fn compile(sources: &Path, target: &Path) -> BTreeMap<(String, String), PathBuf> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["test", "--locked", "--offline", "--no-run"]);
-    cargo.args(["--message-format", "json", "--no-default-features"]);
+    cargo.args(["--message-format", "json-render-diagnostics"]);
+    cargo.arg("--no-default-features");
     cargo.args(["--package", "raft-core", "--package", "raft-sim"]);
     cargo.args(["--package", "raft-test-backends"]);
     cargo.args(["--lib", "--test", "it", "--test", "wal"]);
