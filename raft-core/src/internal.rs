@@ -7,7 +7,7 @@ use std::io;
 use crate::config::Config;
 use crate::host::link::notice::HostHeartbeat;
 use crate::node::restore::InitialState;
-use crate::node::startup::stores;
+use crate::node::startup::stores::{self, Process};
 use crate::node::workers::log_reader::{self, Fetch, ReadJob};
 use crate::node::{BackupMeta, StartError};
 use crate::snapshot::SnapshotMeta;
@@ -22,11 +22,11 @@ pub use crate::consensus::health::verdict::{
 };
 pub use crate::consensus::hosted::Contact;
 pub use crate::host::catalog::{Catalog, LOST_RECORD};
-pub use crate::host::fence::Fence;
 pub use crate::host::groups::{Driver, Groups, Parts, Settings};
 pub use crate::host::log::HostLog;
 pub use crate::host::recovered_record::recovered_record;
-pub use crate::host::work::{Chore, LogJob, Opening, Report};
+pub use crate::host::snapshot_gate::SnapshotGate;
+pub use crate::host::work::{LifecycleJob, LogJob, Opening, Report};
 pub use crate::node::replica::Replica;
 pub use crate::node::replica::output::Output;
 pub use crate::node::replica::published::ReadView;
@@ -35,7 +35,7 @@ pub use crate::node::requests::pending_proposals::Responder;
 pub use crate::node::requests::pending_snapshots::SnapshotResult;
 pub use crate::node::requests::request::ReplicaKey;
 pub use crate::node::results::{ProposeResult, ReadResult};
-pub use crate::node::startup::stores::{Recovered, Who};
+pub use crate::node::startup::stores::{Recovered, ReplicaSpec};
 pub use crate::node::workers::applier::{Applier, Position};
 pub use crate::node::workers::completion::Completion;
 pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
@@ -62,12 +62,12 @@ pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_u
 /// # Errors
 /// The reason why the node does not start.
 pub fn recover(
-    who: &Who,
+    spec: &ReplicaSpec,
     config: &Config,
     stores: Stores,
     machine: Box<dyn StateMachine>,
 ) -> Result<Recovered, StartError> {
-    stores::recover(who, config, stores, machine, None, false)
+    stores::recover(spec, config, stores, machine, Process::Lone(None))
 }
 
 /// As [`recover`]. Empty stores with an initial membership begin with this backup as their state.
@@ -75,14 +75,14 @@ pub fn recover(
 /// # Errors
 /// The reason why the node does not start.
 pub fn recover_with_state(
-    who: &Who,
+    spec: &ReplicaSpec,
     config: &Config,
     stores: Stores,
     machine: Box<dyn StateMachine>,
     state: Option<(BackupMeta, bytes::Bytes)>,
 ) -> Result<Recovered, StartError> {
     let state = state.map(|(meta, data)| InitialState::new(meta, Box::new(io::Cursor::new(data))));
-    stores::recover(who, config, stores, machine, state, false)
+    stores::recover(spec, config, stores, machine, Process::Lone(state))
 }
 
 /// Whether the view is a [placeholder](SnapshotView::placeholder).

@@ -18,7 +18,7 @@ use raft_core::node::ReadMode;
 use raft_core::time::Timestamp;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::node::SimNode;
 use crate::operator::disaster::lose_quorum;
 use crate::plan::Plan;
@@ -32,7 +32,7 @@ pub struct Driven {
     disks: Rc<Disks>,
     chance: Chance,
     /// The first violation so far.
-    held: Held,
+    held: CheckResult,
 }
 
 /// The answer to a request, which may not have come yet.
@@ -217,7 +217,7 @@ impl Driven {
     }
 
     /// Does nothing after a violation.
-    fn act(&mut self, action: impl FnOnce(&mut Cluster) -> Held) {
+    fn act(&mut self, action: impl FnOnce(&mut Cluster) -> CheckResult) {
         if self.held.is_ok() {
             self.held = action(&mut self.cluster);
         }
@@ -232,7 +232,7 @@ impl Reply {
 }
 
 impl Fault for Disks {
-    fn react(&self, _: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, _: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
             Occasion::Starting(id) => self.repairing.borrow_mut().remove(&id),
             Occasion::Reported(id, Effect::Rebuilding { .. }) => {

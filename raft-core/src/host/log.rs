@@ -193,7 +193,7 @@ impl HostLog {
             match job {
                 LogJob::Open(key, opening) => {
                     if let Some(record) = &opening.record {
-                        store.put(opening.who.group, record)?;
+                        store.put(opening.spec.group, record)?;
                     }
                     reports.push(Report::StoresOpened(key, open(store, &opening)));
                 }
@@ -224,7 +224,9 @@ impl HostLog {
         let has_grown = self.unchecked_bytes > CHECK_BYTES.min(self.log_bytes_max / 16);
         if std::mem::take(&mut self.owes_check) || has_grown {
             self.unchecked_bytes = 0;
-            reports.push(Report::Crowded(store.oldest_groups(self.log_bytes_max)));
+            reports.push(Report::NeedsCompaction(
+                store.oldest_groups(self.log_bytes_max),
+            ));
         }
         if let Some(space) = self.reclaiming
             && !store.reclaim(space)?
@@ -236,8 +238,8 @@ impl HostLog {
 }
 
 fn open(store: &mut dyn HostStore, opening: &Opening) -> Result<Stores, StartError> {
-    let mut stores = store.open(opening.who.group)?;
-    stage_if_empty(&opening.who, opening.incarnation, &mut stores)?;
+    let mut stores = store.open(opening.spec.group)?;
+    stage_if_empty(&opening.spec, opening.incarnation, &mut stores)?;
     Ok(stores)
 }
 

@@ -15,7 +15,7 @@ use crate::membership::Membership;
 use crate::node::check_config::check_transport;
 use crate::node::replica::peers::peers_of;
 use crate::node::restore::InitialState;
-use crate::node::startup::stores::{Who, check_initial_addresses, recover};
+use crate::node::startup::stores::{Process, ReplicaSpec, check_initial_addresses, recover};
 use crate::node::{BackupMeta, Node, SessionMeter, StartError};
 use crate::state_machine::StateMachine;
 use crate::store::Stores;
@@ -34,7 +34,7 @@ pub struct NodeBuilder<H = Node> {
 
 /// The parts of a node, as its builder has collected them.
 struct NodeParts {
-    who: Who,
+    spec: ReplicaSpec,
     config: Config,
     stores: Stores,
     machine: Box<dyn StateMachine>,
@@ -76,7 +76,7 @@ impl<H> NodeBuilder<H> {
         machine: Box<dyn StateMachine>,
         handle: fn(Node) -> H,
     ) -> Self {
-        let who = Who {
+        let spec = ReplicaSpec {
             cluster: ClusterId::from_name("default"),
             group: GroupId::default(),
             node,
@@ -84,7 +84,7 @@ impl<H> NodeBuilder<H> {
             epoch: RecoveryEpoch::default(),
         };
         let parts = NodeParts {
-            who,
+            spec,
             config: Config::default(),
             stores,
             machine,
@@ -102,14 +102,14 @@ impl<H> NodeBuilder<H> {
     /// The cluster. Default: the one named `default`. Nodes of different clusters reject each
     /// other, and each other's stores.
     pub fn cluster(mut self, cluster: ClusterId) -> Self {
-        self.parts.who.cluster = cluster;
+        self.parts.spec.cluster = cluster;
         self
     }
 
     /// The group within the cluster. Default: group zero. For many groups in one process, use a
     /// [`Host`](crate::host::Host).
     pub fn group(mut self, group: GroupId) -> Self {
-        self.parts.who.group = group;
+        self.parts.spec.group = group;
         self
     }
 
@@ -131,7 +131,7 @@ impl<H> NodeBuilder<H> {
     /// ([`MembershipChange::set_address`](crate::change::MembershipChange::set_address)).
     #[doc(alias("bootstrap", "BootstrapCluster", "initialize", "initial_cluster"))]
     pub fn initial_membership(mut self, membership: Membership) -> Self {
-        self.parts.who.initial_membership = Some(membership);
+        self.parts.spec.initial_membership = Some(membership);
         self
     }
 
@@ -164,7 +164,7 @@ impl<H> NodeBuilder<H> {
     /// membership of an earlier epoch. If it is not zero, an initial membership is not stored. A node that is
     /// started without it [learns it](Node::later_epoch) from the group.
     pub fn recovery_epoch(mut self, epoch: RecoveryEpoch) -> Self {
-        self.parts.who.epoch = epoch;
+        self.parts.spec.epoch = epoch;
         self
     }
 
@@ -193,18 +193,18 @@ impl<H> NodeBuilder<H> {
         let parts = &self.parts;
         parts.config.validate()?;
         check_transport(parts.transport.as_ref(), &parts.config)?;
-        if let Some(membership) = &parts.who.initial_membership
-            && !membership.contains(parts.who.node)
+        if let Some(membership) = &parts.spec.initial_membership
+            && !membership.contains(parts.spec.node)
         {
             return Err(StartError::NotAMember {
-                node: parts.who.node,
+                node: parts.spec.node,
                 membership: membership.to_string(),
             });
         }
         if let Some(state) = &parts.initial_state {
-            state.meta.check(parts.who.cluster)?;
+            state.meta.check(parts.spec.cluster)?;
         }
-        let (id, parts) = (parts.who.node, self.parts);
+        let (id, parts) = (parts.spec.node, self.parts);
         let started = start(id, self.runtime, |executor| parts.recover(executor)).await?;
         Ok((self.handle)(started.lone.ok_or(StartError::Panicked)?))
     }
@@ -213,9 +213,9 @@ impl<H> NodeBuilder<H> {
 impl NodeParts {
     /// Prepares the stores and the state machine. Blocks.
     fn recover(self, executor: &Executor) -> Result<Launch, StartError> {
-        let who = &self.who;
-        check_initial_addresses(who, &self.stores, self.transport.address_form())?;
-        let configured = who
+        let spec = &self.spec;
+        check_initial_addresses(spec, &self.stores, self.transport.address_form())?;
+        let configured = spec
             .initial_membership
             .as_ref()
             .map(peers_of)
@@ -234,12 +234,11 @@ impl NodeParts {
             }))
         });
         let recovered = recover(
-            who,
+            spec,
             &self.config,
             self.stores,
             self.machine,
-            initial_state,
-            false,
+            Process::Lone(initial_state),
         );
         if recovered.is_err() && inbox.is_some() {
             let transport = Arc::clone(&self.transport);
@@ -251,7 +250,7 @@ impl NodeParts {
             session_meter: self.session_meter,
         };
         Ok(Launch {
-            identity: HostIdentity::new(who.cluster, who.node),
+            identity: HostIdentity::new(spec.cluster, spec.node),
             config: self.config,
             transport: self.transport,
             inbox,
@@ -263,7 +262,7 @@ impl NodeParts {
 impl<H> fmt::Debug for NodeBuilder<H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NodeBuilder")
-            .field("who", &self.parts.who)
+            .field("spec", &self.parts.spec)
             .field("config", &self.parts.config)
             .finish_non_exhaustive()
     }

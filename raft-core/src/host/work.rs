@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::fence::Fence;
 use super::machines::{GroupInfo, StateMachines, guarded};
 use super::set_aside::job::{CopyDone, CopyJob};
+use super::snapshot_gate::SnapshotGate;
 use crate::config::Config;
 use crate::consensus::Write;
 use crate::id::{GroupId, Incarnation};
 use crate::node::requests::request::ReplicaKey;
-use crate::node::startup::stores::{Recovered, Who, recover};
+use crate::node::startup::stores::{Process, Recovered, ReplicaSpec, recover};
 use crate::node::workers::completion::Completion;
 use crate::node::workers::log_writer::LogWriter;
 use crate::node::{StartError, StopReason};
@@ -30,7 +30,7 @@ pub enum LogJob {
     Write(ReplicaKey, Box<Write>),
     /// Close the replica's stores after its last write, and report [`Report::Released`].
     Detach(ReplicaKey),
-    /// Report [`Report::Crowded`], and let the store reclaim space.
+    /// Report [`Report::NeedsCompaction`], and let the store reclaim space.
     CheckSpace(SpaceUse),
     /// Open the stores of a replica, and report [`Report::StoresOpened`].
     Open(ReplicaKey, Box<Opening>),
@@ -54,7 +54,7 @@ pub enum LogJob {
 /// The replica whose stores are to be opened.
 #[derive(Debug)]
 pub struct Opening {
-    pub(super) who: Who,
+    pub(super) spec: ReplicaSpec,
     /// The incarnation, if the stores are empty.
     pub(super) incarnation: Incarnation,
     /// The record to store first, if the replica is new.
@@ -62,12 +62,12 @@ pub struct Opening {
 }
 
 /// A step in the start or the deletion of a replica that calls its state machine.
-pub struct Chore {
+pub struct LifecycleJob {
     pub(super) key: ReplicaKey,
-    pub(super) kind: ChoreKind,
+    pub(super) kind: LifecycleStep,
 }
 
-pub(super) enum ChoreKind {
+pub(super) enum LifecycleStep {
     OpenMachine(GroupInfo),
     Recover(Box<Opened>),
     DeleteMachine(GroupInfo),
@@ -76,7 +76,7 @@ pub(super) enum ChoreKind {
 
 /// The parts of a replica before its recovery.
 pub(super) struct Opened {
-    pub(super) who: Who,
+    pub(super) spec: ReplicaSpec,
     pub(super) stores: Result<Stores, StartError>,
     pub(super) machine: Box<dyn StateMachine>,
 }
@@ -89,7 +89,7 @@ pub enum Report {
     /// The store has committed, after this time of work.
     Committed(Duration),
     /// The size of the store was checked, and the logs of these groups should be purged. There may be none.
-    Crowded(Vec<GroupId>),
+    NeedsCompaction(Vec<GroupId>),
     /// The disk is nearly full, or has room again.
     DiskSpaceChanged {
         /// Whether it has less than the reserve.
@@ -102,7 +102,10 @@ pub enum Report {
     /// The second step of a start is done. The record and the identity of a new replica are durable.
     StoresOpened(ReplicaKey, Result<Stores, StartError>),
     /// The last step of a start is done.
-    Recovered(ReplicaKey, Result<Box<(Recovered, Arc<Fence>)>, StartError>),
+    Recovered(
+        ReplicaKey,
+        Result<Box<(Recovered, Arc<SnapshotGate>)>, StartError>,
+    ),
     /// The log, or the driver, no longer uses anything of a stopped replica. Each of the two reports this once.
     Released(ReplicaKey),
     /// A record of a replica that is being deleted is durable.
@@ -117,40 +120,40 @@ pub enum Report {
     Failed(StopReason),
 }
 
-impl Chore {
+impl LifecycleJob {
     /// Does the work. Blocks. A panic fails only this replica.
     pub fn perform(self, machines: &dyn StateMachines, config: &Config) -> Report {
         match self.kind {
-            ChoreKind::OpenMachine(info) => {
+            LifecycleStep::OpenMachine(info) => {
                 let opened = guarded(|| machines.open(&info)).flatten();
                 Report::MachineOpened(self.key, opened.map_err(StartError::MachineNotOpened))
             }
-            ChoreKind::Recover(parts) => {
+            LifecycleStep::Recover(parts) => {
                 let Opened {
-                    who,
+                    spec,
                     stores,
                     machine,
                 } = *parts;
                 let recovered = guarded(move || {
-                    let recovered = recover(&who, config, stores?, machine, None, true)?;
-                    let fence = Fence::around(Arc::clone(&recovered.snapshots) as _);
-                    Ok(Box::new((recovered, fence)))
+                    let recovered = recover(&spec, config, stores?, machine, Process::Host)?;
+                    let gate = SnapshotGate::around(Arc::clone(&recovered.snapshots) as _);
+                    Ok(Box::new((recovered, gate)))
                 });
                 Report::Recovered(self.key, recovered.unwrap_or(Err(StartError::Panicked)))
             }
-            ChoreKind::Copy(job) => {
+            LifecycleStep::Copy(job) => {
                 Report::Copied(self.key, Box::new(job.perform(machines, config)))
             }
-            ChoreKind::DeleteMachine(info) => {
+            LifecycleStep::DeleteMachine(info) => {
                 Report::MachineDeleted(self.key, guarded(|| machines.delete(&info)).flatten())
             }
         }
     }
 }
 
-impl fmt::Debug for Chore {
+impl fmt::Debug for LifecycleJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Chore")
+        f.debug_struct("LifecycleJob")
             .field("key", &self.key)
             .finish_non_exhaustive()
     }

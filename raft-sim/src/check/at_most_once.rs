@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex};
 
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 
 const PROPERTY: &str = "at most once";
 
 impl Checks {
     /// A client was told that its write is in no log, and never will be.
-    pub(crate) fn refused(&mut self, value: u64) -> Held {
+    pub(crate) fn refused(&mut self, value: u64) -> CheckResult {
         self.refused.insert(value);
         match self.written.get(&value) {
             Some(index) => {
@@ -23,7 +23,7 @@ impl Checks {
 
     /// A client was told that its write is this entry, and got the response of the state machine. The
     /// simulator's own machine responds with the written value.
-    pub(crate) fn answered(&self, value: u64, id: LogId, response: &Bytes) -> Held {
+    pub(crate) fn answered(&self, value: u64, id: LogId, response: &Bytes) -> CheckResult {
         let is_its_own = self.written.get(&value) == Some(&id.index);
         if is_its_own && response.as_ref() == value.to_le_bytes() {
             return Ok(());
@@ -33,7 +33,7 @@ impl Checks {
     }
 
     /// A node has applied a write. No two writes have the same value.
-    pub(crate) fn applied(&mut self, value: u64, index: LogIndex) -> Held {
+    pub(crate) fn applied(&mut self, value: u64, index: LogIndex) -> CheckResult {
         if self.refused.contains(&value) {
             let detail = format!("write {value} was rejected, and is applied at {index}");
             return broken(PROPERTY, detail);

@@ -6,7 +6,7 @@ use raft_core::entry::Entry;
 use raft_core::id::ChainLink;
 
 use super::step::{Says, Step, Took};
-use super::{Held, Nodes, broken};
+use super::{CheckResult, Nodes, broken};
 use crate::node::disk::Image;
 
 const PROPERTY: &str = "true belief";
@@ -14,7 +14,7 @@ const PROPERTY: &str = "true belief";
 impl Step<'_> {
     /// Everything that the core believes to be durable is durable, and so are the entries that it passes to
     /// the state machine.
-    pub(crate) fn knows_its_disk(&self, disk: &Image) -> Held {
+    pub(crate) fn knows_its_disk(&self, disk: &Image) -> CheckResult {
         let node = self.node;
         let (through, last) = (self.raft.durable(), self.after.last.index);
         if through > last {
@@ -39,7 +39,7 @@ impl Step<'_> {
     }
 
     /// Every entry that a leader believes to be stored on a follower is stored there.
-    pub(crate) fn knows_its_followers(&self, nodes: Nodes<'_>) -> Held {
+    pub(crate) fn knows_its_followers(&self, nodes: Nodes<'_>) -> CheckResult {
         let Took::Message {
             from,
             says: Says::Follows | Says::Rejects { .. },

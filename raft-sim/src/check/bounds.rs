@@ -8,7 +8,7 @@ use raft_core::message::Body;
 
 use super::step::{Step, Took};
 use super::watched::Watched;
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 /// The messages that may exceed the window: a request for an answer that may be lost, and a probe.
 const PROBES_MAX: usize = 2;
@@ -17,7 +17,7 @@ const COMMAND_BYTES_MAX: usize = 256;
 
 impl Step<'_> {
     /// Each snapshot bounds the bytes of the log that it replaces.
-    pub(crate) fn keeps_a_short_log(&self) -> Held {
+    pub(crate) fn keeps_a_short_log(&self) -> CheckResult {
         if self.moment.took != Took::OwnSnapshot {
             return Ok(());
         }
@@ -37,7 +37,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    pub(crate) fn keeps_bounds(&self, watched: &Watched) -> Held {
+    pub(crate) fn keeps_bounds(&self, watched: &Watched) -> CheckResult {
         let (config, in_use) = (self.config, &watched.in_use);
         let mut sent: BTreeMap<NodeId, usize> = BTreeMap::new();
         for effect in self.effects {

@@ -4,12 +4,12 @@ use raft_core::consensus::RoleName;
 
 use super::step::{Moment, Says, Step, Took};
 use super::watched::Watched;
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 impl Step<'_> {
     /// A node campaigns when it has heard no leader for too long, if it has a vote in its newest membership, or
     /// in one that is in force until that is committed. It may be the only node that can lead (thesis §4.2.2).
-    pub(crate) fn campaigns_when_due(&self) -> Held {
+    pub(crate) fn campaigns_when_due(&self) -> CheckResult {
         let Moment {
             local,
             took,
@@ -39,7 +39,7 @@ impl Step<'_> {
         broken("who has a vote campaigns", detail)
     }
 
-    pub(crate) fn campaigns_rightly(&self, watched: &Watched, restores: bool) -> Held {
+    pub(crate) fn campaigns_rightly(&self, watched: &Watched, restores: bool) -> CheckResult {
         if !self.campaigns() {
             return Ok(());
         }

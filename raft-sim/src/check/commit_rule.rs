@@ -1,10 +1,10 @@
 //! A leader commits by counting only entries of its own term (thesis §3.6.2, figure 3.7).
 
 use super::step::Step;
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 impl Step<'_> {
-    pub(crate) fn commits_rightly(&self) -> Held {
+    pub(crate) fn commits_rightly(&self) -> CheckResult {
         let (before, after) = (&self.moment.before, self.after);
         if !after.is_leader || after.committed <= before.committed {
             return Ok(());

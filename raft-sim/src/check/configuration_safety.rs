@@ -8,13 +8,13 @@ use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
 use super::step::Step;
-use super::{Checks, Held, Nodes, broken};
+use super::{CheckResult, Checks, Nodes, broken};
 
 const PROPERTY: &str = "configuration safety";
 
 impl Checks {
     /// A caller was told that its change of the membership is complete.
-    pub(crate) fn changed(&self, at: LogId) -> Held {
+    pub(crate) fn changed(&self, at: LogId) -> CheckResult {
         if self.canon_memberships.contains(&at) {
             return Ok(());
         }
@@ -40,7 +40,7 @@ impl Checks {
     }
 
     /// A node that has committed a membership uses that one, or a later one in its own log.
-    pub(crate) fn memberships_agree(&self, step: &Step<'_>) -> Held {
+    pub(crate) fn memberships_agree(&self, step: &Step<'_>) -> CheckResult {
         let (own, committed) = (step.raft.membership_at(), step.after.committed);
         let is_old = own == step.moment.membership_at && committed == step.moment.before.committed;
         if is_old || committed == LogIndex::ZERO {
@@ -70,7 +70,7 @@ impl Checks {
         step: &Step<'_>,
         now: Timestamp,
         nodes: Nodes<'_>,
-    ) -> Held {
+    ) -> CheckResult {
         let Some(new) = appended(step) else {
             return Ok(());
         };

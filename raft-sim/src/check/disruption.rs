@@ -6,14 +6,14 @@ use raft_core::message::Body;
 
 use super::step::{Says, Step, Took};
 use super::watched::Watched;
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 const PROPERTY: &str = "a live leader is not disrupted";
 
 impl Step<'_> {
     /// A node that hears a leader votes for no other node, and grants no pre-vote. A pre-vote request
     /// changes nothing in the node.
-    pub(crate) fn is_not_disrupted(&self, watched: &Watched) -> Held {
+    pub(crate) fn is_not_disrupted(&self, watched: &Watched) -> CheckResult {
         let Took::Message { from, says, .. } = self.moment.took else {
             return Ok(());
         };

@@ -4,11 +4,11 @@ use raft_core::id::{ChainLink, Incarnation, NodeId};
 use raft_core::membership::Membership;
 
 use super::step::Step;
-use super::{Checks, Held, Nodes, broken};
+use super::{CheckResult, Checks, Nodes, broken};
 
 impl Step<'_> {
     /// The commit used the membership before the step, or the one that the step has appended.
-    pub(crate) fn commits_what_a_quorum_has(&self, nodes: Nodes<'_>) -> Held {
+    pub(crate) fn commits_what_a_quorum_has(&self, nodes: Nodes<'_>) -> CheckResult {
         self.commits_what_a_quorum_holds(|voter, incarnation, link| {
             nodes(voter).is_some_and(|node| node.has_held(incarnation, link))
         })
@@ -18,7 +18,7 @@ impl Step<'_> {
     pub(crate) fn commits_what_a_quorum_holds(
         &self,
         has_held: impl Fn(NodeId, Incarnation, ChainLink) -> bool,
-    ) -> Held {
+    ) -> CheckResult {
         let Some(link) = self.raft.link_at(self.after.committed) else {
             return Ok(());
         };
@@ -39,7 +39,7 @@ impl Checks {
         link: ChainLink,
         membership: &Membership,
         holds: impl Fn(&NodeId) -> bool,
-    ) -> Held {
+    ) -> CheckResult {
         for half in [membership.voters(), membership.outgoing()] {
             let holding = half.iter().filter(|voter| holds(voter)).count();
             if holding * 2 <= half.len() && !half.is_empty() {

@@ -7,11 +7,11 @@ use raft_core::message::Body;
 
 use super::step::{Says, Step, Took};
 use super::watched::Watched;
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 impl Step<'_> {
     /// A leader or candidate of an earlier term is told the present term (rule 56).
-    pub(crate) fn tells_who_is_behind(&self, is_message: bool) -> Held {
+    pub(crate) fn tells_who_is_behind(&self, is_message: bool) -> CheckResult {
         let Took::Message {
             from,
             term,
@@ -52,7 +52,7 @@ impl Step<'_> {
     }
 
     /// A node votes only for a candidate whose log is at least as complete as its own (thesis §3.6.1).
-    pub(crate) fn votes_for_complete_logs(&self) -> Held {
+    pub(crate) fn votes_for_complete_logs(&self) -> CheckResult {
         let Took::Message {
             from,
             says: Says::Vote { last, .. },
@@ -74,7 +74,7 @@ impl Step<'_> {
     }
 
     /// An append commits nothing after the entries that this leader's appends have verified (rule 35).
-    pub(crate) fn commits_what_it_verified(&self, watched: &Watched) -> Held {
+    pub(crate) fn commits_what_it_verified(&self, watched: &Watched) -> CheckResult {
         let limit = watched.verified.max(self.moment.before.committed);
         if self.moment.covers.is_none() || self.after.committed <= limit {
             return Ok(());
@@ -85,7 +85,7 @@ impl Step<'_> {
     }
 
     /// A state machine is restored only from a newer state, and gets every entry once and in order.
-    pub(crate) fn feeds_its_machine(&self, watched: &mut Watched) -> Held {
+    pub(crate) fn feeds_its_machine(&self, watched: &mut Watched) -> CheckResult {
         let node = self.node;
         for effect in self.effects {
             match effect {
@@ -114,7 +114,7 @@ impl Step<'_> {
     }
 
     /// A leader sends only entries of its own log.
-    pub(crate) fn sends_its_own_log(&self) -> Held {
+    pub(crate) fn sends_its_own_log(&self) -> CheckResult {
         for effect in self.effects {
             let Effect::Send(message) = effect else {
                 continue;
@@ -137,7 +137,7 @@ impl Step<'_> {
 
     /// A forwarded read is confirmed by a round that began after it, and that a quorum has answered (thesis
     /// §6.4).
-    pub(crate) fn confirms_rightly(&self, watched: &Watched) -> Held {
+    pub(crate) fn confirms_rightly(&self, watched: &Watched) -> CheckResult {
         let answered = watched.rounds.confirmed;
         for effect in self.effects {
             let Effect::Send(message) = effect else {
@@ -164,7 +164,7 @@ impl Step<'_> {
 
     /// A lease begins when the round was sent that a quorum has answered, and is shortened by the possible
     /// drift of clocks (thesis §6.4.1).
-    pub(crate) fn has_no_long_lease(&self, watched: &Watched) -> Held {
+    pub(crate) fn has_no_long_lease(&self, watched: &Watched) -> CheckResult {
         let local = self.moment.local;
         if !self.config.lease_reads || !self.raft.has_lease_at(local) {
             return Ok(());

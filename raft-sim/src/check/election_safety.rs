@@ -3,14 +3,14 @@
 use raft_core::id::{Incarnation, NodeId, Term};
 
 use super::step::Step;
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 use crate::node::disk::Image;
 
 const PROPERTY: &str = "election safety";
 
 impl Step<'_> {
     /// A node that led before its own vote was durable could lead the same term again after a crash (rule 2).
-    pub(crate) fn has_stored_its_own_vote(&self, disk: &Image) -> Held {
+    pub(crate) fn has_stored_its_own_vote(&self, disk: &Image) -> CheckResult {
         let (node, term, stored) = (self.node, self.after.term, disk.hard_state);
         if !self.is_elected() || (stored.term == term && stored.vote == Some(node)) {
             return Ok(());
@@ -21,7 +21,7 @@ impl Step<'_> {
 }
 
 impl Checks {
-    pub(crate) fn elected(&mut self, term: Term, leader: NodeId) -> Held {
+    pub(crate) fn elected(&mut self, term: Term, leader: NodeId) -> CheckResult {
         match self.leaders.insert(term, leader) {
             Some(other) if other != leader => broken(
                 PROPERTY,
@@ -43,7 +43,7 @@ impl Checks {
         (voter, incarnation): (NodeId, Incarnation),
         term: Term,
         candidate: NodeId,
-    ) -> Held {
+    ) -> CheckResult {
         match self.votes.insert((voter, term, incarnation), candidate) {
             Some(other) if other != candidate => broken(
                 PROPERTY,
@@ -56,7 +56,7 @@ impl Checks {
     /// A leader has the votes of a majority, or of a majority in each half of a joint membership. The votes
     /// were given in its term, by the recorded incarnations. If the membership records none, votes count by
     /// the names of nodes, and the leader needs the votes of all nodes (rule 25).
-    pub(crate) fn has_votes(&self, step: &Step<'_>, own: Incarnation) -> Held {
+    pub(crate) fn has_votes(&self, step: &Step<'_>, own: Incarnation) -> CheckResult {
         let (leader, term) = (step.node, step.after.term);
         // The first entry of a founder shows who has elected it.
         let membership = &step.moment.membership;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 const PROPERTY: &str = "every future resolves";
 
@@ -52,7 +52,7 @@ impl Futures {
     }
 
     /// The node has stopped. Checks that it has answered all callers before.
-    pub(crate) fn are_all_answered(&self, node: NodeId) -> Held {
+    pub(crate) fn are_all_answered(&self, node: NodeId) -> CheckResult {
         let waits = |(at, asked): &(NodeId, Asked)| *at == node && *asked != Asked::SnapshotEnd;
         match self.0.iter().find(|(key, _)| waits(key)) {
             Some(((_, asked), since)) => broken(
@@ -66,7 +66,7 @@ impl Futures {
     }
 
     /// Checks the open requests after a time without faults that is longer than `patience`.
-    pub(crate) fn all_end(&self, now: Timestamp, patience: Duration) -> Held {
+    pub(crate) fn all_end(&self, now: Timestamp, patience: Duration) -> CheckResult {
         let late = |since: &Timestamp| now.since(*since) > patience;
         match self.0.iter().find(|(_, since)| late(since)) {
             Some(((node, asked), since)) => broken(

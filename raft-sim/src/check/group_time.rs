@@ -13,7 +13,7 @@ use raft_core::id::{ChainLink, LogIndex, Term};
 use raft_core::restoration::Restoration;
 use raft_core::time::{ClusterTime, Timestamp};
 
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 const PROPERTY: &str = "the group's time passes as true time does";
 
@@ -44,7 +44,12 @@ const ROUNDING: u64 = 10;
 impl GroupTime {
     /// Some node has stored these entries. The leader is always the first, at the moment in which it
     /// creates them.
-    pub(crate) fn stamped(&mut self, entries: &[Entry], now: Timestamp, clocks: Clocks) -> Held {
+    pub(crate) fn stamped(
+        &mut self,
+        entries: &[Entry],
+        now: Timestamp,
+        clocks: Clocks,
+    ) -> CheckResult {
         for entry in entries {
             let ChainLink { id, checksum } = entry.link();
             if self.0.contains_key(&(id.index, checksum)) {
@@ -68,7 +73,7 @@ impl GroupTime {
 
     /// A read returned `time` on a node that has applied `last`. That entry must have been created at
     /// `after` or later, with no earlier time in it.
-    pub(crate) fn told(&self, last: ChainLink, time: ClusterTime, after: Timestamp) -> Held {
+    pub(crate) fn told(&self, last: ChainLink, time: ClusterTime, after: Timestamp) -> CheckResult {
         let stamp = self.0.get(&(last.id.index, last.checksum));
         let stamp = stamp.copied().unwrap_or_default();
         if time <= stamp.time && stamp.at >= after {
@@ -82,7 +87,7 @@ impl GroupTime {
     }
 }
 
-fn judge(entry: &Entry, before: Stamp, stamp: Stamp, clocks: Clocks) -> Held {
+fn judge(entry: &Entry, before: Stamp, stamp: Stamp, clocks: Clocks) -> CheckResult {
     let id = entry.id();
     if stamp.time < before.time {
         let (time, earlier) = (stamp.time, before.time);
@@ -135,7 +140,7 @@ mod tests {
     };
 
     /// Checks entries with these terms and times, each created this many milliseconds after the start.
-    fn judge_all(entries: &[(u64, u64, u64)]) -> Held {
+    fn judge_all(entries: &[(u64, u64, u64)]) -> CheckResult {
         let (mut times, mut last) = (GroupTime::default(), ChainLink::ORIGIN);
         for (term, stamp, at) in entries {
             let time = ClusterTime::from_micros(stamp * 1_000);

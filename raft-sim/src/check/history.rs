@@ -2,7 +2,7 @@
 
 use raft_core::id::{ChainLink, LogIndex, NodeId};
 
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
 
@@ -31,7 +31,7 @@ impl Checks {
     }
 
     /// A recovered group has committed the forced membership, and so every entry that the survivor had.
-    pub(crate) fn has_recovered(&self, forced: ChainLink) -> Held {
+    pub(crate) fn has_recovered(&self, forced: ChainLink) -> CheckResult {
         match self.canonical(forced.id.index) {
             Some(committed) if committed == forced => Ok(()),
             other => broken(
@@ -42,7 +42,12 @@ impl Checks {
     }
 
     /// A new group begins with `backup`. Its first node has started with the state `first`.
-    pub(crate) fn begin_with(&mut self, node: NodeId, first: &Machine, backup: &Machine) -> Held {
+    pub(crate) fn begin_with(
+        &mut self,
+        node: NodeId,
+        first: &Machine,
+        backup: &Machine,
+    ) -> CheckResult {
         if first.applied() < backup.applied() || first.encode() != backup.encode() {
             let detail = format!("node {node} starts as {first:?} from the backup {backup:?}");
             return broken("a new group continues its backup", detail);

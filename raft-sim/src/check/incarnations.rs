@@ -6,13 +6,13 @@ use raft_core::id::{LogId, NodeId};
 use raft_core::message::Body;
 
 use super::step::{Says, Step, Took};
-use super::{Checks, Held, Nodes, broken};
+use super::{CheckResult, Checks, Nodes, broken};
 use crate::node::SimNode;
 use crate::node::disk::Disk;
 
 impl Step<'_> {
     /// A node whose stores were rebuilt takes no part in an election that counts votes by name.
-    pub(crate) fn votes_as_who_it_is(&self, node: &SimNode) -> Held {
+    pub(crate) fn votes_as_who_it_is(&self, node: &SimNode) -> CheckResult {
         let moment = self.moment;
         let counts_by_name =
             moment.membership_at == LogId::ORIGIN || moment.membership.is_founding();
@@ -37,7 +37,7 @@ impl Step<'_> {
     }
 
     /// A node claims that an incarnation has ended only if its stores prove it.
-    pub(crate) fn claims_what_it_knows(&self, node: &SimNode) -> Held {
+    pub(crate) fn claims_what_it_knows(&self, node: &SimNode) -> CheckResult {
         for effect in self.effects {
             let Effect::Send(message) = effect else {
                 continue;
@@ -59,7 +59,7 @@ impl Step<'_> {
     }
 
     /// A leader removes only the incarnation that was reported as ended, and none that is still running.
-    pub(crate) fn strikes_off_who_is_over(&self, nodes: Nodes<'_>) -> Held {
+    pub(crate) fn strikes_off_who_is_over(&self, nodes: Nodes<'_>) -> CheckResult {
         let (Took::Message { from, .. }, Some(over)) = (self.moment.took, self.moment.claims_over)
         else {
             return Ok(());
@@ -84,7 +84,7 @@ impl Step<'_> {
 }
 
 impl Checks {
-    pub(crate) fn started(&mut self, node: &SimNode) -> Held {
+    pub(crate) fn started(&mut self, node: &SimNode) -> CheckResult {
         let Some(raft) = node.raft() else {
             return Ok(());
         };
@@ -93,7 +93,7 @@ impl Checks {
     }
 
     /// A node that starts knows whether its stores were rebuilt, and records when it is a voter again.
-    pub(crate) fn knows_its_past(id: NodeId, raft: &Raft, disk: &Disk) -> Held {
+    pub(crate) fn knows_its_past(id: NodeId, raft: &Raft, disk: &Disk) -> CheckResult {
         if raft.remembers_damage() == disk.is_repairing() {
             return Ok(());
         }
@@ -105,7 +105,7 @@ impl Checks {
 
     /// A node has reported that its repair is complete. From then on, no truncation and no crash can
     /// restore a membership that does not count it.
-    pub(crate) fn repaired(&self, id: NodeId, node: &SimNode) -> Held {
+    pub(crate) fn repaired(&self, id: NodeId, node: &SimNode) -> CheckResult {
         let Some(raft) = node.raft() else {
             return Ok(());
         };

@@ -8,7 +8,7 @@ use raft_core::time::Timestamp;
 
 use super::step::{Moment, Step};
 use super::watched::Watched;
-use super::{Checks, Held, Nodes};
+use super::{CheckResult, Checks, Nodes};
 use crate::node::SimNode;
 
 /// A step whose effects are still to be executed.
@@ -57,7 +57,7 @@ impl Stepped {
 
 impl Step<'_> {
     /// The rules that a node keeps whatever the others tell it.
-    pub(crate) fn keeps_its_promises(&self, watched: &mut Watched, node: &SimNode) -> Held {
+    pub(crate) fn keeps_its_promises(&self, watched: &mut Watched, node: &SimNode) -> CheckResult {
         self.feeds_its_machine(watched)?;
         self.only_appends_as_leader()?;
         self.knows_its_disk(node.disk.durable())?;
@@ -67,7 +67,12 @@ impl Step<'_> {
 
 impl Checks {
     /// The safety properties of Raft. Adds the step to the history of the group.
-    pub(crate) fn is_safe(&mut self, step: &Step<'_>, nodes: Nodes<'_>, now: Timestamp) -> Held {
+    pub(crate) fn is_safe(
+        &mut self,
+        step: &Step<'_>,
+        nodes: Nodes<'_>,
+        now: Timestamp,
+    ) -> CheckResult {
         self.is_safe_if(step, now, || step.commits_what_a_quorum_has(nodes))
     }
 
@@ -76,8 +81,8 @@ impl Checks {
         &mut self,
         step: &Step<'_>,
         now: Timestamp,
-        is_durable: impl FnOnce() -> Held,
-    ) -> Held {
+        is_durable: impl FnOnce() -> CheckResult,
+    ) -> CheckResult {
         let (id, before, after) = (step.node, &step.moment.before, step.after);
         let newly_committed = before.committed.next()..after.committed.next();
         let leads = before.is_leader || after.is_leader;
@@ -103,7 +108,7 @@ impl Checks {
         watched: &mut Watched,
         nodes: Nodes<'_>,
         now: Timestamp,
-    ) -> Held {
+    ) -> CheckResult {
         let node = nodes(step.node).expect("it has made the step");
         step.takes_nothing_from_the_past()?;
         step.is_not_disrupted(watched)?;

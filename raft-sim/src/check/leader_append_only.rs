@@ -3,11 +3,11 @@
 use raft_core::consensus::Effect;
 
 use super::step::Step;
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 impl Step<'_> {
     /// A leader keeps all entries of its log during its term, except those that a snapshot has replaced.
-    pub(crate) fn only_appends_as_leader(&self) -> Held {
+    pub(crate) fn only_appends_as_leader(&self) -> CheckResult {
         let (before, after) = (&self.moment.before, self.after);
         if !after.is_leader {
             return Ok(());

@@ -3,10 +3,10 @@
 use raft_core::consensus::Raft;
 use raft_core::id::{NodeId, Term};
 
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 
 impl Checks {
-    pub(crate) fn leads(&self, leader: NodeId, term: Term, raft: &Raft) -> Held {
+    pub(crate) fn leads(&self, leader: NodeId, term: Term, raft: &Raft) -> CheckResult {
         let is_newest = self
             .leaders
             .keys()

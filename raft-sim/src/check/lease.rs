@@ -3,7 +3,7 @@
 use raft_core::time::Timestamp;
 
 use super::step::Step;
-use super::{Checks, Held, Nodes, broken};
+use super::{CheckResult, Checks, Nodes, broken};
 
 impl Checks {
     /// Compares the leases by the clock of each leader, because a paused leader may be the next to run.
@@ -12,7 +12,7 @@ impl Checks {
         step: &Step<'_>,
         now: Timestamp,
         nodes: Nodes<'_>,
-    ) -> Held {
+    ) -> CheckResult {
         if !step.config.lease_reads {
             return Ok(());
         }

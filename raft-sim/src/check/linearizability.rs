@@ -10,7 +10,7 @@
 
 use raft_core::id::{ChainLink, LogId, LogIndex, NodeId};
 
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 use crate::node::machine::Machine;
 
 const PROPERTY: &str = "linearizability";
@@ -21,7 +21,7 @@ impl Checks {
         self.completed
     }
 
-    pub(crate) fn wrote(&mut self, id: LogId, floor: LogIndex) -> Held {
+    pub(crate) fn wrote(&mut self, id: LogId, floor: LogIndex) -> CheckResult {
         if self.canonical(id.index).is_none_or(|link| link.id != id) {
             return broken(
                 PROPERTY,
@@ -36,7 +36,7 @@ impl Checks {
         Ok(())
     }
 
-    pub(crate) fn read(&mut self, index: LogIndex, floor: LogIndex) -> Held {
+    pub(crate) fn read(&mut self, index: LogIndex, floor: LogIndex) -> CheckResult {
         if index < floor {
             let detail = format!("a read is to reflect {floor}, and reflects {index}");
             return broken(PROPERTY, detail);
@@ -52,7 +52,7 @@ impl Checks {
         node: NodeId,
         machine: &Machine,
         earlier: LogIndex,
-    ) -> Held {
+    ) -> CheckResult {
         let last = machine.last;
         let index = last.id.index;
         let is_prefix = last == ChainLink::ORIGIN || self.canonical(index) == Some(last);

@@ -4,10 +4,10 @@
 
 use raft_core::entry::{Entry, Payload};
 
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 
 impl Checks {
-    pub(crate) fn appended(&mut self, entries: &[Entry]) -> Held {
+    pub(crate) fn appended(&mut self, entries: &[Entry]) -> CheckResult {
         for entry in entries {
             let link = entry.link();
             if matches!(entry.payload(), Payload::Membership { .. }) {

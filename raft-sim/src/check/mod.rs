@@ -93,9 +93,9 @@ pub(super) struct Broken {
 }
 
 /// The result of a check.
-pub(super) type Held = Result<(), Broken>;
+pub(super) type CheckResult = Result<(), Broken>;
 
-pub(super) fn broken(property: &'static str, detail: String) -> Held {
+pub(super) fn broken(property: &'static str, detail: String) -> CheckResult {
     Err(Broken { property, detail })
 }
 

@@ -1,11 +1,11 @@
 //! A message of an earlier term or of another group changes nothing (rules 19 and 38).
 
 use super::step::{Says, Step, Took};
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 impl Step<'_> {
     /// Pre-votes and their answers are ignored here, because they ask about a term and do not begin it.
-    pub(crate) fn takes_nothing_from_the_past(&self) -> Held {
+    pub(crate) fn takes_nothing_from_the_past(&self) -> CheckResult {
         let (before, after) = (&self.moment.before, self.after);
         let sender = match self.moment.took {
             Took::Message {
@@ -30,7 +30,7 @@ impl Step<'_> {
     }
 
     /// A rejection of entries that are known to be stored is late, and changes nothing (rule 38).
-    pub(crate) fn does_not_go_back_without_cause(&self) -> Held {
+    pub(crate) fn does_not_go_back_without_cause(&self) -> CheckResult {
         let (Some(belief), Took::Message { from, says, .. }) =
             (self.moment.belief, self.moment.took)
         else {

@@ -13,7 +13,7 @@ use raft_core::node::{ReadMode, ReadPoint};
 use raft_core::time::{ClusterTime, Timestamp};
 
 use super::step::Step;
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 use crate::node::SimNode;
 
 /// A copy of the core is costly, so it is asked after one in this many steps.
@@ -27,7 +27,7 @@ impl Checks {
         nodes: &BTreeMap<NodeId, SimNode>,
         (now, steps): (Timestamp, u64),
         clocks_jump: bool,
-    ) -> Held {
+    ) -> CheckResult {
         // A commit can make the lease of any node stale, also that of a paused one.
         let has_committed = step.after.committed > step.moment.before.committed;
         for (id, node) in nodes {
@@ -41,7 +41,13 @@ impl Checks {
         }
     }
 
-    fn is_fresh(&self, id: NodeId, node: &SimNode, now: Timestamp, clocks_jump: bool) -> Held {
+    fn is_fresh(
+        &self,
+        id: NodeId,
+        node: &SimNode,
+        now: Timestamp,
+        clocks_jump: bool,
+    ) -> CheckResult {
         let Some(raft) = node.raft() else {
             return Ok(());
         };
@@ -66,7 +72,7 @@ impl Checks {
 }
 
 /// Asks a copy of the core for the reads at the very limits of the view.
-fn core_agrees(step: &Step<'_>) -> Held {
+fn core_agrees(step: &Step<'_>) -> CheckResult {
     let view = view_of(step.raft, step.raft.status().applied);
     let (now, reads) = (step.moment.local, || vec![ReadId(u64::MAX)]);
     let index = view.applied.index;

@@ -4,7 +4,7 @@
 use raft_core::id::LogIndex;
 use raft_core::message::{Body, Message};
 
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 use crate::node::disk::Image;
 
 impl Checks {
@@ -12,7 +12,7 @@ impl Checks {
     ///
     /// A later term on the disk is enough for every earlier promise, because the node cannot return to the
     /// earlier term.
-    pub(crate) fn leaves(&mut self, message: &Message, disk: &Image) -> Held {
+    pub(crate) fn leaves(&mut self, message: &Message, disk: &Image) -> CheckResult {
         let (from, to, term) = (message.from, message.to, message.term);
         let sender = (from, message.incarnation);
         let (on_disk, term_on_disk) = (disk.hard_state, disk.term());

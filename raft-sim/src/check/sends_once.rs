@@ -7,7 +7,7 @@ use raft_core::id::{LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
 
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 /// The entries that leaders have sent to each follower.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ struct Sent {
 
 impl SentOnce {
     /// A message leaves its sender.
-    pub(crate) fn leaves(&mut self, message: &Message) -> Held {
+    pub(crate) fn leaves(&mut self, message: &Message) -> CheckResult {
         let Body::Append { entries, .. } = &message.body else {
             return Ok(());
         };

@@ -2,10 +2,10 @@
 //! or has not counted it.
 
 use super::step::{Says, Step, Took};
-use super::{Held, broken};
+use super::{CheckResult, broken};
 
 impl Step<'_> {
-    pub(crate) fn is_calm(&self) -> Held {
+    pub(crate) fn is_calm(&self) -> CheckResult {
         // A leader may transfer its leadership to a node with a higher priority.
         let is_ordered = match self.moment.took {
             Took::Message { from, says, .. } => {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use raft_core::consensus::Raft;
 use raft_core::id::{LogIndex, NodeId};
 
-use super::{Checks, Held, broken};
+use super::{CheckResult, Checks, broken};
 use crate::node::machine::Machine;
 
 const PROPERTY: &str = "state machine safety";
@@ -18,7 +18,7 @@ impl Checks {
         (node, leads): (NodeId, bool),
         raft: &Raft,
         new: Range<LogIndex>,
-    ) -> Held {
+    ) -> CheckResult {
         for index in new.start.get()..new.end.get() {
             let index = LogIndex::new(index);
             let Some(ours) = raft.link_at(index) else {
@@ -54,7 +54,7 @@ impl Checks {
     }
 
     /// A state machine has applied everything through its last entry.
-    pub(crate) fn applied_through(&self, node: NodeId, machine: &Machine) -> Held {
+    pub(crate) fn applied_through(&self, node: NodeId, machine: &Machine) -> CheckResult {
         let last = machine.last;
         if self.canonical(last.id.index) == Some(last) {
             return Ok(());
@@ -64,7 +64,7 @@ impl Checks {
     }
 
     /// A state machine has the state `hash` after `index`.
-    pub(crate) fn state_is(&mut self, node: NodeId, index: LogIndex, hash: u32) -> Held {
+    pub(crate) fn state_is(&mut self, node: NodeId, index: LogIndex, hash: u32) -> CheckResult {
         match self.states.insert(index, hash) {
             Some(known) if known != hash => broken(
                 PROPERTY,

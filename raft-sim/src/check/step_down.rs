@@ -9,14 +9,14 @@ use raft_core::time::Timestamp;
 
 use super::step::{Step, Took};
 use super::watched::Watched;
-use super::{Held, broken};
+use super::{CheckResult, broken};
 use crate::node::SimNode;
 
 const PROPERTY: &str = "a leader that cannot lead gives up";
 
 impl Step<'_> {
     /// An unreadable snapshot is replaced by another one (rule 67).
-    pub(crate) fn replaces_what_it_cannot_read(&self, node: &SimNode) -> Held {
+    pub(crate) fn replaces_what_it_cannot_read(&self, node: &SimNode) -> CheckResult {
         let takes = |effect: &Effect| matches!(effect, Effect::TakeSnapshot);
         let is_replaced = node.is_installing_snapshot()
             || node
@@ -32,7 +32,7 @@ impl Step<'_> {
         broken("an unreadable snapshot is replaced", detail)
     }
 
-    pub(crate) fn leads_rightly(&self, watched: &Watched) -> Held {
+    pub(crate) fn leads_rightly(&self, watched: &Watched) -> CheckResult {
         if !self.after.is_leader || self.moment.took != Took::TimePassed {
             return Ok(());
         }

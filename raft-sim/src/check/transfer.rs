@@ -6,12 +6,12 @@ use raft_core::message::Body;
 
 use super::step::{Step, Took};
 use super::watched::Watched;
-use super::{Held, Nodes, broken};
+use super::{CheckResult, Nodes, broken};
 
 const PROPERTY: &str = "transfer of leadership";
 
 impl Step<'_> {
-    pub(crate) fn hands_over_rightly(&self, watched: &Watched) -> Held {
+    pub(crate) fn hands_over_rightly(&self, watched: &Watched) -> CheckResult {
         let node = self.node;
         let is_under_way = self.moment.before.is_transferring && self.after.is_transferring;
         let accepts = |effect: &Effect| matches!(effect, Effect::Accepted { .. });
@@ -30,7 +30,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    pub(crate) fn orders_only_who_has_all(&self, nodes: Nodes<'_>) -> Held {
+    pub(crate) fn orders_only_who_has_all(&self, nodes: Nodes<'_>) -> CheckResult {
         for effect in self.effects {
             let Effect::Send(order) = effect else {
                 continue;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::consensus::{Conditions, Event};
 use raft_core::id::NodeId;
 
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::node::Hardware;
 use crate::workload::Write;
 use crate::world::{Cluster, Happening};
@@ -60,7 +60,7 @@ pub(super) fn on_hardware(cluster: &mut Cluster, id: NodeId, change: impl FnOnce
 /// tail that is never committed, and that may reach beyond the snapshot that the next leader sends.
 ///
 /// A user's machine only gets commands from its own clients.
-pub(super) fn burst_at(cluster: &mut Cluster, leader: NodeId) -> Held {
+pub(super) fn burst_at(cluster: &mut Cluster, leader: NodeId) -> CheckResult {
     if cluster.subject.is_some() {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use bytes::{Buf, BytesMut};
 use raft_core::message::Message;
 use raft_core::wire::{Frame, FrameLimits, OutBuffer};
 
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 use crate::rng::{Chance, SharedChance};
 use crate::world::{Cluster, Fault, Happening, Own, Work};
 
@@ -82,7 +82,7 @@ fn decode(mut frame: BytesMut) -> Option<Message> {
     Frame::take(&mut frame, LIMITS).ok()??.message().ok()
 }
 
-fn is_intact(frame: BytesMut, sent: &Message) -> Held {
+fn is_intact(frame: BytesMut, sent: &Message) -> CheckResult {
     match decode(frame) {
         Some(received) if received == *sent => Ok(()),
         received => broken(
@@ -92,7 +92,7 @@ fn is_intact(frame: BytesMut, sent: &Message) -> Held {
     }
 }
 
-fn is_rejected(frame: BytesMut, sent: &Message) -> Held {
+fn is_rejected(frame: BytesMut, sent: &Message) -> CheckResult {
     match decode(frame) {
         Some(received) => broken(
             "a corrupt message is rejected",

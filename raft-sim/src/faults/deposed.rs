@@ -17,7 +17,7 @@ use raft_core::time::Timestamp;
 
 use super::actions::{burst_at, hurry_succession, reach_only};
 use super::healing::Healing;
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;
 use crate::rng::SharedChance;
@@ -49,7 +49,7 @@ impl DeposedLeaders {
     }
 
     /// Cuts off and pauses the newest leader, which has entries that no other node has.
-    fn begin_to_depose(&self, cluster: &mut Cluster) -> Held {
+    fn begin_to_depose(&self, cluster: &mut Cluster) -> CheckResult {
         let is_free = self.healing.holds(cluster.now).is_none();
         if !self.chance.happens(RATE) || !is_free {
             return Ok(());
@@ -78,7 +78,7 @@ impl DeposedLeaders {
 
     /// Waits until another leader has committed an entry of its own. Then one of its followers loses its
     /// disk, and the deposed leader reaches that node first.
-    fn lose_disk_beside(&self, cluster: &mut Cluster, deposed: NodeId, term: Term) -> Held {
+    fn lose_disk_beside(&self, cluster: &mut Cluster, deposed: NodeId, term: Term) -> CheckResult {
         let Some((present, leader)) = cluster
             .newest_leadership()
             .filter(|(newer, _)| *newer > term)
@@ -122,7 +122,7 @@ impl DeposedLeaders {
 }
 
 impl Fault for DeposedLeaders {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         if !self.happens || !cluster.plan.mishaps.do_harm() {
             return Ok(());
         }

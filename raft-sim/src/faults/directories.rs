@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use raft_core::id::NodeId;
 
 use super::actions::crash_and_restart;
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Failure, Fault, Occasion};
 
@@ -50,7 +50,7 @@ impl DirectoryFaults {
 }
 
 impl Fault for DirectoryFaults {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let node = cluster.any_node(self.chance.number());
         match node.filter(|id| cluster.is_up(*id) && self.chance.happens(BACKUPS)) {
             Some(id) => cluster.ask_for_snapshot(id),
@@ -58,7 +58,7 @@ impl Fault for DirectoryFaults {
         }
     }
 
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
             Occasion::Starting(id) => self.lose_with_disk(cluster, id),
             Occasion::Working(id, entries) => {

@@ -8,7 +8,7 @@ use raft_core::consensus::Write;
 use raft_core::id::NodeId;
 
 use super::actions::on_hardware;
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::node::damage::Rot;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;
@@ -62,7 +62,7 @@ impl HardwareFaults {
         flap_after(cluster, Duration::ZERO, self.chance.clone(), turns);
     }
 
-    fn rot(&self, cluster: &mut Cluster, id: NodeId) -> Held {
+    fn rot(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         let node = cluster.nodes.get_mut(&id);
         let rot = node.and_then(|node| self.chance.with(|chance| node.disk.rot(chance)));
         let Some(rot) = rot else {
@@ -146,7 +146,7 @@ impl HardwareFaults {
 }
 
 impl Fault for HardwareFaults {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let mishaps = cluster.plan.mishaps.clone();
         let chance = &self.chance;
         let Some(victim) = cluster.any_node(chance.number()) else {
@@ -213,7 +213,7 @@ impl Fault for HardwareFaults {
 }
 
 /// The disk of a node is nearly full for this time.
-fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> Held {
+fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> CheckResult {
     let Some(node) = cluster.nodes.get(&id).filter(|node| node.raft().is_some()) else {
         return Ok(());
     };

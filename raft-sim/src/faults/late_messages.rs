@@ -8,7 +8,7 @@ use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 use raft_core::message::Message;
 
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Occasion, Work};
 
@@ -98,7 +98,7 @@ impl Awaited {
 }
 
 impl Fault for LateMessages {
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
             Occasion::Started(_) | Occasion::Reported(_, Effect::StatusChanged(_))
                 if cluster.faults_go_on() =>

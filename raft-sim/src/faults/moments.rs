@@ -8,7 +8,7 @@ use raft_core::id::NodeId;
 use raft_core::message::Body;
 
 use super::actions::{crash_and_restart, hurry_succession};
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Happening, Occasion, Work};
 
@@ -57,7 +57,7 @@ impl Moments {
     }
 
     /// The newest leader crashes or transfers its leadership.
-    fn depose(&self, cluster: &mut Cluster) -> Held {
+    fn depose(&self, cluster: &mut Cluster) -> CheckResult {
         let Some((_, leader)) = cluster
             .newest_leadership()
             .filter(|_| cluster.faults_go_on())
@@ -76,7 +76,7 @@ impl Moments {
 }
 
 impl Fault for Moments {
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
             Occasion::ReplacingTail(id) => self.strike_replaced_tail(cluster, id),
             Occasion::Reported(_, Effect::Forwarded { .. }) => self.strike_forward(cluster),

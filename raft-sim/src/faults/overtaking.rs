@@ -10,7 +10,7 @@ use raft_core::id::NodeId;
 use super::actions::{burst_at, on_hardware};
 use super::healing::Healing;
 use super::stalled_sync::StalledSync;
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Occasion};
 
@@ -66,7 +66,7 @@ impl Overtaking {
 impl Fault for Overtaking {
     /// When the node that has replaced the cut-off leader has stored a snapshot, the network heals before more
     /// entries can be sent.
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         if let Occasion::SnapshotTaken(id) = occasion
             && let Some((cut_off, _)) = self.healing.cut_off.get()
             && id != cut_off

@@ -8,7 +8,7 @@ use raft_core::consensus::{Event, TransferTarget};
 
 use super::actions::{burst_at, crash_and_restart};
 use super::healing::Healing;
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::world::{Cluster, Fault, Occasion};
 
 /// Active in every run, at the rates of the plan.
@@ -17,7 +17,7 @@ pub(super) struct RandomFaults {
 }
 
 impl Fault for RandomFaults {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let random = cluster.chance.number();
         let Some(victim) = cluster.any_node(random) else {
             return Ok(());
@@ -67,7 +67,7 @@ impl Fault for RandomFaults {
         ask_for_snapshot(cluster)
     }
 
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         if let Occasion::Promised(id) = occasion
             && cluster.faults_go_on()
             && cluster.chance.happens(cluster.plan.aimed_crash / 10)
@@ -80,7 +80,7 @@ impl Fault for RandomFaults {
 }
 
 /// Changes the membership: adds or removes members, or changes who votes, sometimes several at once.
-fn change_membership(cluster: &mut Cluster) -> Held {
+fn change_membership(cluster: &mut Cluster) -> CheckResult {
     let Some(leader) = cluster.any_leader() else {
         return Ok(());
     };
@@ -119,7 +119,7 @@ fn change_membership(cluster: &mut Cluster) -> Held {
 }
 
 /// In one run in thirteen, a leader accepts some writes for which no client waits.
-fn burst(cluster: &mut Cluster) -> Held {
+fn burst(cluster: &mut Cluster) -> CheckResult {
     if cluster.plan.seed % 13 != 10 {
         return Ok(());
     }
@@ -130,7 +130,7 @@ fn burst(cluster: &mut Cluster) -> Held {
 }
 
 /// A caller may request a snapshot.
-fn ask_for_snapshot(cluster: &mut Cluster) -> Held {
+fn ask_for_snapshot(cluster: &mut Cluster) -> CheckResult {
     if !cluster.asks.happens(cluster.plan.snapshot_requests) {
         return Ok(());
     }

@@ -11,7 +11,7 @@ use raft_core::time::Timestamp;
 use super::actions::{burst_at, hurry_succession, on_hardware, reach_only};
 use super::healing::Healing;
 use super::moments::Moments;
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Happening};
 
@@ -62,7 +62,7 @@ impl StalledSync {
         }));
     }
 
-    fn go_on_returning(&self, cluster: &mut Cluster, mut returning: Returning) -> Held {
+    fn go_on_returning(&self, cluster: &mut Cluster, mut returning: Returning) -> CheckResult {
         let Returning {
             leader,
             has_left,
@@ -90,7 +90,7 @@ impl StalledSync {
 }
 
 impl Fault for StalledSync {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         if let Some(returning) = self.returning.get() {
             return self.go_on_returning(cluster, returning);
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use raft_core::id::NodeId;
 
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::node::damage::Damaged;
 use crate::operator::{Operator, lose};
 use crate::plan::Plan;
@@ -43,7 +43,7 @@ impl fmt::Display for Tampered {
 }
 
 impl Fault for Tampering {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         if !cluster.asks.happens(cluster.plan.tampering) {
             return Ok(());
         }
@@ -146,7 +146,7 @@ impl Reverts {
 }
 
 impl Fault for Reverts {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         if !self.chance.happens(REVERTS) {
             return Ok(());
         }

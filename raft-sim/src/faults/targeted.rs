@@ -10,7 +10,7 @@ use raft_core::message::{Body, Message, Round};
 use super::actions::{crash_and_restart, hurry_succession};
 use super::healing::Healing;
 use super::overtaking::Overtaking;
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::plan::adversary::Adversary;
 use crate::report::coverage::Situation;
 use crate::rng::SharedChance;
@@ -33,7 +33,7 @@ impl TargetedFaults {
     }
 
     /// Cuts off exactly the newest leader or exactly the newest voter. Clients do not notice.
-    fn cut_off(&self, cluster: &mut Cluster) -> Held {
+    fn cut_off(&self, cluster: &mut Cluster) -> CheckResult {
         let Some((leader, membership)) = cluster.led_membership() else {
             return Ok(());
         };
@@ -70,7 +70,7 @@ impl TargetedFaults {
     }
 
     /// Sends a message of another group, or an order to campaign from a node that does not lead.
-    fn send_strange(&self, cluster: &mut Cluster, ids: &[NodeId]) -> Held {
+    fn send_strange(&self, cluster: &mut Cluster, ids: &[NodeId]) -> CheckResult {
         let pair = (self.chance.pick(ids), self.chance.pick(ids));
         let (Some(from), Some(to)) = (pair.0.copied(), pair.1.copied()) else {
             return Ok(());
@@ -126,7 +126,7 @@ impl TargetedFaults {
 }
 
 impl Fault for TargetedFaults {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let plan = cluster.plan.adversary.clone();
         if self.chance.happens(plan.cut) && self.healing.holds(cluster.now).is_none() {
             self.cut_off(cluster)?;
@@ -150,7 +150,7 @@ impl Fault for TargetedFaults {
         Ok(())
     }
 
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         let Adversary {
             aimed_crash,
             change_crash,
@@ -214,7 +214,7 @@ impl Fault for TargetedFaults {
 
 /// Continues a paused node. Its messages arrive one by one, and clients send requests before, between
 /// and after them.
-fn resume(cluster: &mut Cluster, id: NodeId) -> Held {
+fn resume(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let adversary = cluster.plan.adversary.clone();
     if adversary.asks_the_resumed && cluster.leads(id) {
         cluster.meet(Situation::ResumedLeaderAsked);
@@ -243,7 +243,7 @@ fn resume(cluster: &mut Cluster, id: NodeId) -> Held {
 }
 
 /// A client that waits for nothing sends a read to this node.
-fn ask_at(cluster: &mut Cluster, client: u64, node: NodeId) -> Held {
+fn ask_at(cluster: &mut Cluster, client: u64, node: NodeId) -> CheckResult {
     // The clients of a user's workload choose their reads themselves.
     if cluster.clients.waiting.contains_key(&client)
         || cluster.subject.is_some()

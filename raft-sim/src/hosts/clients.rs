@@ -11,12 +11,12 @@ use raft_core::node::ReadMode;
 
 use super::driver::{Caller, Callers};
 use super::world::World;
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::node::machine::Command;
 
 impl World {
     /// Makes a few requests of one group, and schedules the next ones.
-    pub(super) fn use_a_group(&mut self) -> Held {
+    pub(super) fn use_a_group(&mut self) -> CheckResult {
         let pause = (self.chance).duration(Duration::ZERO, 2 * self.plan.common.think);
         self.after(pause, Self::use_a_group);
         let Some((id, group)) = self.pick_replica().filter(|_| self.has_clients) else {
@@ -41,7 +41,7 @@ impl World {
         self.chance.pick(&replicas).copied()
     }
 
-    pub(super) fn write(&mut self, id: NodeId, group: GroupId) -> Held {
+    pub(super) fn write(&mut self, id: NodeId, group: GroupId) -> CheckResult {
         self.value += 1;
         let command = Command {
             key: u8::try_from(self.chance.below(4)).unwrap_or(0),
@@ -58,7 +58,7 @@ impl World {
         })
     }
 
-    pub(super) fn read(&mut self, id: NodeId, group: GroupId, mode: ReadMode) -> Held {
+    pub(super) fn read(&mut self, id: NodeId, group: GroupId, mode: ReadMode) -> CheckResult {
         self.request(id, group, |replica, callers, caller| {
             replica.read(mode, callers.reads.open(caller).into());
         })
@@ -70,11 +70,11 @@ impl World {
         id: NodeId,
         group: GroupId,
         request: impl FnOnce(&mut Replica, &mut Callers, Caller),
-    ) -> Held {
+    ) -> CheckResult {
         let caller = Caller {
             group,
             value: self.value,
-            floor: self.books().ledger(group).checks.floor(),
+            floor: self.run_state().ledger(group).checks.floor(),
         };
         self.turn(id, |groups| {
             if let Some((key, ..)) = groups.replica(group) {

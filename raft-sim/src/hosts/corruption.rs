@@ -9,7 +9,7 @@ use raft_core::node::StopReason;
 
 use super::store::corruption;
 use super::world::{Input, World};
-use crate::check::Held;
+use crate::check::CheckResult;
 
 /// A host repairs no replica more often while it runs.
 const REPAIRS_MAX: usize = 3;
@@ -18,14 +18,16 @@ impl World {
     /// Corrupts the data of some groups of a host or of all, as far as they keep a quorum. The store is then rebuilt.
     pub(super) fn corrupt(&mut self, id: NodeId) {
         let hits_all = self.chance.coin();
-        let store = self.books().store(id);
+        let store = self.run_state().store(id);
         let mut groups = self.group_ids();
         groups.retain(|group| store.incarnation(*group).is_some());
         let stored = groups.len();
         groups.retain(|group| {
             let is_hit = hits_all || self.chance.coin();
-            let mut books = self.books();
-            is_hit && books.ledger(*group).doom.is_none() && books.can_lose(*group, id)
+            let mut run_state = self.run_state();
+            is_hit
+                && run_state.ledger(*group).destroy_state.is_none()
+                && run_state.can_lose(*group, id)
         });
         let what = match groups.len() {
             0 => return,
@@ -35,11 +37,11 @@ impl World {
         self.announce(Some(id), what, format_args!("{groups:?}"));
         self.crash(id);
         for group in groups {
-            self.books()
+            self.run_state()
                 .ledger(group)
                 .lose(id, store.incarnation(group));
             if self.chance.below(4) == 0 {
-                self.books().machines.remove(&(id, group));
+                self.run_state().machines.remove(&(id, group));
                 store.forget(group);
             } else {
                 store.rebuild(group, &mut self.chance);
@@ -67,11 +69,11 @@ impl World {
             return;
         }
         {
-            let mut books = self.books();
-            let (store, may_lose) = (books.store(id), books.can_lose(group, id));
-            let ledger = books.ledger(group);
+            let mut run_state = self.run_state();
+            let (store, may_lose) = (run_state.store(id), run_state.can_lose(group, id));
+            let ledger = run_state.ledger(group);
             let losses = ledger.lost.iter().filter(|(host, _)| *host == id).count();
-            if !may_lose || ledger.doom.is_some() || losses >= REPAIRS_MAX {
+            if !may_lose || ledger.destroy_state.is_some() || losses >= REPAIRS_MAX {
                 return;
             }
             ledger.lose(id, store.incarnation(group));
@@ -86,14 +88,14 @@ impl World {
     }
 
     /// Discards a corrupt replica that no leader will invite.
-    pub(super) fn discard_if_forsaken(&mut self, id: NodeId, group: GroupId) -> Held {
+    pub(super) fn discard_if_forsaken(&mut self, id: NodeId, group: GroupId) -> CheckResult {
         let is_forsaken = self.state_of(id, group) == Some(GroupState::Stopped) && {
-            let mut books = self.books();
-            let store = books.store(id);
+            let mut run_state = self.run_state();
+            let store = run_state.store(id);
             let is_corrupt = store.is_corrupt(group) || store.has_lost_record(group);
-            let ledger = books.ledger(group);
+            let ledger = run_state.ledger(group);
             let is_removed = ledger.is_settled() && !ledger.membership().contains(id);
-            is_corrupt && (is_removed || ledger.doom.is_some())
+            is_corrupt && (is_removed || ledger.destroy_state.is_some())
         };
         if !is_forsaken {
             return Ok(());

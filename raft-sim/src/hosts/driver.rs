@@ -12,23 +12,23 @@ use raft_core::consensus::{Effects, Event};
 use raft_core::host::{GroupInfo, HostEvent, StateMachines};
 use raft_core::id::{GroupId, LogIndex, NodeId, Term};
 use raft_core::internal::{
-    ChangeResult, Chore, Completion, Driver, HostLog, Job, LogJob, Output, Parts, ProposeResult,
-    ReadResult, Replica, ReplicaKey,
+    ChangeResult, Completion, Driver, HostLog, Job, LifecycleJob, LogJob, Output, Parts,
+    ProposeResult, ReadResult, Replica, ReplicaKey,
 };
 use raft_core::membership::Peer;
 use raft_core::state_machine::{StateMachine, StateMachineError};
 use raft_core::time::Timestamp;
 use raft_core::transport::{Envelope, Inbox};
 
-use super::ledger::{Books, LONE_GROUP, Ledger};
-use crate::check::{Held, Moment, Step};
+use super::ledger::{LONE_GROUP, Ledger, RunState};
+use crate::check::{CheckResult, Moment, Step};
 use crate::node::calls::Lines;
 use crate::node::own_machine::OwnMachine;
 use crate::report::trace::Mark;
 
 pub(super) struct Io {
     pub(super) id: NodeId,
-    pub(super) books: Rc<RefCell<Books>>,
+    pub(super) run_state: Rc<RefCell<RunState>>,
     pub(super) config: Config,
     pub(super) applies_in_place: bool,
     /// The time of the turn, by the host's clock.
@@ -50,7 +50,7 @@ pub(super) enum Action {
     Connect(Destination),
     Perform(Worker, Output),
     Release(Worker),
-    Run(Chore),
+    Run(LifecycleJob),
     Publish(HostEvent),
     Elected(GroupId, Term),
 }
@@ -109,11 +109,11 @@ impl Driver for Io {
 
     fn attach(&mut self, key: ReplicaKey, _: &Replica, parts: Parts) -> Worker {
         let identity = parts.identity;
-        let snapshots = match &parts.fence {
-            Some(fence) => Arc::clone(fence) as _,
+        let snapshots = match &parts.gate {
+            Some(gate) => Arc::clone(gate) as _,
             None => Arc::clone(&parts.snapshots) as _,
         };
-        (self.books.borrow_mut().machines).insert((self.id, identity.group));
+        (self.run_state.borrow_mut().machines).insert((self.id, identity.group));
         let opened = self.machines.opened.get_mut();
         let opened = opened.unwrap_or_else(PoisonError::into_inner);
         Rc::new(Workers {
@@ -135,8 +135,8 @@ impl Driver for Io {
         out: &mut Effects,
     ) {
         let (node, group) = (self.id, worker.identity.group);
-        let books = &mut *self.books.borrow_mut();
-        books.tell(Some(node), Mark::Event, || {
+        let run_state = &mut *self.run_state.borrow_mut();
+        run_state.tell(Some(node), Mark::Event, || {
             format!("group {group}: {event:?}")
         });
         let moment = Moment::new(replica.raft(), group, self.local, &event);
@@ -144,7 +144,7 @@ impl Driver for Io {
         let raft = replica.raft();
         raft.check_state();
         for effect in out.as_slice() {
-            books.tell(Some(node), Mark::Effect, || {
+            run_state.tell(Some(node), Mark::Effect, || {
                 format!("group {group}: {effect:?}")
             });
         }
@@ -156,9 +156,9 @@ impl Driver for Io {
             after: &raft.status_brief(),
             effects: out.as_slice(),
         };
-        books.report.steps += 1;
-        let held = books.judge(group, worker.identity.incarnation, &step);
-        books.note(group, held);
+        run_state.report.steps += 1;
+        let held = run_state.judge(group, worker.identity.incarnation, &step);
+        run_state.note(group, held);
         if step.is_elected() {
             self.actions.push(Action::Elected(group, step.after.term));
         }
@@ -173,7 +173,7 @@ impl Driver for Io {
                 self.send(to, Envelope::Message { epoch, message });
             }),
             Output::Connect(to) => {
-                let to = replica.with_peer(to, |to| Destination::of(to, &self.books.borrow()));
+                let to = replica.with_peer(to, |to| Destination::of(to, &self.run_state.borrow()));
                 self.actions.push(Action::Connect(to));
             }
             Output::Members(_) => {}
@@ -185,7 +185,10 @@ impl Driver for Io {
 
     fn work(&mut self, worker: &mut Worker) -> Option<(Completion, Timestamp)> {
         let jobs = Some(worker.jobs.take()).filter(|jobs| !jobs.is_empty())?;
-        Some((worker.apply(jobs, &mut self.books.borrow_mut()), self.local))
+        Some((
+            worker.apply(jobs, &mut self.run_state.borrow_mut()),
+            self.local,
+        ))
     }
 
     fn end_turn(&mut self, worker: &mut Worker, replica: &Replica) {
@@ -203,7 +206,7 @@ impl Driver for Io {
         if let Envelope::Message { message, .. } = &envelope {
             self.lone_messages += u64::from(message.group == LONE_GROUP);
         }
-        let to = Destination::of(to, &self.books.borrow());
+        let to = Destination::of(to, &self.run_state.borrow());
         self.actions.push(Action::Send(to, envelope));
     }
 
@@ -211,8 +214,8 @@ impl Driver for Io {
         self.log.push(job);
     }
 
-    fn run(&mut self, chore: Chore) {
-        self.actions.push(Action::Run(chore));
+    fn run(&mut self, job: LifecycleJob) {
+        self.actions.push(Action::Run(job));
     }
 
     fn publish(&mut self, event: HostEvent) {
@@ -223,36 +226,36 @@ impl Driver for Io {
 impl Io {
     /// A machine that hangs has a thread, and its later jobs wait for that.
     fn is_in_place(&self, worker: &Worker) -> bool {
-        let hung = self.books.borrow().hung;
+        let hung = self.run_state.borrow().hung;
         self.applies_in_place && hung.is_none_or(|(group, _)| group != worker.identity.group)
     }
 }
 
 impl Destination {
-    pub(super) fn of(peer: &Peer, books: &Books) -> Self {
+    pub(super) fn of(peer: &Peer, run_state: &RunState) -> Self {
         Self {
             id: peer.id,
-            is_outdated: books.has_left(peer.id, &peer.address),
+            is_outdated: run_state.has_left(peer.id, &peer.address),
         }
     }
 }
 
 impl Workers {
     /// Runs the applier, and checks the state machine.
-    pub(super) fn apply(&self, jobs: Vec<Job>, books: &mut Books) -> Completion {
+    pub(super) fn apply(&self, jobs: Vec<Job>, run_state: &mut RunState) -> Completion {
         if jobs.iter().any(|job| matches!(job, Job::Restore(_))) {
-            books.count("snapshots restored");
+            run_state.count("snapshots restored");
         }
         let done = self.parts.borrow_mut().applier.perform(jobs);
         if done.as_ref().is_ok_and(|it| it.through.is_some()) {
             let group = self.identity.group;
-            let held = self.check_machine(books.ledger(group));
-            books.note(group, held);
+            let held = self.check_machine(run_state.ledger(group));
+            run_state.note(group, held);
         }
         done.map_or_else(Completion::Failed, Completion::Applied)
     }
 
-    fn check_machine(&self, Ledger { checks, .. }: &mut Ledger) -> Held {
+    fn check_machine(&self, Ledger { checks, .. }: &mut Ledger) -> CheckResult {
         let node = self.identity.node;
         for one in self.machine.take_executed() {
             checks.state_is(node, one.index, one.hash)?;

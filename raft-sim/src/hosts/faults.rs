@@ -75,7 +75,7 @@ impl World {
     /// two hosts that have both moved cannot find each other.
     fn relocate(&mut self, id: NodeId) {
         let is_ready = |group: GroupId| {
-            let is_doomed = self.books().ledger(group).doom.is_some();
+            let is_doomed = self.run_state().ledger(group).destroy_state.is_some();
             is_doomed || self.flaw_of(group).is_none()
         };
         if self.group_ids().into_iter().all(is_ready) {
@@ -84,7 +84,7 @@ impl World {
             self.announce(Some(id), "hosts moved", &address);
             self.crash(id);
             self.host(id).moved_in = start;
-            self.books().moved.insert(id, address);
+            self.run_state().moved.insert(id, address);
         }
     }
 
@@ -98,27 +98,27 @@ impl World {
 
     /// Replaces the disk of a host, if every group keeps a quorum.
     fn wipe(&mut self, id: NodeId) {
-        let store = self.books().store(id);
+        let store = self.run_state().store(id);
         let has_remains = |world: &Self, group| {
-            let books = world.books();
-            let is_stored = (books.stores.values()).any(|it| it.incarnation(group).is_some());
+            let run_state = world.run_state();
+            let is_stored = (run_state.stores.values()).any(|it| it.incarnation(group).is_some());
             is_stored || (world.ids().iter()).any(|it| world.state_of(*it, group).is_some())
         };
         let is_safe = self.group_ids().into_iter().all(|group| {
-            let is_doomed = self.books().ledger(group).doom.is_some();
+            let is_doomed = self.run_state().ledger(group).destroy_state.is_some();
             // The disk may have the only tombstone.
             match is_doomed {
                 true => !has_remains(self, group),
-                false => self.books().can_lose(group, id),
+                false => self.run_state().can_lose(group, id),
             }
         });
         if is_safe {
             self.announce(Some(id), "disks wiped", "");
             self.crash(id);
-            for (group, ledger) in &mut self.books().ledgers {
+            for (group, ledger) in &mut self.run_state().ledgers {
                 ledger.lose(id, store.incarnation(*group));
             }
-            self.books().machines.retain(|(host, _)| *host != id);
+            self.run_state().machines.retain(|(host, _)| *host != id);
             store.wipe();
         }
     }

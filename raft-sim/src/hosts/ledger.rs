@@ -10,7 +10,7 @@ use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
 use super::store::Store;
-use crate::check::{Broken, Checks, Held, Step, broken};
+use crate::check::{Broken, CheckResult, Checks, Step, broken};
 use crate::report::Report;
 use crate::report::trace::{Line, Mark, Story};
 
@@ -18,7 +18,7 @@ use crate::report::trace::{Line, Mark, Story};
 pub(super) const LONE_GROUP: GroupId = GroupId::new(1);
 
 #[derive(Default)]
-pub(super) struct Books {
+pub(super) struct RunState {
     pub(super) now: Timestamp,
     pub(super) ledgers: BTreeMap<GroupId, Ledger>,
     pub(super) stores: BTreeMap<NodeId, Store>,
@@ -45,12 +45,12 @@ pub(super) struct Ledger {
     pub(super) lost: BTreeSet<(NodeId, Incarnation)>,
     /// Whether a replica was lost, and the group has not been whole since.
     pub(super) is_hurt: bool,
-    pub(super) doom: Option<Doom>,
+    pub(super) destroy_state: Option<DestroyState>,
 }
 
 /// The state of a request to destroy a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Doom {
+pub(super) enum DestroyState {
     /// The request need not reach every member, because the membership was not settled.
     Unsure,
     /// This member was asked. A crash may still undo that.
@@ -59,7 +59,7 @@ pub(super) enum Doom {
     Sure,
 }
 
-impl Books {
+impl RunState {
     pub(super) fn ledger(&mut self, group: GroupId) -> &mut Ledger {
         let ledger = self.ledgers.get_mut(&group);
         ledger.expect("only the operator creates groups")
@@ -125,7 +125,7 @@ impl Books {
     }
 
     /// Keeps the result of a check of one group, if it is the first violation.
-    pub(super) fn note(&mut self, group: GroupId, held: Held) {
+    pub(super) fn note(&mut self, group: GroupId, held: CheckResult) {
         if let Err(Broken { property, detail }) = held {
             let detail = format!("group {group}: {detail}");
             self.broken.get_or_insert(Broken { property, detail });
@@ -133,7 +133,12 @@ impl Books {
     }
 
     /// Checks a step of a core, and adds it to the history of its group.
-    pub(super) fn judge(&mut self, group: GroupId, own: Incarnation, step: &Step<'_>) -> Held {
+    pub(super) fn judge(
+        &mut self,
+        group: GroupId,
+        own: Incarnation,
+        step: &Step<'_>,
+    ) -> CheckResult {
         let Some(ledger) = self.ledgers.get_mut(&group) else {
             return broken("only the operator creates groups", String::new());
         };
@@ -171,11 +176,11 @@ impl Ledger {
             memberships: BTreeMap::new(),
             lost: BTreeSet::new(),
             is_hurt: false,
-            doom: None,
+            destroy_state: None,
         }
     }
 
-    fn note_effect(&mut self, node: NodeId, effect: &Effect) -> Held {
+    fn note_effect(&mut self, node: NodeId, effect: &Effect) -> CheckResult {
         match effect {
             Effect::Persist(write) => {
                 for entry in &write.append {

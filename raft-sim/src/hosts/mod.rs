@@ -65,9 +65,9 @@ pub(crate) fn simulate(seed: u64) -> Outcome {
 pub(crate) fn record(seed: u64, lines_max: usize) -> (Plan, Outcome, Story) {
     let mut world = World::new(HostPlan::from_seed(seed));
     let empty = Story::new(world.ids(), lines_max);
-    world.books().story = Some(empty.clone());
+    world.run_state().story = Some(empty.clone());
     let mut outcome = run(&mut world);
-    let story = world.books().story.take().unwrap_or(empty);
+    let story = world.run_state().story.take().unwrap_or(empty);
     if let Err(violation) = &mut outcome {
         let skipped = story.lines.len().saturating_sub(TRACE_LINES);
         let last = story.lines.iter().skip(skipped);

@@ -8,9 +8,9 @@ use raft_core::internal::Groups;
 use raft_core::membership::{Membership, Priority};
 use tokio::sync::oneshot;
 
-use super::ledger::{Doom, LONE_GROUP, Ledger};
+use super::ledger::{DestroyState, LONE_GROUP, Ledger};
 use super::world::World;
-use crate::check::Held;
+use crate::check::CheckResult;
 
 /// The rate of creations while groups are lacking, for each millisecond.
 const CREATIONS: u64 = 10_000;
@@ -18,7 +18,7 @@ const CREATIONS: u64 = 10_000;
 const GROUPS_MAX: u64 = 20;
 
 impl World {
-    pub(super) fn operate(&mut self) -> Held {
+    pub(super) fn operate(&mut self) -> CheckResult {
         if self.is_time_for(CREATIONS) {
             self.create()?;
             self.bootstrap_sole_node()?;
@@ -72,18 +72,18 @@ impl World {
     /// Enters the group that the lone nodes bootstrap when they start, if there are any.
     pub(super) fn plan_lone_group(&mut self) {
         let lone = self.ids().into_iter().filter(|id| self.is_lone(*id));
-        let voters: Vec<_> = lone.map(|id| (id, self.books().address(id))).collect();
+        let voters: Vec<_> = lone.map(|id| (id, self.run_state().address(id))).collect();
         if let Ok(membership) = Membership::of_voters(voters) {
             let ledger = Ledger::new(NodeId::new(1), membership);
-            self.books().ledgers.insert(LONE_GROUP, ledger);
+            self.run_state().ledgers.insert(LONE_GROUP, ledger);
         }
     }
 
     /// A lone node that is the only initial voter waits for the operator's request, also after it has become a host.
-    pub(super) fn bootstrap_sole_node(&mut self) -> Held {
+    pub(super) fn bootstrap_sole_node(&mut self) -> CheckResult {
         let id = NodeId::new(1);
         if self.plan.variant.lone_nodes != 1
-            || self.books().ledger(LONE_GROUP).checks.committed().get() > 1
+            || self.run_state().ledger(LONE_GROUP).checks.committed().get() > 1
             || !self.awake().contains(&id)
         {
             return Ok(());
@@ -101,23 +101,23 @@ impl World {
     }
 
     /// Creates a new group, or repeats a creation that a failure may have undone.
-    fn create(&mut self) -> Held {
+    fn create(&mut self) -> CheckResult {
         let used = self.group_ids().len() as u64;
         let mut alive = self.group_ids();
-        alive.retain(|group| self.books().ledger(*group).doom.is_none());
+        alive.retain(|group| self.run_state().ledger(*group).destroy_state.is_none());
         if (alive.len() as u64) < self.plan.groups
             && used < GROUPS_MAX
             && let Some((founder, membership)) = self.initial_membership()
         {
             let group = GroupId::new(used + 1);
-            (self.books().ledgers).insert(group, Ledger::new(founder, membership.clone()));
+            (self.run_state().ledgers).insert(group, Ledger::new(founder, membership.clone()));
             self.create_rival(group, membership)?;
             alive.push(group);
         }
         for group in alive {
             let (founder, initial, has_begun) = {
-                let mut books = self.books();
-                let it = books.ledger(group);
+                let mut run_state = self.run_state();
+                let it = run_state.ledger(group);
                 (
                     it.founder,
                     Membership::clone(&it.initial),
@@ -140,7 +140,7 @@ impl World {
     }
 
     /// Creates a new group on any of its voters, with a label that may come before or after that of its founder.
-    fn create_rival(&mut self, group: GroupId, membership: Membership) -> Held {
+    fn create_rival(&mut self, group: GroupId, membership: Membership) -> CheckResult {
         if !self.plan.variant.has_rival_creations {
             return Ok(());
         }
@@ -159,7 +159,7 @@ impl World {
         let founder = NodeId::new(self.chance.between(1, self.plan.common.nodes));
         let (mut voters, mut learners) = (Vec::new(), Vec::new());
         for id in self.ids() {
-            let member = (id, self.books().address(id));
+            let member = (id, self.run_state().address(id));
             match self.chance.below(8) {
                 _ if self.is_lone(id) => {}
                 kind if kind < 6 || id == founder => voters.push(member),
@@ -174,18 +174,18 @@ impl World {
     }
 
     /// Changes the roles of one or two hosts. While a replica is lost, a change could take the quorum away.
-    fn change(&mut self, group: GroupId) -> Held {
-        let membership = self.books().ledger(group).membership();
-        let may = |ledger: &Ledger| !ledger.is_hurt && ledger.doom.is_none();
+    fn change(&mut self, group: GroupId) -> CheckResult {
+        let membership = self.run_state().ledger(group).membership();
+        let may = |ledger: &Ledger| !ledger.is_hurt && ledger.destroy_state.is_none();
         let leader = self.leader_of(group).filter(|it| self.awake().contains(it));
-        let Some(leader) = leader.filter(|_| may(self.books().ledger(group))) else {
+        let Some(leader) = leader.filter(|_| may(self.run_state().ledger(group))) else {
             return Ok(());
         };
         let mut change = MembershipChange::new();
         for _ in 0..=self.chance.below(2) {
             let id = NodeId::new(self.chance.between(1, self.plan.common.nodes));
             let priority = Priority::new(u8::try_from(50 * self.chance.below(4)).unwrap_or(0));
-            let address = self.books().address(id);
+            let address = self.run_state().address(id);
             change = match (membership.contains(id), self.chance.below(8)) {
                 (false, _) if self.is_lone(id) && group != LONE_GROUP => change,
                 (false, 0) => change.add_learner(id, address),
@@ -205,7 +205,7 @@ impl World {
         leader: NodeId,
         group: GroupId,
         change: MembershipChange,
-    ) -> Held {
+    ) -> CheckResult {
         self.announce(
             Some(leader),
             "changes requested",
@@ -216,23 +216,23 @@ impl World {
         })
     }
 
-    fn discard(&mut self, id: NodeId, group: GroupId) -> Held {
+    fn discard(&mut self, id: NodeId, group: GroupId) -> CheckResult {
         {
-            let mut books = self.books();
-            let own = books.store(id).incarnation(group);
-            if books.ledger(group).doom.is_some() || !books.can_lose(group, id) {
+            let mut run_state = self.run_state();
+            let own = run_state.store(id).incarnation(group);
+            if run_state.ledger(group).destroy_state.is_some() || !run_state.can_lose(group, id) {
                 return Ok(());
             }
-            books.ledger(group).lose(id, own);
+            run_state.ledger(group).lose(id, own);
         }
         self.announce(Some(id), "replicas discarded", group);
         self.turn(id, |groups| drop(groups.discard(group)))
     }
 
     /// Calls `destroy` on a host whose removal every member knows. The group must survive that, and the host's return.
-    fn destroy_on_former_member(&mut self) -> Held {
+    fn destroy_on_former_member(&mut self) -> CheckResult {
         for group in self.group_ids() {
-            let membership = self.books().ledger(group).membership();
+            let membership = self.run_state().ledger(group).membership();
             let is_former = |id: &NodeId| {
                 !membership.contains(*id)
                     && !self.is_lone(*id)
@@ -241,10 +241,10 @@ impl World {
             let Some(id) = self.awake().into_iter().find(is_former) else {
                 continue;
             };
-            let is_doomed = self.books().ledger(group).doom.is_some();
+            let is_doomed = self.run_state().ledger(group).destroy_state.is_some();
             if !is_doomed && self.flaw_of(group).is_none() {
-                let own = self.books().store(id).incarnation(group);
-                self.books().ledger(group).lose(id, own);
+                let own = self.run_state().store(id).incarnation(group);
+                self.run_state().ledger(group).lose(id, own);
                 self.announce(Some(id), "destructions by former members", group);
                 self.turn(id, |groups| drop(groups.destroy(group)))?;
             }
@@ -252,25 +252,25 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn destroy(&mut self, id: NodeId, group: GroupId) -> Held {
+    pub(super) fn destroy(&mut self, id: NodeId, group: GroupId) -> CheckResult {
         {
             let own = self.replica(id, group).map(|it| it.raft().membership());
-            let mut books = self.books();
-            let ledger = books.ledger(group);
+            let mut run_state = self.run_state();
+            let ledger = run_state.ledger(group);
             let is_sure = ledger.is_settled()
                 && own.is_some_and(|own| own == ledger.membership() && own.contains(id));
-            let doom = if is_sure {
-                Doom::Asked(id)
+            let destroy_state = if is_sure {
+                DestroyState::Asked(id)
             } else {
-                Doom::Unsure
+                DestroyState::Unsure
             };
-            ledger.doom.get_or_insert(doom);
+            ledger.destroy_state.get_or_insert(destroy_state);
         }
         self.announce(Some(id), "groups destroyed", group);
         self.turn(id, |groups| drop(groups.destroy(group)))
     }
 
-    fn hand_over(&mut self, id: NodeId) -> Held {
+    fn hand_over(&mut self, id: NodeId) -> CheckResult {
         if self.process(id).is_none_or(|it| it.is_leaving) {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use super::faults::TICK;
 use super::ledger::LONE_GROUP;
 use super::patience::Patience;
 use super::world::World;
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 use crate::report::trace::Mark;
 
 /// The election timeouts in which the groups must recover. At one retry a second, that takes long.
@@ -25,9 +25,9 @@ const PREFERRED_TIMEOUTS: u32 = 650;
 const HUNG_WRITES: usize = 50;
 
 impl World {
-    pub(super) fn run_phases(&mut self) -> Held {
+    pub(super) fn run_phases(&mut self) -> CheckResult {
         let plan = self.plan.clone();
-        (self.books()).tell(None, Mark::Fault, || format!("{plan:?}"));
+        (self.run_state()).tell(None, Mark::Fault, || format!("{plan:?}"));
         self.plan_lone_group();
         self.ids().into_iter().try_for_each(|id| self.start(id))?;
         self.after(Duration::ZERO, Self::use_a_group);
@@ -43,7 +43,7 @@ impl World {
         self.force_heartbeats()
     }
 
-    fn tick(&mut self) -> Held {
+    fn tick(&mut self) -> CheckResult {
         if !self.has_faults {
             return Ok(());
         }
@@ -52,7 +52,7 @@ impl World {
         self.operate()
     }
 
-    fn watch(&mut self) -> Held {
+    fn watch(&mut self) -> CheckResult {
         self.after(self.plan.election_timeout() / 2, Self::watch);
         self.note_repairs();
         let id = NodeId::new(self.chance.between(1, self.plan.common.nodes));
@@ -62,7 +62,7 @@ impl World {
     }
 
     /// Ends all faults and requests. Every group must then become complete, and every host idle.
-    fn recover(&mut self) -> Held {
+    fn recover(&mut self) -> CheckResult {
         self.announce(None, "recoveries", "");
         (self.has_faults, self.has_clients) = (false, false);
         self.network.heal();
@@ -86,7 +86,7 @@ impl World {
         &mut self,
         property: &'static str,
         mut flaw: impl FnMut(&mut Self) -> Result<Option<String>, crate::check::Broken>,
-    ) -> Held {
+    ) -> CheckResult {
         let (mut idle_for, mut work, mut last) = (0, self.work_done(), String::new());
         let mut patience = Patience::new(self);
         while patience.lasts(self, RECOVERY_TIMEOUTS + self.preferred_timeouts()) {
@@ -105,7 +105,7 @@ impl World {
 
     fn preferred_timeouts(&self) -> u32 {
         let has_preferred_voters = self.group_ids().into_iter().any(|group| {
-            let membership = self.books().ledger(group).membership();
+            let membership = self.run_state().ledger(group).membership();
             let mut priorities = membership
                 .voters()
                 .iter()
@@ -130,7 +130,7 @@ impl World {
     }
 
     /// An idle leader has withheld nothing: a round of heartbeats, which a read forces, changes no replica and no disk.
-    fn force_heartbeats(&mut self) -> Held {
+    fn force_heartbeats(&mut self) -> CheckResult {
         let facts = |world: &Self| {
             let mut facts = Vec::new();
             for (id, process) in world.processes() {
@@ -158,7 +158,7 @@ impl World {
         let before = facts(self);
         for group in self.living_groups() {
             if let Some(leader) = self.leader_of(group) {
-                self.books().count("heartbeats forced");
+                self.run_state().count("heartbeats forced");
                 self.read(leader, group, ReadMode::Linearizable)?;
             }
         }
@@ -179,24 +179,31 @@ impl World {
     /// The reason why the replicas of a group are not those that should exist, or are not complete.
     fn remains_of(&self, group: GroupId) -> Option<String> {
         let (is_doomed, has_begun, membership) = {
-            let mut books = self.books();
-            let it = books.ledger(group);
-            (it.doom.is_some(), it.checks.has_begun(), it.membership())
+            let mut run_state = self.run_state();
+            let it = run_state.ledger(group);
+            (
+                it.destroy_state.is_some(),
+                it.checks.has_begun(),
+                it.membership(),
+            )
         };
         let mut holders = self.ids();
         holders.retain(|id| {
             self.state_of(*id, group).is_some()
-                || self.books().store(*id).incarnation(group).is_some()
-                || self.books().machines.contains(&(*id, group))
+                || self.run_state().store(*id).incarnation(group).is_some()
+                || self.run_state().machines.contains(&(*id, group))
         });
         let surplus = holders
             .iter()
             .find(|id| is_doomed || !membership.contains(**id));
         if let Some(id) = surplus {
             let status = self.replica(*id, group).map(|it| it.raft().status());
-            let (state, doom) = (self.state_of(*id, group), self.books().ledger(group).doom);
+            let (state, destroy_state) = (
+                self.state_of(*id, group),
+                self.run_state().ledger(group).destroy_state,
+            );
             return Some(format!(
-                "host {id} keeps a replica that is {state:?}, with {status:?}, of {membership}, destroyed: {doom:?}"
+                "host {id} keeps a replica that is {state:?}, with {status:?}, of {membership}, destroyed: {destroy_state:?}"
             ));
         }
         // A crash may undo a creation.
@@ -235,7 +242,7 @@ impl World {
     }
 
     /// One host fails for long. Each group with a quorum without it must be led, and then serve its clients.
-    fn bear_a_lasting_fault(&mut self) -> Held {
+    fn bear_a_lasting_fault(&mut self) -> CheckResult {
         let victim = NodeId::new(self.chance.between(1, self.plan.common.nodes));
         let kind = self.chance.below(5);
         let mut others = self.ids();
@@ -255,7 +262,7 @@ impl World {
         self.announce(Some(victim), "lasting partitions", self.cuts());
         let mut groups = self.living_groups();
         groups.retain(|group| {
-            let membership = self.books().ledger(*group).membership();
+            let membership = self.run_state().ledger(*group).membership();
             !membership.is_voter(victim) || membership.voters().len() > 2
         });
         let led = |world: &mut Self| {
@@ -271,11 +278,11 @@ impl World {
     }
 
     /// A drained host gives up every leadership that a different voter can take.
-    fn be_drained(&mut self, victim: NodeId) -> Held {
+    fn be_drained(&mut self, victim: NodeId) -> CheckResult {
         self.announce(Some(victim), "drains", "");
         self.turn(victim, |groups| groups.set_draining(true))?;
         let mut groups = self.living_groups();
-        groups.retain(|group| self.books().ledger(*group).membership().voters().len() > 1);
+        groups.retain(|group| self.run_state().ledger(*group).membership().voters().len() > 1);
         self.await_end("a drain ends", |world| {
             let is_kept = |it: &&GroupId| world.leader_of(**it).is_none_or(|id| id == victim);
             let kept = groups.iter().find(is_kept)?;
@@ -287,7 +294,7 @@ impl World {
     }
 
     /// The state machines of one group hang while its clients go on. The other groups must not wait for them.
-    fn bear_a_hung_group(&mut self) -> Held {
+    fn bear_a_hung_group(&mut self) -> CheckResult {
         let mut groups = self.living_groups();
         let Some(&hung) = self.chance.pick(&groups) else {
             return Ok(());
@@ -295,7 +302,7 @@ impl World {
         groups.retain(|group| *group != hung);
         self.announce(None, "hung groups", hung);
         let until = self.now + (HUNG_TIMEOUTS + 1) * self.plan.election_timeout();
-        self.books().hung = Some((hung, until));
+        self.run_state().hung = Some((hung, until));
         for _ in 0..HUNG_WRITES {
             if let Some(leader) = self.leader_of(hung) {
                 self.write(leader, hung)?;
@@ -310,7 +317,7 @@ impl World {
         groups
     }
 
-    fn run_clients(&mut self) -> Held {
+    fn run_clients(&mut self) -> CheckResult {
         self.has_clients = true;
         self.run_for(3 * self.plan.election_timeout())?;
         self.has_clients = false;
@@ -318,12 +325,16 @@ impl World {
     }
 
     /// Lets the clients work for a while. Each of these groups must then commit a write, within so many timeouts in all.
-    fn serve(&mut self, groups: &[GroupId], (property, timeouts): (&'static str, u32)) -> Held {
+    fn serve(
+        &mut self,
+        groups: &[GroupId],
+        (property, timeouts): (&'static str, u32),
+    ) -> CheckResult {
         let began: Timestamp = self.now;
         self.run_clients()?;
         for group in groups {
-            let floor = self.books().ledger(*group).checks.floor();
-            while self.books().ledger(*group).checks.floor() == floor {
+            let floor = self.run_state().ledger(*group).checks.floor();
+            while self.run_state().ledger(*group).checks.floor() == floor {
                 if self.now.since(began) > timeouts * self.plan.election_timeout() {
                     return broken(property, format!("group {group} commits nothing"));
                 }
@@ -341,7 +352,7 @@ impl World {
         &mut self,
         property: &'static str,
         flaw: impl Fn(&mut Self) -> Option<String>,
-    ) -> Held {
+    ) -> CheckResult {
         let mut patience = Patience::new(self);
         while patience.lasts(self, RECOVERY_TIMEOUTS) {
             self.run_for(self.plan.election_timeout())?;

@@ -9,7 +9,7 @@ use raft_core::transport::{Envelope, Inbound};
 use super::driver::Destination;
 use super::ledger::LONE_GROUP;
 use super::world::{Input, World};
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 use crate::report::trace::{Arrow, Mark};
 
 /// The process that has sent something.
@@ -21,13 +21,18 @@ struct Sender {
 }
 
 impl World {
-    pub(super) fn send(&mut self, from: NodeId, to: Destination, envelope: &Envelope) -> Held {
+    pub(super) fn send(
+        &mut self,
+        from: NodeId,
+        to: Destination,
+        envelope: &Envelope,
+    ) -> CheckResult {
         if let Envelope::Message { message, .. } = envelope {
-            let (mut books, group) = (self.books(), message.group);
-            let store = books.store(from);
-            let checks = &mut books.ledger(group).checks;
+            let (mut run_state, group) = (self.run_state(), message.group);
+            let store = run_state.store(from);
+            let checks = &mut run_state.ledger(group).checks;
             let held = store.with_image(group, |image| checks.leaves(message, image));
-            books.note(group, held);
+            run_state.note(group, held);
         }
         let delays = match self.finds(from, to) {
             true => self.network.delays(&self.plan.common, from, to.id),
@@ -66,7 +71,7 @@ impl World {
         };
         let finds = !to.is_outdated || has_called() == Some(true);
         if !finds {
-            self.books().count("messages to former addresses");
+            self.run_state().count("messages to former addresses");
         }
         finds
     }
@@ -81,7 +86,7 @@ impl World {
     }
 
     /// Only two hosts exchange envelopes. With a lone node at either end, a connection serves only its group.
-    fn deliver(&mut self, from: Sender, to: NodeId, envelope: Envelope) -> Held {
+    fn deliver(&mut self, from: Sender, to: NodeId, envelope: Envelope) -> CheckResult {
         self.greet(from, to);
         let is_to_lone = self.is_lone(to);
         let inbound = match envelope {
@@ -90,7 +95,7 @@ impl World {
             }
             Envelope::Message { message, .. } if is_to_lone || from.is_lone => {
                 if is_to_lone != from.is_lone {
-                    self.books()
+                    self.run_state()
                         .count("messages between a host and a lone node");
                 }
                 Inbound::Message(message, None)
@@ -109,7 +114,7 @@ impl World {
             Envelope::Host(data) => {
                 let from = from.id;
                 let text = || format!("from {from}: {}", internal::describe_host_message(&data));
-                self.books().tell(Some(to), Mark::Event, text);
+                self.run_state().tell(Some(to), Mark::Event, text);
                 Inbound::HostMessage { from, data }
             }
             other => return broken("the simulator sends everything", format!("{other:?}")),
@@ -129,7 +134,7 @@ impl World {
         if self.plan.variant.moving == 0 || self.host(from.id).starts != from.start {
             return;
         }
-        let (node, address) = (from.id, self.books().address(from.id));
+        let (node, address) = (from.id, self.run_state().address(from.id));
         let is_for_one_group = from.is_lone && !self.is_lone(to);
         let Some(process) = self.process(to) else {
             return;
@@ -166,7 +171,7 @@ impl World {
     }
 
     fn draw(&self, from: NodeId, to: NodeId, envelope: &Envelope, delay: Option<Duration>) {
-        let Some(story) = &mut self.books().story else {
+        let Some(story) = &mut self.run_state().story else {
             return;
         };
         let (name, text) = match envelope {

@@ -10,9 +10,9 @@ use raft_core::time::Timestamp;
 use raft_core::transport::Inbound;
 
 use super::driver::{Action, Caller, Io};
-use super::ledger::Doom;
+use super::ledger::DestroyState;
 use super::world::{Input, World};
-use crate::check::{Checks, Held, broken};
+use crate::check::{CheckResult, Checks, broken};
 use crate::report::trace::Mark;
 
 /// No work for all replicas of a simulated host takes so many turns.
@@ -21,7 +21,7 @@ const SPINS_MAX: u32 = 500;
 const TURN: Duration = Duration::from_micros(20);
 
 /// Gives a host input from its transport. Only a notice of a different host may create a replica (rule 197).
-fn receive(groups: &mut Groups<Io>, inbound: Inbound) -> Held {
+fn receive(groups: &mut Groups<Io>, inbound: Inbound) -> CheckResult {
     let may_create = matches!(inbound, Inbound::HostMessage { .. });
     let before = groups.counts().total();
     groups.receive(inbound);
@@ -33,11 +33,11 @@ fn receive(groups: &mut Groups<Io>, inbound: Inbound) -> Held {
 }
 
 impl World {
-    pub(super) fn start(&mut self, id: NodeId) -> Held {
+    pub(super) fn start(&mut self, id: NodeId) -> CheckResult {
         if self.process(id).is_some() {
             return Ok(());
         }
-        (self.books()).tell(Some(id), Mark::Fault, || "starts".to_owned());
+        (self.run_state()).tell(Some(id), Mark::Fault, || "starts".to_owned());
         self.launch(id)?;
         if self.host(id).disk_is_full {
             self.set_disk_full(id, true);
@@ -48,12 +48,12 @@ impl World {
     /// Ends the process of a host, and the power of its disk.
     pub(super) fn kill(&mut self, id: NodeId) {
         self.host(id).process = None;
-        (self.books()).tell(Some(id), Mark::Down, || "is down".to_owned());
-        let store = self.books().store(id);
+        (self.run_state()).tell(Some(id), Mark::Down, || "is down".to_owned());
+        let store = self.run_state().store(id);
         store.crash(&mut self.chance);
-        for ledger in self.books().ledgers.values_mut() {
-            if ledger.doom == Some(Doom::Asked(id)) {
-                ledger.doom = Some(Doom::Unsure);
+        for ledger in self.run_state().ledgers.values_mut() {
+            if ledger.destroy_state == Some(DestroyState::Asked(id)) {
+                ledger.destroy_state = Some(DestroyState::Unsure);
             }
         }
         for other in self.ids() {
@@ -110,7 +110,7 @@ impl World {
     }
 
     /// Makes a turn now, with the waiting input and a call.
-    pub(super) fn turn(&mut self, id: NodeId, call: impl FnOnce(&mut Groups<Io>)) -> Held {
+    pub(super) fn turn(&mut self, id: NodeId, call: impl FnOnce(&mut Groups<Io>)) -> CheckResult {
         let now = self.now;
         let clock = self.host(id).clock;
         let Some(process) = self.process(id) else {
@@ -165,7 +165,7 @@ impl World {
         Ok(())
     }
 
-    fn on_stop(&mut self, id: NodeId, reason: &StopReason) -> Held {
+    fn on_stop(&mut self, id: NodeId, reason: &StopReason) -> CheckResult {
         if !self.process(id).is_some_and(|it| it.is_leaving) {
             return broken("no host stops without a cause", format!("{id}: {reason}"));
         }
@@ -173,54 +173,59 @@ impl World {
         Ok(())
     }
 
-    fn act(&mut self, id: NodeId, action: Action) -> Held {
+    fn act(&mut self, id: NodeId, action: Action) -> CheckResult {
         match action {
             Action::Send(to, envelope) => self.send(id, to, &envelope)?,
             Action::Connect(to) => self.connect(id, to),
             Action::Perform(worker, output) => self.perform(id, worker, output),
             Action::Release(worker) => self.release(id, worker),
-            Action::Run(chore) => self.run_chore(id, chore),
+            Action::Run(job) => self.run_lifecycle_job(id, job),
             Action::Publish(event) => self.on_event(id, &event)?,
             Action::Elected(group, term) => self.no_lease_excludes(id, group, term)?,
         }
         Ok(())
     }
 
-    fn on_event(&mut self, id: NodeId, event: &HostEvent) -> Held {
-        (self.books()).tell(Some(id), Mark::Role, || format!("{event:?}"));
+    fn on_event(&mut self, id: NodeId, event: &HostEvent) -> CheckResult {
+        (self.run_state()).tell(Some(id), Mark::Role, || format!("{event:?}"));
         match event {
             HostEvent::Stopped { group, reason } => self.on_replica_stopped(id, *group, reason)?,
             HostEvent::Failed { group, error } => self.on_failure(id, *group, error)?,
-            HostEvent::Created(_) => self.books().count("groups created"),
+            HostEvent::Created(_) => self.run_state().count("groups created"),
             HostEvent::Deleted(group) => {
-                let mut books = self.books();
-                books.count("replicas deleted");
-                let doom = &mut books.ledger(*group).doom;
-                if *doom == Some(Doom::Asked(id)) {
-                    *doom = Some(Doom::Sure);
+                let mut run_state = self.run_state();
+                run_state.count("replicas deleted");
+                let destroy_state = &mut run_state.ledger(*group).destroy_state;
+                if *destroy_state == Some(DestroyState::Asked(id)) {
+                    *destroy_state = Some(DestroyState::Sure);
                 }
             }
-            HostEvent::LinkChanged { .. } => self.books().count("changes of links"),
+            HostEvent::LinkChanged { .. } => self.run_state().count("changes of links"),
             _ => {}
         }
         Ok(())
     }
 
-    fn on_replica_stopped(&mut self, id: NodeId, group: GroupId, reason: &StopReason) -> Held {
+    fn on_replica_stopped(
+        &mut self,
+        id: NodeId,
+        group: GroupId,
+        reason: &StopReason,
+    ) -> CheckResult {
         let is_leaving = self.process(id).is_some_and(|it| it.is_leaving);
-        let mut books = self.books();
-        let own = books.store(id).incarnation(group);
-        let ledger = books.ledger(group);
+        let mut run_state = self.run_state();
+        let own = run_state.store(id).incarnation(group);
+        let ledger = run_state.ledger(group);
         let membership = ledger.membership();
         let is_needed = membership.is_voter(id)
             && membership.incarnation(id) == own
-            && ledger.doom.is_none()
+            && ledger.destroy_state.is_none()
             && own.is_some_and(|own| !ledger.lost.contains(&(id, own)));
         match reason {
             StopReason::Shutdown => Ok(()),
             StopReason::Deleted if !is_needed => Ok(()),
             StopReason::Store(_) if is_leaving => Ok(()),
-            _ if reason.is_damage() && books.store(id).is_corrupt(group) => Ok(()),
+            _ if reason.is_damage() && run_state.store(id).is_corrupt(group) => Ok(()),
             _ => broken(
                 "no replica stops without a cause",
                 format!("group {group} of {membership}, on host {id}: {reason}"),
@@ -229,10 +234,10 @@ impl World {
     }
 
     /// If a state machine fails, the operator repeats the deletion. A replica that does not start is left to its host.
-    fn on_failure(&mut self, id: NodeId, group: GroupId, error: &GroupError) -> Held {
+    fn on_failure(&mut self, id: NodeId, group: GroupId, error: &GroupError) -> CheckResult {
         match error {
             GroupError::NotStarted { source, .. }
-                if source.is_damage() && self.books().store(id).is_corrupt(group) =>
+                if source.is_damage() && self.run_state().store(id).is_corrupt(group) =>
             {
                 return Ok(());
             }
@@ -244,11 +249,11 @@ impl World {
                 return Ok(());
             }
             GroupError::NotAMember(_) | GroupError::Deleted(_) | GroupError::NotDestroyed(_) => {
-                let mut books = self.books();
-                books.count("destructions rejected");
-                let doom = &mut books.ledger(group).doom;
-                if *doom == Some(Doom::Asked(id)) {
-                    *doom = Some(Doom::Unsure);
+                let mut run_state = self.run_state();
+                run_state.count("destructions rejected");
+                let destroy_state = &mut run_state.ledger(group).destroy_state;
+                if *destroy_state == Some(DestroyState::Asked(id)) {
+                    *destroy_state = Some(DestroyState::Unsure);
                 }
                 return Ok(());
             }
@@ -272,7 +277,7 @@ impl World {
         Ok(())
     }
 
-    fn no_lease_excludes(&self, elected: NodeId, group: GroupId, term: Term) -> Held {
+    fn no_lease_excludes(&self, elected: NodeId, group: GroupId, term: Term) -> CheckResult {
         for (id, host) in &self.hosts {
             if let Some(raft) = self.replica(*id, group).map(Replica::raft)
                 && raft.leadership().term < term
@@ -286,14 +291,14 @@ impl World {
     }
 
     /// Checks the answers that callers have got.
-    fn hear_answers(&mut self, id: NodeId) -> Held {
+    fn hear_answers(&mut self, id: NodeId) -> CheckResult {
         let Some(callers) = self.process(id).map(|it| &mut it.groups.driver.callers) else {
             return Ok(());
         };
         let (writes, reads) = (callers.writes.heard(), callers.reads.heard());
         let changes = callers.changes.heard();
         for (caller, answer) in writes {
-            self.books().report.writes += u64::from(matches!(answer, Some(Ok(_))));
+            self.run_state().report.writes += u64::from(matches!(answer, Some(Ok(_))));
             self.check_answer(caller, answer, |checks, answer| match answer {
                 Ok(Applied { id, response }) => {
                     checks.answered(caller.value, id, &response)?;
@@ -306,14 +311,14 @@ impl World {
             });
         }
         for (caller, answer) in reads {
-            self.books().report.reads += u64::from(matches!(answer, Some(Ok(_))));
+            self.run_state().report.reads += u64::from(matches!(answer, Some(Ok(_))));
             self.check_answer(caller, answer, |checks, answer| {
                 answer.map_or(Ok(()), |point| checks.read(point.index, caller.floor))
             });
         }
         for (caller, answer) in changes {
             if matches!(answer, Some(Ok(_))) {
-                self.books().count("changes settled");
+                self.run_state().count("changes settled");
             }
             self.check_answer(caller, answer, |checks, answer| {
                 answer.map_or(Ok(()), |at| checks.changed(at))
@@ -326,13 +331,13 @@ impl World {
         &self,
         caller: Caller,
         answer: Option<T>,
-        check: impl FnOnce(&mut Checks, T) -> Held,
+        check: impl FnOnce(&mut Checks, T) -> CheckResult,
     ) {
-        let mut books = self.books();
+        let mut run_state = self.run_state();
         let held = match answer {
-            Some(answer) => check(&mut books.ledger(caller.group).checks, answer),
+            Some(answer) => check(&mut run_state.ledger(caller.group).checks, answer),
             None => broken("every future resolves", format!("{caller:?} is forgotten")),
         };
-        books.note(caller.group, held);
+        run_state.note(caller.group, held);
     }
 }

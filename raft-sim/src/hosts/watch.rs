@@ -7,7 +7,7 @@ use raft_core::host::GroupState;
 use raft_core::id::{GroupId, NodeId};
 
 use super::world::World;
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 
 impl World {
     /// The longest time for which a replica may rely on a member that does not agree, while its own host runs.
@@ -22,7 +22,7 @@ impl World {
     }
 
     /// No delegation outlives its bound.
-    pub(super) fn check_delegations(&mut self) -> Held {
+    pub(super) fn check_delegations(&mut self) -> CheckResult {
         let (mut stale, groups, ids) = (BTreeMap::new(), self.group_ids(), self.ids());
         for id in self.awake() {
             for (group, replica) in groups
@@ -59,7 +59,7 @@ impl World {
     }
 
     /// All replicas that have committed entries of a group have the same label.
-    pub(super) fn check_labels(&self) -> Held {
+    pub(super) fn check_labels(&self) -> CheckResult {
         for group in self.group_ids() {
             let summaries = self
                 .processes()
@@ -77,7 +77,7 @@ impl World {
     }
 
     /// The sums that a host keeps are those of its replicas.
-    pub(super) fn check_sums(&self, id: NodeId) -> Held {
+    pub(super) fn check_sums(&self, id: NodeId) -> CheckResult {
         let Some((_, process)) = self
             .processes()
             .find(|(it, _)| *it == id && !self.is_lone(id))
@@ -145,17 +145,18 @@ impl World {
     /// The reason why a group is not led and complete, with a vote for every voter, if there is one.
     pub(super) fn flaw_of(&self, group: GroupId) -> Option<String> {
         self.lack_of(group, |_| true).or_else(|| {
-            let mut books = self.books();
-            let membership = books.ledger(group).membership();
-            if !books.ledger(group).is_settled() {
+            let mut run_state = self.run_state();
+            let membership = run_state.ledger(group).membership();
+            if !run_state.ledger(group).is_settled() {
                 return Some(format!("its membership is still changing: {membership}"));
             }
-            if let Some(id) = books.misplaced(&membership).first() {
+            if let Some(id) = run_state.misplaced(&membership).first() {
                 return Some(format!("its membership has a former address of host {id}"));
             }
             let mut voters = membership.voters().iter();
-            let lost = voters
-                .find(|id| membership.incarnation(**id) != books.store(**id).incarnation(group))?;
+            let lost = voters.find(|id| {
+                membership.incarnation(**id) != run_state.store(**id).incarnation(group)
+            })?;
             Some(format!(
                 "the replica on host {lost} has no vote in {membership}"
             ))
@@ -165,11 +166,11 @@ impl World {
     /// Notes the groups that have replaced their lost replicas.
     pub(super) fn note_repairs(&mut self) {
         for group in self.group_ids() {
-            let is_hurt = self.books().ledger(group).is_hurt;
+            let is_hurt = self.run_state().ledger(group).is_hurt;
             if is_hurt && self.flaw_of(group).is_none() {
-                let mut books = self.books();
-                let stores = books.stores.clone();
-                let ledger = books.ledger(group);
+                let mut run_state = self.run_state();
+                let stores = run_state.stores.clone();
+                let ledger = run_state.ledger(group);
                 // A discarded replica may still run.
                 let mut lost = ledger.lost.iter();
                 ledger.is_hurt = lost.any(|(id, lost)| {

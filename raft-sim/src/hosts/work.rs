@@ -6,14 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use raft_core::id::{GroupId, NodeId, Term};
-use raft_core::internal::{self, Chore, Completion, Delivery, Output, Report, SnapshotKeeper};
+use raft_core::internal::{
+    self, Completion, Delivery, LifecycleJob, Output, Report, SnapshotKeeper,
+};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::SnapshotStore;
 use raft_core::transport::{Inbound, SnapshotReceiver};
 
 use super::driver::{Destination, Worker};
 use super::world::{Input, World};
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 
 /// No snapshot is large enough to be interrupted.
 static NEVER: AtomicBool = AtomicBool::new(false);
@@ -21,7 +23,7 @@ static NEVER: AtomicBool = AtomicBool::new(false);
 impl World {
     fn time_of_work(&mut self) -> Duration {
         if self.strikes(self.plan.slow_work) {
-            self.books().count("slow jobs");
+            self.run_state().count("slow jobs");
             return self.a_while(10);
         }
         (self.chance).duration(Duration::ZERO, Duration::from_millis(2))
@@ -36,7 +38,7 @@ impl World {
         let fails = self.strikes(self.plan.commit_failure);
         if fails {
             self.announce(Some(id), "failed syncs", "");
-            self.books().store(id).fail_next_commit();
+            self.run_state().store(id).fail_next_commit();
         }
         let (low, high) = self.plan.common.sync;
         let mut took = self.chance.duration(low, high);
@@ -62,7 +64,7 @@ impl World {
         let end = (self.now + took).max(self.host(id).stalled_until);
         self.in_process(id, end, move |world| {
             if !fails {
-                world.books().store(id).end_commit();
+                world.run_state().store(id).end_commit();
             }
             if let Some(process) = world.process(id) {
                 process.is_committing = false;
@@ -73,15 +75,15 @@ impl World {
         });
     }
 
-    pub(super) fn run_chore(&mut self, id: NodeId, chore: Chore) {
+    pub(super) fn run_lifecycle_job(&mut self, id: NodeId, job: LifecycleJob) {
         let at = self.now + self.time_of_work();
         self.in_process(id, at, move |world| {
             let fails = world.strikes(world.plan.machine_failure);
             if let Some(io) = world.process(id).map(|it| &it.groups.driver) {
                 io.machines.fails.store(fails, Ordering::Relaxed);
-                let report = chore.perform(&io.machines, &io.config);
+                let report = job.perform(&io.machines, &io.config);
                 for group in io.machines.take_deleted() {
-                    world.books().machines.remove(&(id, group));
+                    world.run_state().machines.remove(&(id, group));
                 }
                 world.give(id, Input::Report(report));
             }
@@ -92,7 +94,7 @@ impl World {
     /// Queues a job. Those of one worker stay in order.
     pub(super) fn perform(&mut self, id: NodeId, worker: Worker, output: Output) {
         let took = self.time_of_work();
-        let hung = self.books().hangs_until(worker.identity.group);
+        let hung = self.run_state().hangs_until(worker.identity.group);
         let hung = hung.filter(|_| matches!(output, Output::Apply(_)));
         let end = {
             let [reader, applier, snapshots] = &mut *worker.busy_until.borrow_mut();
@@ -110,15 +112,15 @@ impl World {
                 Output::Fetch(fetch) => {
                     internal::fetch(worker.parts.borrow_mut().reader.as_mut(), fetch)
                 }
-                Output::Apply(job) => Some(worker.apply(vec![job], &mut world.books())),
+                Output::Apply(job) => Some(worker.apply(vec![job], &mut world.run_state())),
                 Output::WriteSnapshot(frozen) => {
-                    world.books().count("snapshots taken");
+                    world.run_state().count("snapshots taken");
                     let taken = SnapshotKeeper::new(&snapshots, &NEVER).take(*frozen, drop);
                     Some(Completion::SnapshotWritten(taken))
                 }
                 Output::SendSnapshot(delivery) => return world.send_snapshot(&worker, &delivery),
                 Output::RetainSnapshots { count, through } => {
-                    snapshots.retain(count, through).expect("the fence is open");
+                    snapshots.retain(count, through).expect("the gate is open");
                     None
                 }
                 other => {
@@ -137,8 +139,8 @@ impl World {
         let busy_until = *worker.busy_until.borrow();
         let end = busy_until.into_iter().fold(self.now, Ord::max) + self.time_of_work();
         self.in_process(id, end, move |world| {
-            if let Some(fence) = &worker.parts.borrow().fence {
-                fence.close();
+            if let Some(gate) = &worker.parts.borrow().gate {
+                gate.close();
             }
             world.give(id, Input::Report(Report::Released(worker.key)));
             Ok(())
@@ -146,7 +148,7 @@ impl World {
     }
 
     /// A transfer is an offer, the data, and the outcome for the sender, each after a delay.
-    fn send_snapshot(&mut self, worker: &Worker, delivery: &Delivery) -> Held {
+    fn send_snapshot(&mut self, worker: &Worker, delivery: &Delivery) -> CheckResult {
         let (from, group) = (worker.identity.node, worker.identity.group);
         let snapshots = Arc::clone(&worker.parts.borrow().snapshots);
         let (meta, mut data) =
@@ -162,13 +164,13 @@ impl World {
         let (to, term, last) = (delivery.to.id, delivery.term, meta.id());
         let plan = &self.plan.common;
         let [offer, data, answer] = [(); 3].map(|()| self.network.delay(plan));
-        let destination = Destination::of(&delivery.to, &self.books());
+        let destination = Destination::of(&delivery.to, &self.run_state());
         let is_lost = !self.finds(from, destination)
             || self.network.is_cut(from, to)
             || self.strikes(self.plan.common.snapshot_failure);
         let (sender, outcome) = std::sync::mpsc::channel();
         if is_lost {
-            self.books().count("snapshots lost");
+            self.run_state().count("snapshots lost");
         } else {
             self.after(offer, move |world| {
                 let arrived = move || sender.send(()).unwrap_or_default();

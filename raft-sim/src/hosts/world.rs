@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_core::host::{GroupInfo, GroupState, StateMachines};
 use raft_core::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
 use raft_core::internal::{
-    self, Catalog, Groups, HostLog, Recovered, Replica, Report, Settings, Who,
+    self, Catalog, Groups, HostLog, Recovered, Replica, ReplicaSpec, Report, Settings,
 };
 use raft_core::membership::Membership;
 use raft_core::node::StartError;
@@ -19,10 +19,10 @@ use raft_core::transport::{HostIdentity, Inbound, Inbox};
 use raft_core::{FormerIncarnations, Identity};
 
 use super::driver::{Callers, Io, Machines};
-use super::ledger::{Books, LONE_GROUP};
+use super::ledger::{LONE_GROUP, RunState};
 use super::plan::HostPlan;
 use super::store::Store;
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::node::clock::Clock;
 use crate::report::trace::Mark;
 use crate::rng::Chance;
@@ -37,7 +37,7 @@ pub(super) struct World {
     pub(super) network: Network,
     pub(super) chance: Chance,
     pub(super) hosts: BTreeMap<NodeId, Host>,
-    books: Rc<RefCell<Books>>,
+    run_state: Rc<RefCell<RunState>>,
     /// Whether random faults still happen.
     pub(super) has_faults: bool,
     pub(super) has_clients: bool,
@@ -47,7 +47,7 @@ pub(super) struct World {
     pub(super) stale_delegations: BTreeMap<(GroupId, NodeId, NodeId, Term), Timestamp>,
 }
 
-type Happening = Box<dyn FnOnce(&mut World) -> Held>;
+type Happening = Box<dyn FnOnce(&mut World) -> CheckResult>;
 
 pub(super) struct Host {
     pub(super) clock: Clock,
@@ -84,7 +84,7 @@ pub(super) enum Input {
 impl World {
     pub(super) fn new(plan: HostPlan) -> Self {
         let (seed, drift) = (plan.common.seed, plan.common.drift);
-        let (mut chance, mut books) = (Chance::new(seed, 81), Books::default());
+        let (mut chance, mut run_state) = (Chance::new(seed, 81), RunState::default());
         let mut hosts = BTreeMap::new();
         for id in (1..=plan.common.nodes).map(NodeId::new) {
             let own = chance.between(0, 2 * drift).cast_signed() - drift.cast_signed();
@@ -98,10 +98,10 @@ impl World {
                 stalled_until: Timestamp::ZERO,
             };
             if host.clock.drifts() {
-                books.count("drifting clocks");
+                run_state.count("drifting clocks");
             }
             hosts.insert(id, host);
-            books.stores.insert(id, Store::default());
+            run_state.stores.insert(id, Store::default());
         }
         Self {
             plan,
@@ -110,7 +110,7 @@ impl World {
             network: Network::new(seed),
             chance,
             hosts,
-            books: Rc::new(RefCell::new(books)),
+            run_state: Rc::new(RefCell::new(run_state)),
             has_faults: true,
             has_clients: true,
             value: 0,
@@ -118,8 +118,8 @@ impl World {
         }
     }
 
-    pub(super) fn books(&self) -> RefMut<'_, Books> {
-        self.books.borrow_mut()
+    pub(super) fn run_state(&self) -> RefMut<'_, RunState> {
+        self.run_state.borrow_mut()
     }
 
     pub(super) fn ids(&self) -> Vec<NodeId> {
@@ -127,7 +127,7 @@ impl World {
     }
 
     pub(super) fn group_ids(&self) -> Vec<GroupId> {
-        self.books().ledgers.keys().copied().collect()
+        self.run_state().ledgers.keys().copied().collect()
     }
 
     pub(super) fn host(&mut self, id: NodeId) -> &mut Host {
@@ -180,8 +180,8 @@ impl World {
 
     /// Records a fault, or a request of the operator.
     pub(super) fn announce(&self, id: Option<NodeId>, what: &'static str, detail: impl Display) {
-        self.books().count(what);
-        (self.books()).tell(id, Mark::Fault, || format!("{what} {detail}"));
+        self.run_state().count(what);
+        (self.run_state()).tell(id, Mark::Fault, || format!("{what} {detail}"));
     }
 
     /// Whether a fault with this rate happens now.
@@ -196,7 +196,11 @@ impl World {
         self.chance.duration(Duration::ZERO, longest)
     }
 
-    pub(super) fn after(&mut self, delay: Duration, act: impl FnOnce(&mut Self) -> Held + 'static) {
+    pub(super) fn after(
+        &mut self,
+        delay: Duration,
+        act: impl FnOnce(&mut Self) -> CheckResult + 'static,
+    ) {
         self.timeline.schedule(self.now + delay, Box::new(act));
     }
 
@@ -205,7 +209,7 @@ impl World {
         &mut self,
         id: NodeId,
         at: Timestamp,
-        act: impl FnOnce(&mut Self) -> Held + 'static,
+        act: impl FnOnce(&mut Self) -> CheckResult + 'static,
     ) {
         let start = self.host(id).starts;
         self.after(at.since(self.now), move |world| {
@@ -217,30 +221,30 @@ impl World {
         });
     }
 
-    pub(super) fn run_for(&mut self, time: Duration) -> Held {
+    pub(super) fn run_for(&mut self, time: Duration) -> CheckResult {
         let end = self.now + time;
         while let Some((at, happening)) = self.timeline.next_until(end) {
-            (self.now, self.books().now) = (at, at);
+            (self.now, self.run_state().now) = (at, at);
             let held = happening(self);
-            self.books().broken.take().map_or(held, Err)?;
+            self.run_state().broken.take().map_or(held, Err)?;
         }
-        (self.now, self.books().now) = (end, end);
+        (self.now, self.run_state().now) = (end, end);
         Ok(())
     }
 
     /// Makes the process of a host, which has had no turn yet.
-    pub(super) fn launch(&mut self, id: NodeId) -> Held {
-        let mut store = self.books().store(id);
+    pub(super) fn launch(&mut self, id: NodeId) -> CheckResult {
+        let mut store = self.run_state().store(id);
         let identity = HostIdentity::new(CLUSTER, id);
         let (now, seed) = (self.now, self.chance.number());
         let local = self.host(id).clock.local(now);
         let (plan, config) = (&self.plan, &self.plan.common.config);
         let mut settings = Settings::new(identity, config.clone(), plan.limits.clone());
         (settings.slice, settings.notices_max) = (plan.slice, plan.notices_max);
-        settings.stated_address = (plan.variant.moving > 0).then(|| self.books().address(id));
+        settings.stated_address = (plan.variant.moving > 0).then(|| self.run_state().address(id));
         let io = Io {
             id,
-            books: Rc::clone(&self.books),
+            run_state: Rc::clone(&self.run_state),
             config: config.clone(),
             applies_in_place: plan.applies_in_place,
             local,
@@ -280,7 +284,7 @@ impl World {
     /// Reads the stores of a lone node. Only its first start has the initial membership.
     fn recover_lone(&mut self, io: &Io) -> Result<Recovered, StartError> {
         let (node, group, epoch) = (io.id, LONE_GROUP, RecoveryEpoch::default());
-        let mut store = self.books().store(node);
+        let mut store = self.run_state().store(node);
         if store.incarnation(group).is_none() {
             let identity = Identity {
                 cluster: CLUSTER,
@@ -291,8 +295,8 @@ impl World {
             };
             store.claim(identity, &FormerIncarnations::of_empty_stores());
         }
-        let initial = Membership::clone(&self.books().ledger(group).initial);
-        let who = Who {
+        let initial = Membership::clone(&self.run_state().ledger(group).initial);
+        let who = ReplicaSpec {
             cluster: CLUSTER,
             group,
             node,
@@ -306,11 +310,11 @@ impl World {
 
     /// The figures of the run.
     pub(super) fn report(&self) -> crate::report::Report {
-        let books = self.books();
-        let mut report = books.report.clone();
+        let run_state = self.run_state();
+        let mut report = run_state.report.clone();
         (report.time, report.nodes) = (self.now.since(Timestamp::ZERO), self.plan.common.nodes);
         report.faulty_time = self.plan.common.length;
-        for ledger in books.ledgers.values() {
+        for ledger in run_state.ledgers.values() {
             report.committed += ledger.checks.committed().get();
             report.elections += ledger.checks.elections();
         }

@@ -4,10 +4,10 @@ use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 
 use super::node::{Fact, Node};
-use crate::check::{Checks, Held, broken};
+use crate::check::{CheckResult, Checks, broken};
 
 /// Adds the facts of one step of `node` to `checks`.
-pub(super) fn note(checks: &mut Checks, node: &Node, facts: &[Fact]) -> Held {
+pub(super) fn note(checks: &mut Checks, node: &Node, facts: &[Fact]) -> CheckResult {
     let (id, raft) = (node.id, &node.raft);
     for fact in facts {
         match fact {
@@ -52,7 +52,7 @@ pub(super) fn check_disks<'a>(
     fact: &Fact,
     find: impl Fn(NodeId) -> Option<&'a Node>,
     lost: &[&Node],
-) -> Held {
+) -> CheckResult {
     match fact {
         Fact::LossFound(id) if !find(*id).is_some_and(|node| node.was_rolled_back) => {
             let detail = format!("node {} reports that node {id} lost entries", node.id);

@@ -21,7 +21,7 @@ use raft_core::time::Timestamp;
 use super::bounds::{Bounds, ELECTION_TIMEOUT};
 use super::fingerprint::{CLOCK_START, fingerprint_of};
 use super::network::Parcel;
-use crate::check::{Broken, Checks, Held, broken};
+use crate::check::{Broken, CheckResult, Checks, broken};
 use crate::node::disk::{Disk, Image};
 use crate::node::machine::Machine;
 use crate::node::own_machine::OwnMachine;
@@ -285,7 +285,7 @@ impl Turn {
         Ok(turn)
     }
 
-    fn on(&mut self, stimulus: Stimulus) -> Held {
+    fn on(&mut self, stimulus: Stimulus) -> CheckResult {
         match stimulus {
             Stimulus::Timeout => {
                 let later = self.node.now + ELECTION_TIMEOUT;
@@ -331,7 +331,7 @@ impl Turn {
     }
 
     /// Executes everything that happens at once because it is no action of its own.
-    fn settle(&mut self, bounds: &Bounds) -> Held {
+    fn settle(&mut self, bounds: &Bounds) -> CheckResult {
         loop {
             let writes = self.node.unsynced();
             if let Some(event) = self.next.pop_front() {
@@ -346,7 +346,7 @@ impl Turn {
         }
     }
 
-    fn step(&mut self, event: Event) -> Held {
+    fn step(&mut self, event: Event) -> CheckResult {
         let raft = &mut self.node.raft;
         let (before, membership) = (raft.status_brief(), raft.membership());
         let mut effects = Effects::new();
@@ -372,7 +372,7 @@ impl Turn {
         Ok(())
     }
 
-    fn execute(&mut self, effect: Effect) -> Held {
+    fn execute(&mut self, effect: Effect) -> CheckResult {
         match effect {
             Effect::Persist(write) => {
                 if !write.append.is_empty() {
@@ -434,13 +434,13 @@ impl Turn {
         }
     }
 
-    fn plan(&mut self, task: Task) -> Held {
+    fn plan(&mut self, task: Task) -> CheckResult {
         self.node.tasks.push_back(task);
         Ok(())
     }
 
     /// Sends a message, after checking that the disk has everything that it promises.
-    fn send(&mut self, message: Message) -> Held {
+    fn send(&mut self, message: Message) -> CheckResult {
         Checks::default().leaves(&message, self.node.durable())?;
         let candidate = match message.body {
             Body::Vote { .. } => Some(message.from),
@@ -464,7 +464,7 @@ impl Turn {
         }
     }
 
-    fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) -> Held {
+    fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) -> CheckResult {
         let from = self.node.id;
         let Some(snapshot) = self.node.disk.snapshot_to_send(reaches) else {
             self.next.push_back(Event::SnapshotUnreadable { to, term });
@@ -479,14 +479,14 @@ impl Turn {
         Ok(())
     }
 
-    fn fetch(&mut self, reader: Reader, range: IndexRange, bytes_max: usize) -> Held {
+    fn fetch(&mut self, reader: Reader, range: IndexRange, bytes_max: usize) -> CheckResult {
         let event = self.node.disk.fetch(reader, range, bytes_max);
         self.next
             .push_back(event.expect("no disk of the model is corrupt"));
         Ok(())
     }
 
-    fn on_arrival(&mut self, parcel: Parcel) -> Held {
+    fn on_arrival(&mut self, parcel: Parcel) -> CheckResult {
         match parcel {
             Parcel::Message(message) => self.step(Event::Received(message)),
             Parcel::Snapshot {
@@ -516,14 +516,14 @@ impl Turn {
         }
     }
 
-    fn sync(&mut self, count: usize) -> Held {
+    fn sync(&mut self, count: usize) -> CheckResult {
         match self.node.disk.sync(count) {
             Some(sequence) => self.step(Event::Persisted(sequence)),
             None => Ok(()),
         }
     }
 
-    fn crash(&mut self, kept: Kept) -> Held {
+    fn crash(&mut self, kept: Kept) -> CheckResult {
         let node = &mut self.node;
         let lost = node.disk.lose_unsynced();
         let survivor = match kept {
@@ -548,7 +548,7 @@ impl Turn {
         self.restart(disk)
     }
 
-    fn restart(&mut self, disk: Disk) -> Held {
+    fn restart(&mut self, disk: Disk) -> CheckResult {
         let node = &mut self.node;
         *node = Node {
             copy: node.copy.take(),
@@ -559,7 +559,7 @@ impl Turn {
     }
 
     /// The state machine does its next job.
-    fn work(&mut self) -> Held {
+    fn work(&mut self) -> CheckResult {
         let node = &mut self.node;
         match node.tasks.pop_front() {
             None => Ok(()),
@@ -587,7 +587,7 @@ impl Turn {
         }
     }
 
-    fn take_snapshot(&mut self) -> Held {
+    fn take_snapshot(&mut self) -> CheckResult {
         let machine = &self.node.machine;
         let Some(SnapshotMeta { header, .. }) = machine.meta() else {
             return self.step(Event::SnapshotNotTaken);

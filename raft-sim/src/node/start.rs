@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch};
-use raft_core::internal::{Recovered, Who};
+use raft_core::internal::{Recovered, ReplicaSpec};
 use raft_core::membership::Membership;
 use raft_core::node::{BackupMeta, StartError};
 use raft_core::snapshot::SnapshotMeta;
@@ -40,7 +40,7 @@ impl LentDisk {
         config: &Config,
         machine: Box<dyn StateMachine>,
     ) -> Result<(Recovered, Vec<Situation>), StartError> {
-        let who = Who {
+        let who = ReplicaSpec {
             cluster: identity.cluster,
             group: identity.group,
             node: identity.node,

@@ -7,7 +7,7 @@ use raft_core::node::BackupMeta;
 use raft_core::recover::{self, RecoverError, RecoveryPlan};
 use raft_core::store::Stores;
 
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::node::Condition;
 use crate::rng::Chance;
 use crate::world::{Cluster, Happening};
@@ -123,7 +123,7 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
 }
 
 /// All disks are lost. The first nodes bootstrap a new group, with the state that any node had as their backup.
-pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance) -> Held {
+pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let ids = cluster.ids();
     let source = chance.pick(&ids).and_then(|id| cluster.nodes.get(id));
     let Some(mut backup) = source.map(|node| node.machine.clone()) else {
@@ -169,7 +169,7 @@ fn replace_disk(cluster: &mut Cluster, id: NodeId) {
     }
 }
 
-fn start_all(cluster: &mut Cluster) -> Held {
+fn start_all(cluster: &mut Cluster) -> CheckResult {
     let mut ids = cluster.ids().into_iter();
     ids.try_for_each(|id| cluster.happen(Happening::Restart(id)))
 }

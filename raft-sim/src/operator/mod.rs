@@ -20,7 +20,7 @@ use raft_core::change::MembershipChange;
 use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::node::{Condition, SimNode};
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
@@ -104,7 +104,7 @@ impl Operator {
     }
 
     /// Checks the group, and repairs it if necessary.
-    fn operate(&self, cluster: &mut Cluster) -> Held {
+    fn operate(&self, cluster: &mut Cluster) -> CheckResult {
         self.replace_next(cluster);
         let Some((leader, membership)) = cluster.led_membership() else {
             return Ok(());
@@ -163,7 +163,7 @@ impl Operator {
         cluster: &mut Cluster,
         id: NodeId,
         what: &'static str,
-    ) -> Held {
+    ) -> CheckResult {
         cluster.stop(id, what)?;
         let most = Duration::from_secs(2);
         let after = self.chance.duration(Duration::ZERO, most);
@@ -214,7 +214,7 @@ impl Fault for Operator {
 
     /// After the last fault, restarts the nodes with damage so that they notice it. Then the operator
     /// continues until every lost node is replaced.
-    fn end(&self, cluster: &mut Cluster) -> Held {
+    fn end(&self, cluster: &mut Cluster) -> CheckResult {
         let damaged = cluster
             .nodes
             .iter()

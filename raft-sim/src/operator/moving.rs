@@ -3,7 +3,7 @@
 use raft_core::consensus::Raft;
 use raft_core::id::NodeId;
 
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::report::coverage::Situation;
 use crate::rng::SharedChance;
 use crate::world::{Cluster, Fault, Occasion};
@@ -25,7 +25,7 @@ impl Moves {
 
 impl Fault for Moves {
     /// A node has started, perhaps at a new address.
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         let Occasion::Started(id) = occasion else {
             return Ok(());
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::id::NodeId;
 
 use super::{Operator, lose};
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::node::damage::Damaged;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
@@ -28,7 +28,7 @@ impl Operator {
         cluster: &mut Cluster,
         id: NodeId,
         damaged: &Damaged,
-    ) -> Held {
+    ) -> CheckResult {
         cluster.meet(Situation::DamageFoundAtStart);
         cluster.mark(id, format_args!("{} is corrupt", damaged.0));
         if !self.lets_rebuild(cluster) {

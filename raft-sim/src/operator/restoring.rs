@@ -15,7 +15,7 @@ use raft_core::id::{LogId, LogIndex, NodeId, Term};
 use raft_core::restoration::Restoration;
 use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 use crate::node::calls::SentProposal;
 use crate::report::coverage::Situation;
 use crate::rng::SharedChance;
@@ -90,7 +90,7 @@ impl Restorer {
     }
 
     /// Proposes the next part, or begins the next backup.
-    fn restore_turn(self: Rc<Self>, cluster: &mut Cluster) -> Held {
+    fn restore_turn(self: Rc<Self>, cluster: &mut Cluster) -> CheckResult {
         if !self.fits(cluster) {
             return Ok(());
         }
@@ -110,7 +110,7 @@ impl Restorer {
     }
 
     /// Begins to restore the state of any node at any time.
-    fn begin_restoration(&self, cluster: &mut Cluster) -> Held {
+    fn begin_restoration(&self, cluster: &mut Cluster) -> CheckResult {
         let nodes = cluster.ids();
         let source = self.chance.pick(&nodes).copied();
         let machine = source.and_then(|id| cluster.nodes.get(&id));
@@ -250,7 +250,7 @@ impl Restorer {
         id: NodeId,
         meta: &SnapshotMeta,
         applied: &[Entry],
-    ) -> Held {
+    ) -> CheckResult {
         let is_end = |entry: &&Entry| entry.id() == meta.id();
         let end = applied.iter().find(is_end).map(Entry::payload);
         let begin = match end.and_then(Payload::as_restoration) {
@@ -271,7 +271,7 @@ impl Restorer {
     }
 
     /// A backup has become the state by the restoration `begin`. Checks that it has the right content.
-    fn judge(&self, node: NodeId, begin: LogId, found: ContentDigest) -> Held {
+    fn judge(&self, node: NodeId, begin: LogId, found: ContentDigest) -> CheckResult {
         if self.refused.borrow().contains(&begin) {
             let detail =
                 format!("node {node} completes restore {begin}, which was reported as failed");
@@ -292,7 +292,7 @@ impl Fault for Restorer {
         }
     }
 
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
             Occasion::RestoredBackup(id, meta, applied) if self.fits(cluster) => {
                 self.judge_replaced(cluster, id, meta, applied)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::config::Config;
 use raft_core::id::NodeId;
 
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::plan::Plan;
 use crate::report::trace::Mark;
 use crate::rng::SharedChance;
@@ -31,7 +31,7 @@ impl Settings {
 
 impl Fault for Settings {
     /// A running node may get different settings. It keeps them until it restarts.
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let chance = &self.chance;
         if !chance.happens(CHANGES) {
             return Ok(());
@@ -61,7 +61,7 @@ impl OddSettings {
 }
 
 impl Fault for OddSettings {
-    fn tick(&self, cluster: &mut Cluster) -> Held {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let chance = &self.chance;
         if !chance.happens(2 * CHANGES) {
             return Ok(());
@@ -78,14 +78,14 @@ impl Fault for OddSettings {
         set_config(cluster, id, config)
     }
 
-    fn end(&self, cluster: &mut Cluster) -> Held {
+    fn end(&self, cluster: &mut Cluster) -> CheckResult {
         let mut ids = cluster.ids().into_iter();
         ids.try_for_each(|id| restore_settings(cluster, id))
     }
 }
 
 /// Undoes [`OddSettings`], as soon as the node is not paused.
-fn restore_settings(cluster: &mut Cluster, id: NodeId) -> Held {
+fn restore_settings(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let Some(node) = cluster.nodes.get(&id) else {
         return Ok(());
     };
@@ -101,7 +101,7 @@ fn restore_settings(cluster: &mut Cluster, id: NodeId) -> Held {
 }
 
 /// Changes the settings of a running node.
-pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> Held {
+pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> CheckResult {
     let now = cluster.now;
     let Some(node) = cluster.nodes.get_mut(&id) else {
         return Ok(());

@@ -14,7 +14,7 @@ use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId};
 use raft_core::node::StopReason;
 
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::report::coverage::Situation;
 use crate::rng::SharedChance;
 use crate::workload::Write;
@@ -63,7 +63,7 @@ impl Upgrades {
 }
 
 impl Fault for Upgrades {
-    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> Held {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
             Occasion::Starting(id) if self.chance.coin() => upgrade(cluster, id),
             Occasion::Appending(id, entries) => self.note_new_commands(cluster, id, entries),

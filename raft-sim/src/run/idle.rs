@@ -7,7 +7,7 @@ use raft_core::consensus::Raft;
 use raft_core::node::ReadMode;
 
 use super::liveness::time_to_catch_up;
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 use crate::rng::Chance;
 use crate::workload::Kind;
 use crate::world::{Cluster, Happening};
@@ -20,7 +20,7 @@ const TIMEOUTS: u32 = 10;
 pub(super) const READERS: u64 = 1_000;
 
 /// At the end of the run the clients stop writing. Then one member, or every member, is restarted.
-pub(super) fn be_idle(cluster: &mut Cluster) -> Held {
+pub(super) fn be_idle(cluster: &mut Cluster) -> CheckResult {
     if cluster.plan.mishaps.is_beyond_contract {
         return Ok(());
     }
@@ -43,7 +43,7 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> Held {
 
 /// Checks that within a limited time all members have applied the whole log, and nothing remains to be
 /// committed.
-pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> Held {
+pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> CheckResult {
     let timeout = cluster.plan.config.election_timeout;
     let end =
         cluster.now + TIMEOUTS * timeout + time_to_catch_up(cluster)(cluster.checks.committed());
@@ -78,7 +78,7 @@ fn is_all_known(cluster: &Cluster) -> bool {
 }
 
 /// Checks that every member answers a read.
-pub(super) fn read_everywhere(cluster: &mut Cluster) -> Held {
+pub(super) fn read_everywhere(cluster: &mut Cluster) -> CheckResult {
     if cluster.subject.is_some() {
         return Ok(()); // A user's clients choose their reads themselves.
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::id::LogIndex;
 
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 use crate::world::Cluster;
 
 /// The number of election timeouts in which a healed cluster must elect a leader, catch up, and answer.
@@ -12,7 +12,7 @@ const RECOVERY_TIMEOUTS: u32 = 60;
 
 /// After the last fault, there must be one leader. It commits new entries, all members apply them, and
 /// all callers are answered, within a limited time.
-pub(super) fn recover(cluster: &mut Cluster) -> Held {
+pub(super) fn recover(cluster: &mut Cluster) -> CheckResult {
     // Messages that were delayed before may still arrive.
     let straggling = 10 * cluster.plan.config.election_timeout + Duration::from_secs(4);
     cluster.run_until(cluster.now + straggling)?;

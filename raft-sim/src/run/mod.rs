@@ -20,7 +20,7 @@ use self::liveness::recover;
 use self::quiescence::stay_calm;
 use self::second_round::{make_mistakes, repeat_faults};
 use self::tolerated::serve_during_a_fault;
-use crate::check::{Broken, Checks, Held, panic_text};
+use crate::check::{Broken, CheckResult, Checks, panic_text};
 use crate::faults::of_plan;
 use crate::operator::Operator;
 use crate::plan::Plan;
@@ -126,7 +126,7 @@ impl Run {
     }
 }
 
-fn run_phases(cluster: &mut Cluster) -> Held {
+fn run_phases(cluster: &mut Cluster) -> CheckResult {
     let end = Timestamp::ZERO + cluster.plan.length;
     cluster.run_until(end)?;
     let (think, had_crashes) = (

@@ -6,7 +6,7 @@ use std::ops::Range;
 use raft_core::consensus::{Event, Raft};
 use raft_core::id::{LogIndex, NodeId, Term};
 
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 use crate::world::Cluster;
 
 /// The number of election timeouts during which no node may campaign. A follower waits for at most two.
@@ -17,7 +17,7 @@ const CATCH_UP_TIMEOUTS: u32 = 100;
 /// After the recovery, checks that no node campaigns. Then makes members campaign as if only they had
 /// lost the connection to the leader, and checks that they do not depose it. `healed` is the commit index when the
 /// last fault had ended.
-pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> Held {
+pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> CheckResult {
     if cluster.plan.mishaps.is_beyond_contract {
         return Ok(()); // Such a group may have no leader.
     }
@@ -48,7 +48,7 @@ pub(super) fn have_taken_snapshots(
     cluster: &Cluster,
     members: &[NodeId],
     commits: Range<LogIndex>,
-) -> Held {
+) -> CheckResult {
     let (healed, committed) = (commits.start, commits.end);
     for (id, node) in cluster.nodes.iter().filter(|(id, _)| members.contains(id)) {
         let Some(status) = node.raft().map(Raft::status) else {
@@ -69,7 +69,7 @@ pub(super) fn have_taken_snapshots(
 
 /// Waits until all members have applied what is committed now. A new member may have received a long log
 /// shortly before. If it leads and its state machine needs too long, it transfers its leadership.
-fn state_machines_catch_up(cluster: &mut Cluster) -> Held {
+fn state_machines_catch_up(cluster: &mut Cluster) -> CheckResult {
     let committed = cluster.checks.committed();
     let end = cluster.now + CATCH_UP_TIMEOUTS * cluster.plan.config.election_timeout;
     while cluster.now < end && !cluster.is_applied_everywhere(committed) {
@@ -80,7 +80,7 @@ fn state_machines_catch_up(cluster: &mut Cluster) -> Held {
 
 /// Waits for a transfer in progress. A leader with a lower priority may be transferring its leadership
 /// at this moment.
-fn end_of_hand_over(cluster: &mut Cluster) -> Held {
+fn end_of_hand_over(cluster: &mut Cluster) -> CheckResult {
     if cluster.newest_leadership().is_some() {
         return Ok(());
     }
@@ -97,7 +97,7 @@ fn is_wanted_most(cluster: &Cluster, leader: NodeId) -> bool {
     })
 }
 
-fn is_still_led_by(cluster: &Cluster, leadership: Option<(Term, NodeId)>) -> Held {
+fn is_still_led_by(cluster: &Cluster, leadership: Option<(Term, NodeId)>) -> CheckResult {
     let now = cluster.newest_leadership();
     let was_wanted = leadership.is_some_and(|(_, leader)| is_wanted_most(cluster, leader));
     // A leader with a lower priority may transfer its leadership at any time.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::idle::be_idle;
 use super::liveness::recover;
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::faults::corrupt_messages::CorruptMessages;
 use crate::faults::late_messages::LateMessages;
 use crate::faults::tampering::Reverts;
@@ -16,7 +16,11 @@ use crate::rng::Chance;
 use crate::world::Cluster;
 
 /// `think` is the pause between two operations of a client during faults.
-pub(super) fn repeat_faults(cluster: &mut Cluster, chance: &mut Chance, think: Duration) -> Held {
+pub(super) fn repeat_faults(
+    cluster: &mut Cluster,
+    chance: &mut Chance,
+    think: Duration,
+) -> CheckResult {
     let seed = cluster.plan.seed;
     cluster.add_fault(Rc::new(LateMessages::new(seed)));
     cluster.add_fault(Rc::new(CorruptMessages::new(seed)));
@@ -37,7 +41,11 @@ pub(super) fn repeat_faults(cluster: &mut Cluster, chance: &mut Chance, think: D
 }
 
 /// As [`repeat_faults`], with reverted machines and settings that differ among the nodes.
-pub(super) fn make_mistakes(cluster: &mut Cluster, chance: &mut Chance, think: Duration) -> Held {
+pub(super) fn make_mistakes(
+    cluster: &mut Cluster,
+    chance: &mut Chance,
+    think: Duration,
+) -> CheckResult {
     cluster.add_fault(Rc::new(Reverts::new(&cluster.plan)));
     cluster.add_fault(Rc::new(OddSettings::new(cluster.plan.seed)));
     resume(cluster, think);
@@ -51,13 +59,13 @@ fn resume(cluster: &mut Cluster, think: Duration) {
     cluster.resume_faults();
 }
 
-fn heal(cluster: &mut Cluster) -> Held {
+fn heal(cluster: &mut Cluster) -> CheckResult {
     cluster.end_faults()?;
     recover(cluster)?;
     be_idle(cluster)
 }
 
-fn suffer(cluster: &mut Cluster, chance: &mut Chance) -> Held {
+fn suffer(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let length = chance.duration(Duration::from_secs(1), Duration::from_secs(6));
     cluster.report.faulty_time += length;
     cluster.run_until(cluster.now + length)

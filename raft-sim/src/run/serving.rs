@@ -8,7 +8,7 @@ use raft_core::id::{LogIndex, NodeId};
 use raft_core::membership::Membership;
 
 use super::quiescence::have_taken_snapshots;
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 use crate::rng::Chance;
 use crate::workload::Write;
 use crate::world::Cluster;
@@ -17,7 +17,7 @@ const PROPERTY: &str = "an intact majority serves";
 
 /// Writes for `lasts` election timeouts. Checks that a leader applies a command in every period of `pause_max`
 /// election timeouts, and that all members take the snapshots that fall due.
-pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Held {
+pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> CheckResult {
     let timeout = cluster.plan.config.election_timeout;
     // A write is sent and synced, and may have to wait for others if the limits are small.
     let way = 4 * (cluster.plan.sync.1 + cluster.plan.latency.1) + Duration::from_millis(10);
@@ -49,7 +49,7 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> He
 }
 
 /// Proposes a command for which no client waits, if there is a leader.
-pub(super) fn write_at_leader(cluster: &mut Cluster) -> Held {
+pub(super) fn write_at_leader(cluster: &mut Cluster) -> CheckResult {
     let Some((_, leader)) = cluster.newest_leadership() else {
         return Ok(());
     };

@@ -11,7 +11,7 @@ use super::idle::{READERS, are_all_answered, know_all, read_everywhere};
 use super::lasting::{ELECTION_TIMEOUTS, PAUSE_TIMEOUTS};
 use super::liveness::request_patience;
 use super::serving::{draw_majority, is_served, write_at_leader};
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::faults::tolerated::{SingleLoss, Slowness};
 use crate::operator::settings::set_config;
 use crate::rng::{Chance, SharedChance};
@@ -23,7 +23,7 @@ const WATCHED_TIMEOUTS: u32 = 60;
 const LOSSES: u32 = 12;
 
 /// Begins one of the faults in an idle group, and checks the group during it.
-pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -> Held {
+pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let Some((_, membership)) = cluster.led_membership() else {
         return Ok(());
     };
@@ -40,7 +40,7 @@ pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -
     }
 }
 
-fn fill_disks(cluster: &mut Cluster, nodes: &BTreeSet<NodeId>) -> Held {
+fn fill_disks(cluster: &mut Cluster, nodes: &BTreeSet<NodeId>) -> CheckResult {
     cluster.count("lasting full disks");
     for id in nodes {
         cluster.set_disk_full(*id, true)?;
@@ -51,7 +51,7 @@ fn fill_disks(cluster: &mut Cluster, nodes: &BTreeSet<NodeId>) -> Held {
 
 /// The slow nodes may include the leader. It stays the leader as long as a quorum answers within an election
 /// timeout, so a write may take several.
-fn slow_down(cluster: &mut Cluster, chance: &mut Chance, nodes: BTreeSet<NodeId>) -> Held {
+fn slow_down(cluster: &mut Cluster, chance: &mut Chance, nodes: BTreeSet<NodeId>) -> CheckResult {
     let timeout = cluster.plan.config.election_timeout;
     let (sync, link) = (
         chance.duration(Duration::ZERO, 2 * timeout),
@@ -73,7 +73,7 @@ fn slow_down(cluster: &mut Cluster, chance: &mut Chance, nodes: BTreeSet<NodeId>
 }
 
 /// Gives all nodes the shortest election timeout that is valid for a heartbeat interval of one message and one fsync.
-fn shorten_timeouts(cluster: &mut Cluster) -> Held {
+fn shorten_timeouts(cluster: &mut Cluster) -> CheckResult {
     let interval = cluster.plan.latency.1 + cluster.plan.sync.1;
     cluster.count("short timeouts");
     for id in cluster.ids() {
@@ -91,7 +91,7 @@ fn shorten_timeouts(cluster: &mut Cluster) -> Held {
 }
 
 /// A later write would make up for a lost message, so each write is the last one until all members have applied it.
-fn lose_single_messages(cluster: &mut Cluster, chance: &mut Chance) -> Held {
+fn lose_single_messages(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let loss = Rc::new(SingleLoss::default());
     cluster.add_fault(loss.clone());
     for _ in 0..LOSSES {
@@ -105,7 +105,7 @@ fn lose_single_messages(cluster: &mut Cluster, chance: &mut Chance) -> Held {
 }
 
 /// Checks that the group serves, and that no request and no snapshot stays in progress.
-fn keeps_working(cluster: &mut Cluster, pause_max: u32) -> Held {
+fn keeps_working(cluster: &mut Cluster, pause_max: u32) -> CheckResult {
     is_served(cluster, WATCHED_TIMEOUTS, pause_max)?;
     // A slow node may fail these reads, but must answer them.
     are_all_answered(cluster, 3 * READERS)?;

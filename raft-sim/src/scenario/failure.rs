@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
-use crate::check::{Broken, Held, panic_text};
+use crate::check::{Broken, CheckResult, panic_text};
 
 /// A failed check of the tests or of the core.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ thread_local! {
 }
 
 /// Ends the scenario if a checker has found a violation.
-pub(crate) fn require(held: Held) {
+pub(crate) fn require(held: CheckResult) {
     if let Err(broken) = held {
         panic::panic_any(broken);
     }

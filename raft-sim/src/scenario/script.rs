@@ -20,7 +20,7 @@ use super::failure::require;
 use super::history::History;
 use super::member::{Member, Questions};
 use super::print::{self, Parcel};
-use crate::check::{Checks, Held};
+use crate::check::{CheckResult, Checks};
 use crate::node::SimNode;
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
@@ -222,7 +222,7 @@ impl Script {
     }
 
     /// Lets the cluster do something at `node`, and then everything that is due at once.
-    pub(crate) fn act(&mut self, node: NodeId, act: impl FnOnce(&mut Cluster) -> Held) {
+    pub(crate) fn act(&mut self, node: NodeId, act: impl FnOnce(&mut Cluster) -> CheckResult) {
         for note in self.notes_of(node, act) {
             self.read(note);
         }
@@ -236,7 +236,7 @@ impl Script {
     pub(crate) fn notes_of(
         &mut self,
         node: NodeId,
-        act: impl FnOnce(&mut Cluster) -> Held,
+        act: impl FnOnce(&mut Cluster) -> CheckResult,
     ) -> Vec<Note> {
         let Some(epoch) = self.cluster.nodes.get(&node).map(|node| node.epoch) else {
             return Vec::new();
@@ -554,7 +554,7 @@ pub(super) fn due(node: NodeId, process: u64, own: Own) -> (NodeId, Action) {
 }
 
 /// Ends a sync of the oldest `count` writes of a node. The disk of a node that has halted completes them by itself.
-pub(super) fn sync(cluster: &mut Cluster, id: NodeId, count: usize) -> Held {
+pub(super) fn sync(cluster: &mut Cluster, id: NodeId, count: usize) -> CheckResult {
     let node = cluster.nodes.get_mut(&id).expect("it has a disk");
     if node.raft().is_none() {
         node.disk.sync(count);

@@ -8,7 +8,7 @@ use raft_core::id::NodeId;
 use super::command::Command;
 use super::print::Parcel;
 use super::script::{Note, Script};
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::world::{Arrival, Cluster, Happening, Stage};
 
 /// The sender and the receiver.
@@ -87,7 +87,7 @@ fn show(
     script: &mut Script,
     number: u64,
     stage: Option<&Stage>,
-    act: impl FnOnce(&mut Cluster) -> Held,
+    act: impl FnOnce(&mut Cluster) -> CheckResult,
 ) -> Option<Stage> {
     let stream = &script.cluster.streams.open[&number];
     let (to, size) = (stream.to, stream.meta.size);

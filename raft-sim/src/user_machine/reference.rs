@@ -14,7 +14,7 @@ use raft_core::id::{LogId, LogIndex, NodeId};
 use raft_core::state_machine::{Committed, StateMachine, StateMachineError};
 
 use super::workload::{Observed, Workload};
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 use crate::node::machine::Machine;
 use crate::rng::Chance;
 
@@ -67,7 +67,7 @@ impl<M: StateMachine> Reference<M> {
         entry: &Entry,
         make: &impl Fn() -> M,
         workload: &mut W,
-    ) -> Held {
+    ) -> CheckResult {
         if entry.index() <= self.index() {
             return Ok(());
         }
@@ -111,7 +111,7 @@ impl<M: StateMachine> Reference<M> {
         Ok(())
     }
 
-    fn command<W: Workload<M>>(&mut self, committed: &Committed, workload: &mut W) -> Held {
+    fn command<W: Workload<M>>(&mut self, committed: &Committed, workload: &mut W) -> CheckResult {
         let id = committed.id;
         let ours = apply_one(&mut self.original, committed)?;
         let doubles = apply_one(&mut self.double, committed)?;
@@ -139,7 +139,7 @@ impl<M: StateMachine> Reference<M> {
     }
 
     /// Replaces all machines by new ones that are restored from a backup.
-    fn replace_all(&mut self, backup: &Backup, make: &impl Fn() -> M) -> Held {
+    fn replace_all(&mut self, backup: &Backup, make: &impl Fn() -> M) -> CheckResult {
         let entries = std::mem::take(&mut self.gathered);
         let pieces = entries.iter().filter_map(|entry| backup.piece(entry));
         let mut position = self.position.clone();
@@ -152,7 +152,7 @@ impl<M: StateMachine> Reference<M> {
     }
 
     /// Replaces the second copy by a machine that is restored from a snapshot of the original.
-    fn replace_twin(&mut self, make: &impl Fn() -> M) -> Held {
+    fn replace_twin(&mut self, make: &impl Fn() -> M) -> CheckResult {
         let mut position = self.position.clone();
         position.saved = Some(snapshot_of(&mut self.original)?);
         self.twin = restored(make(), &position)?;
@@ -161,7 +161,7 @@ impl<M: StateMachine> Reference<M> {
         Ok(())
     }
 
-    fn twin_differs(&self, at: LogId, how: &str) -> Held {
+    fn twin_differs(&self, at: LogId, how: &str) -> CheckResult {
         let Some(since) = self.twin_since else {
             return double_differs(at, how);
         };
@@ -179,7 +179,7 @@ impl<M: StateMachine> Reference<M> {
         (id, command): (LogId, &Bytes),
         response: &Bytes,
         workload: &W,
-    ) -> Held {
+    ) -> CheckResult {
         match self.responses.get(&id.index) {
             Some(expected) if expected != response => {
                 let detail = format!(
@@ -203,7 +203,7 @@ impl<M: StateMachine> Reference<M> {
         at: LogIndex,
         machine: &mut M,
         workload: &W,
-    ) -> Held {
+    ) -> CheckResult {
         if self.differs(at, machine, workload)? {
             let detail = format!(
                 "after entry {at}, {who} has another state than a fresh machine that was given \
@@ -235,7 +235,7 @@ impl<M: StateMachine> Reference<M> {
         at: LogIndex,
         (query, answer): (&Bytes, &Bytes),
         workload: &mut W,
-    ) -> Held {
+    ) -> CheckResult {
         let ours = workload.read(&self.original, query);
         let twins = workload.read(&self.twin, query);
         let asked = workload.show_command(query);
@@ -289,14 +289,14 @@ impl fmt::Display for Who {
 
 const DETERMINISM: &str = "determinism of the machine";
 
-fn double_differs(at: LogId, how: &str) -> Held {
+fn double_differs(at: LogId, how: &str) -> CheckResult {
     let detail =
         format!("at entry {at}, a machine {how} another one that was given the same commands");
     broken(DETERMINISM, detail)
 }
 
 /// The result of a check by the workload.
-pub(super) fn judged(judgement: Result<(), String>) -> Held {
+pub(super) fn judged(judgement: Result<(), String>) -> CheckResult {
     judgement.or_else(|why| broken("the workload's own check", why))
 }
 

@@ -9,7 +9,7 @@ use raft_core::state_machine::StateMachine;
 
 use super::directories::Directories;
 use super::workload::{Asked, Ending};
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 use crate::node::machine::Machine;
 
 /// All replicas of a user's state machine, and the user's workload.
@@ -24,16 +24,21 @@ pub(crate) trait Subject: fmt::Debug {
     fn directories(&mut self) -> Option<&mut Directories>;
 
     /// These entries are committed, and follow those that were applied or announced before.
-    fn committed(&mut self, entries: &[Entry]) -> Held;
+    fn committed(&mut self, entries: &[Entry]) -> CheckResult;
 
     /// Checks that this snapshot of a node has the state after its last entry.
-    fn judge_backup(&mut self, node: NodeId, backup: &Machine) -> Held;
+    fn judge_backup(&mut self, node: NodeId, backup: &Machine) -> CheckResult;
 
     /// A replica was restored from this snapshot. `None` if it starts without one.
     fn restored(&mut self, node: NodeId, from: Option<LogId>);
 
     /// A replica has applied these committed entries, with these responses to the commands.
-    fn applied(&mut self, node: NodeId, entries: &[Entry], responses: &[(LogId, Bytes)]) -> Held;
+    fn applied(
+        &mut self,
+        node: NodeId,
+        entries: &[Entry],
+        responses: &[(LogId, Bytes)],
+    ) -> CheckResult;
 
     /// Answers the read of a client from a replica.
     fn read(&mut self, node: NodeId, client: u64) -> Result<Bytes, Broken>;

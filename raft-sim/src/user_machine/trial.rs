@@ -20,7 +20,7 @@ use super::probe::Probe;
 use super::reference::{Reference, Who, judged, restored};
 use super::subject::Subject;
 use super::workload::{Asked, Ending, Workload};
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 use crate::node::machine::Machine;
 use crate::rng::Chance;
 
@@ -77,7 +77,7 @@ where
     }
 
     /// Checks a machine that has found a state on its disk.
-    fn judge_reopened(&self, node: NodeId, kept: LogId, machine: &mut M) -> Held {
+    fn judge_reopened(&self, node: NodeId, kept: LogId, machine: &mut M) -> CheckResult {
         if self.directories.is_none() {
             let detail = format!(
                 "a fresh machine says that it has applied through {kept}: simulate a machine on disk with \
@@ -157,12 +157,12 @@ where
             .map(|(directories, _)| directories)
     }
 
-    fn committed(&mut self, entries: &[Entry]) -> Held {
+    fn committed(&mut self, entries: &[Entry]) -> CheckResult {
         let extend = |entry| self.reference.extend(entry, &self.make, &mut self.workload);
         entries.iter().try_for_each(extend)
     }
 
-    fn judge_backup(&mut self, node: NodeId, backup: &Machine) -> Held {
+    fn judge_backup(&mut self, node: NodeId, backup: &Machine) -> CheckResult {
         let (mut machine, last) = (restored((self.make)(), backup)?, backup.last.id);
         let since = Some(last);
         self.reference.judge_state(
@@ -181,7 +181,12 @@ where
         }
     }
 
-    fn applied(&mut self, node: NodeId, entries: &[Entry], responses: &[(LogId, Bytes)]) -> Held {
+    fn applied(
+        &mut self,
+        node: NodeId,
+        entries: &[Entry],
+        responses: &[(LogId, Bytes)],
+    ) -> CheckResult {
         self.worked(node);
         let Some(last) = entries.last() else {
             return Ok(());

@@ -11,7 +11,7 @@ use raft_core::id::NodeId;
 use raft_core::transport::Inbound;
 
 use super::Cluster;
-use crate::check::Held;
+use crate::check::CheckResult;
 
 impl Cluster {
     /// The present address of a node.
@@ -20,7 +20,7 @@ impl Cluster {
     }
 
     /// From now on this process of the node reaches only the addresses that it knows.
-    pub(crate) fn track_addresses(&mut self, id: NodeId) -> Held {
+    pub(crate) fn track_addresses(&mut self, id: NodeId) -> CheckResult {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.callers = Some(BTreeMap::new());
         }
@@ -52,7 +52,7 @@ impl Cluster {
     }
 
     /// A node connects to another without sending a message.
-    pub(super) fn connect(&mut self, from: NodeId, to: NodeId) -> Held {
+    pub(super) fn connect(&mut self, from: NodeId, to: NodeId) -> CheckResult {
         let is_cut = self.network.is_cut(from, to) || self.network.is_cut(to, from);
         match !is_cut && self.is_up(to) && self.finds(from, to) {
             true => self.is_called(from, to),
@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// A node that connects tells its address.
-    pub(crate) fn is_called(&mut self, node: NodeId, to: NodeId) -> Held {
+    pub(crate) fn is_called(&mut self, node: NodeId, to: NodeId) -> CheckResult {
         let Some(callers) = self.nodes.get_mut(&to).and_then(|to| to.callers.as_mut()) else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use raft_core::internal::{Completion, Job, Progress};
 use raft_core::node::StopReason;
 
 use super::{Cluster, Failure, Happening, Occasion, Own, Rigor, Work};
-use crate::check::{Asked, Broken, Held};
+use crate::check::{Asked, Broken, CheckResult};
 use crate::node::damage::Damaged;
 use crate::node::own_machine::OwnMachine;
 use crate::report::coverage::Situation;
@@ -31,7 +31,7 @@ impl Cluster {
 
     /// The state machine begins its next jobs. In some runs it takes all waiting jobs together, like a
     /// thread that was busy.
-    pub(crate) fn work(&mut self, id: NodeId) -> Held {
+    pub(crate) fn work(&mut self, id: NodeId) -> CheckResult {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
@@ -61,7 +61,7 @@ impl Cluster {
         self.progressed(id, progress)
     }
 
-    fn judge_work(&mut self, id: NodeId, todo: &Todo, progress: &Progress) -> Held {
+    fn judge_work(&mut self, id: NodeId, todo: &Todo, progress: &Progress) -> CheckResult {
         let through = progress.through.map(|through| through.index);
         let is_applied = |entry: &&Entry| Some(entry.index()) <= through;
         let applied = todo.entries.iter().take_while(is_applied).count();
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// Checks the position of the state machine, and passes its progress to the replica.
-    fn progressed(&mut self, id: NodeId, progress: Progress) -> Held {
+    fn progressed(&mut self, id: NodeId, progress: Progress) -> CheckResult {
         let Some(node) = self.nodes.get(&id) else {
             return Ok(());
         };
@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     /// Checks the commands that the simulator's own machine has executed.
-    fn judge_commands(&mut self, id: NodeId) -> Held {
+    fn judge_commands(&mut self, id: NodeId) -> CheckResult {
         let node = self.nodes.get(&id);
         let executed = node
             .and_then(|node| node.own_machine.as_ref())

@@ -8,7 +8,7 @@ use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode, StopR
 use raft_core::time::Timestamp;
 
 use super::Cluster;
-use crate::check::{Asked, Held, broken};
+use crate::check::{Asked, CheckResult, broken};
 use crate::node::SimNode;
 use crate::node::calls::{Proposer, Reader, SentProposal};
 use crate::report::coverage::Situation;
@@ -21,7 +21,7 @@ impl Cluster {
         id: NodeId,
         conditions: Conditions,
         (batch, deadline): (Vec<SentProposal>, Option<Timestamp>),
-    ) -> Held {
+    ) -> CheckResult {
         let mut commands = Vec::with_capacity(batch.len());
         for proposal in batch {
             let Some((call, node)) = self.begin_call(id, Asked::SentProposal) else {
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     /// A client sends a read.
-    pub(crate) fn read_at(&mut self, id: NodeId, client: u64, mode: ReadMode) -> Held {
+    pub(crate) fn read_at(&mut self, id: NodeId, client: u64, mode: ReadMode) -> CheckResult {
         let Some((call, node)) = self.begin_call(id, Asked::Read) else {
             return Ok(());
         };
@@ -56,7 +56,11 @@ impl Cluster {
     }
 
     /// Requests a change of the membership. The node answers at once whether the change has begun.
-    pub(crate) fn request_change(&mut self, leader: NodeId, change: MembershipChange) -> Held {
+    pub(crate) fn request_change(
+        &mut self,
+        leader: NodeId,
+        change: MembershipChange,
+    ) -> CheckResult {
         let Some((call, node)) = self.begin_call(leader, Asked::Change) else {
             return Ok(());
         };
@@ -71,7 +75,7 @@ impl Cluster {
     }
 
     /// Requests a transfer of the leadership.
-    pub(crate) fn request_transfer(&mut self, leader: NodeId, to: TransferTarget) -> Held {
+    pub(crate) fn request_transfer(&mut self, leader: NodeId, to: TransferTarget) -> CheckResult {
         let Some((call, node)) = self.begin_call(leader, Asked::Transfer) else {
             return Ok(());
         };
@@ -89,13 +93,13 @@ impl Cluster {
     }
 
     /// A node that stops answers all callers first.
-    pub(crate) fn stop_calls(&mut self, id: NodeId) -> Held {
+    pub(crate) fn stop_calls(&mut self, id: NodeId) -> CheckResult {
         self.turn(id, |replica| replica.finish(&StopReason::Shutdown))?;
         self.futures.are_all_answered(id)
     }
 
     /// Passes the answers of a node to its callers.
-    pub(crate) fn hear_answers(&mut self, id: NodeId) -> Held {
+    pub(crate) fn hear_answers(&mut self, id: NodeId) -> CheckResult {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
@@ -132,7 +136,7 @@ impl Cluster {
 
     /// Ends a call. Fails if its channel was closed without an answer, because the caller would wait until
     /// the node stops.
-    pub(crate) fn end_call(&mut self, id: NodeId, asked: Asked, is_answered: bool) -> Held {
+    pub(crate) fn end_call(&mut self, id: NodeId, asked: Asked, is_answered: bool) -> CheckResult {
         self.futures.answer(id, asked);
         match is_answered {
             true => Ok(()),
@@ -143,7 +147,7 @@ impl Cluster {
         }
     }
 
-    fn proposal_answered(&mut self, proposer: Proposer, answer: ProposeResult) -> Held {
+    fn proposal_answered(&mut self, proposer: Proposer, answer: ProposeResult) -> CheckResult {
         let Proposer { client, value, .. } = proposer;
         let error = match answer {
             Ok(Applied { id, response }) => {

@@ -10,7 +10,7 @@ use raft_core::message::{Body, Message};
 use raft_core::transport::Inbound;
 
 use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
-use crate::check::{Broken, Held, Stepped, broken};
+use crate::check::{Broken, CheckResult, Stepped, broken};
 use crate::report::trace::Mark;
 
 /// The result of a step, in the order of its effects.
@@ -21,7 +21,7 @@ enum Consequence {
 
 impl Cluster {
     /// Gives the replica of a node one input, and carries out all that follows from it. Does nothing if the node is down.
-    pub(crate) fn turn(&mut self, id: NodeId, input: impl FnOnce(&mut Replica)) -> Held {
+    pub(crate) fn turn(&mut self, id: NodeId, input: impl FnOnce(&mut Replica)) -> CheckResult {
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
@@ -34,25 +34,25 @@ impl Cluster {
         self.advance(id, process)
     }
 
-    pub(crate) fn receive(&mut self, id: NodeId, inbound: Inbound) -> Held {
+    pub(crate) fn receive(&mut self, id: NodeId, inbound: Inbound) -> CheckResult {
         self.turn(id, |replica| replica.receive(inbound))
     }
 
-    pub(crate) fn complete(&mut self, id: NodeId, completion: Completion) -> Held {
+    pub(crate) fn complete(&mut self, id: NodeId, completion: Completion) -> CheckResult {
         self.turn(id, |replica| replica.complete(completion))
     }
 
     /// Gives the core of a node an event that its replica has not chosen.
-    pub(crate) fn step(&mut self, id: NodeId, event: Event) -> Held {
+    pub(crate) fn step(&mut self, id: NodeId, event: Event) -> CheckResult {
         self.turn(id, |replica| replica.push_event(event))
     }
 
-    pub(crate) fn set_disk_full(&mut self, id: NodeId, is_full: bool) -> Held {
+    pub(crate) fn set_disk_full(&mut self, id: NodeId, is_full: bool) -> CheckResult {
         self.complete(id, Completion::DiskSpaceChanged { is_full, free: 0 })
     }
 
     /// The timer of a node has fired.
-    pub(super) fn wake(&mut self, id: NodeId) -> Held {
+    pub(super) fn wake(&mut self, id: NodeId) -> CheckResult {
         self.turn(id, Replica::wake)?;
         let Some(node) = self.nodes.get(&id) else {
             return Ok(());
@@ -70,7 +70,7 @@ impl Cluster {
         self.nodes.get_mut(&id)?.replica.as_mut()
     }
 
-    fn advance(&mut self, id: NodeId, process: u64) -> Held {
+    fn advance(&mut self, id: NodeId, process: u64) -> CheckResult {
         let mut has_stepped = false;
         while let Some(replica) = self.replica_mut(id) {
             let event = replica.next_event();
@@ -92,7 +92,7 @@ impl Cluster {
     }
 
     /// Makes one step, checks it, and executes its effects.
-    fn check_step(&mut self, id: NodeId, process: u64, event: Event) -> Held {
+    fn check_step(&mut self, id: NodeId, process: u64, event: Event) -> CheckResult {
         let now = self.now;
         self.tell(Some(id), Mark::Event, || brief(&event));
         let Some(before) = self.raft(id).map(Raft::status_brief) else {
@@ -139,7 +139,7 @@ impl Cluster {
         })
     }
 
-    fn note_effect(&mut self, id: NodeId, effect: &Effect) -> Held {
+    fn note_effect(&mut self, id: NodeId, effect: &Effect) -> CheckResult {
         self.tell(Some(id), Mark::Effect, || format!("{effect:?}"));
         if let Some(scheduler) = &self.scheduler {
             scheduler.executes(id, effect);
@@ -162,7 +162,7 @@ impl Cluster {
         }
     }
 
-    fn perform_output(&mut self, id: NodeId, process: u64, output: Output) -> Held {
+    fn perform_output(&mut self, id: NodeId, process: u64, output: Output) -> CheckResult {
         match output {
             Output::Write(write) => self.persist(id, process, *write)?,
             Output::Send(message) => self.send(&message)?,
@@ -203,7 +203,7 @@ impl Cluster {
     }
 
     /// Counts the reports of a node, and announces them to the faults.
-    fn hear(&mut self, id: NodeId, told: &Effect) -> Held {
+    fn hear(&mut self, id: NodeId, told: &Effect) -> CheckResult {
         match told {
             Effect::Forwarded { .. } => self.count("writes forwarded"),
             Effect::ForwardLost { .. } => self.count("forwards lost"),
@@ -237,7 +237,7 @@ impl Cluster {
         self.announce(Occasion::Reported(id, told))
     }
 
-    fn send(&mut self, message: &Message) -> Held {
+    fn send(&mut self, message: &Message) -> CheckResult {
         let Some(sender) = self.nodes.get(&message.from) else {
             return Ok(());
         };

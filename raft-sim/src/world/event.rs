@@ -8,12 +8,12 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::transport::Inbound;
 
 use super::{Cluster, Happening, Occasion, Own, Way};
-use crate::check::Held;
+use crate::check::CheckResult;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 
 impl Cluster {
-    pub(crate) fn happen(&mut self, happening: Happening) -> Held {
+    pub(crate) fn happen(&mut self, happening: Happening) -> CheckResult {
         if let Some(paused) = self.paused_by(&happening) {
             self.held.entry(paused).or_default().push(happening);
             return Ok(());
@@ -53,7 +53,7 @@ impl Cluster {
     }
 
     /// Executes an event that a node has caused in this process.
-    fn own(&mut self, id: NodeId, process: u64, own: Own) -> Held {
+    fn own(&mut self, id: NodeId, process: u64, own: Own) -> CheckResult {
         match own {
             Own::Wake => self.wake(id),
             Own::PeerLost(peer) => self.receive(id, Inbound::Unreachable(peer)),
@@ -119,7 +119,7 @@ impl Cluster {
         way: Way,
         term: Term,
         (meta, machine): (SnapshotMeta, Machine),
-    ) -> Held {
+    ) -> CheckResult {
         let Way { from, process, to } = way;
         self.meet_if(self.is_down(to), Situation::SnapshotToTheDead);
         if self.is_down(to) || self.has_no_room(to) {

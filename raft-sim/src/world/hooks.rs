@@ -5,14 +5,14 @@ use std::time::Duration;
 use raft_core::id::NodeId;
 
 use super::{Cluster, Failure, Fault, Happening, Occasion, Work};
-use crate::check::{Broken, Held};
+use crate::check::{Broken, CheckResult};
 
 impl Cluster {
     pub(crate) fn faults_go_on(&self) -> bool {
         !self.network.is_healed
     }
 
-    pub(super) fn tick(&mut self) -> Held {
+    pub(super) fn tick(&mut self) -> CheckResult {
         if !self.faults_go_on() {
             return Ok(());
         }
@@ -20,7 +20,7 @@ impl Cluster {
         self.faults().iter().try_for_each(|fault| fault.tick(self))
     }
 
-    pub(super) fn announce(&mut self, occasion: Occasion<'_>) -> Held {
+    pub(super) fn announce(&mut self, occasion: Occasion<'_>) -> CheckResult {
         self.faults()
             .iter()
             .try_for_each(|fault| fault.react(self, occasion))
@@ -38,7 +38,12 @@ impl Cluster {
     }
 
     /// Lets the fault that has caused this failure handle it. Returns `violation` if there is no such fault.
-    pub(super) fn fail(&mut self, id: NodeId, failure: Failure<'_>, violation: Broken) -> Held {
+    pub(super) fn fail(
+        &mut self,
+        id: NodeId,
+        failure: Failure<'_>,
+        violation: Broken,
+    ) -> CheckResult {
         match self.any_fault(|fault, cluster| fault.explains(cluster, id, failure))? {
             true => Ok(()),
             false => Err(violation),
@@ -65,7 +70,7 @@ impl Cluster {
     }
 
     /// Ends the faults. Pauses that have begun end by themselves.
-    pub(crate) fn end_faults(&mut self) -> Held {
+    pub(crate) fn end_faults(&mut self) -> CheckResult {
         self.network.heal();
         self.network.end_flapping();
         self.network.is_healed = true;

@@ -4,7 +4,7 @@ use raft_core::consensus::InvalidMessage;
 use raft_core::id::{LogIndex, NodeId};
 
 use super::{Cluster, Failure};
-use crate::check::{Broken, Held, Nodes, Stepped, broken};
+use crate::check::{Broken, CheckResult, Nodes, Stepped, broken};
 use crate::node::SimNode;
 use crate::report::coverage::Situation;
 
@@ -22,7 +22,7 @@ pub(crate) enum Rigor {
 }
 
 impl Cluster {
-    pub(super) fn judge(&mut self, id: NodeId, stepped: &Stepped) -> Held {
+    pub(super) fn judge(&mut self, id: NodeId, stepped: &Stepped) -> CheckResult {
         let nodes: Nodes<'_> = &|id| self.nodes.get(&id);
         let Some((node, step)) = nodes(id).and_then(|node| Some((node, stepped.of(node)?))) else {
             return Ok(());
@@ -58,7 +58,7 @@ impl Cluster {
         &mut self,
         id: NodeId,
         invalid_message: &InvalidMessage,
-    ) -> Held {
+    ) -> CheckResult {
         if self.checks.excuses(invalid_message) {
             return Ok(());
         }
@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// A node reports that its disk, or a follower's disk, lacks acknowledged entries.
-    pub(crate) fn on_loss(&mut self, id: NodeId, acknowledged: LogIndex) -> Held {
+    pub(crate) fn on_loss(&mut self, id: NodeId, acknowledged: LogIndex) -> CheckResult {
         let node = self.nodes.get(&id);
         if node.is_some_and(|node| !node.overwritten.is_empty()) {
             self.count("old copies found out");
@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     /// A node has reported that its repair is complete.
-    pub(crate) fn on_repaired(&mut self, id: NodeId) -> Held {
+    pub(crate) fn on_repaired(&mut self, id: NodeId) -> CheckResult {
         let raft = self.raft(id);
         let is_voter = raft.is_some_and(|raft| raft.membership().is_voter(id));
         self.count("nodes repaired");

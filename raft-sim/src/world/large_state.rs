@@ -14,7 +14,7 @@ use raft_core::transport::SnapshotPart;
 
 use super::connections::Stream;
 use super::{Cluster, Occasion};
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 use crate::node::SimNode;
 use crate::node::machine::Machine;
 
@@ -28,7 +28,7 @@ pub(super) enum Newest {
 
 impl Cluster {
     /// Stores the view that the node's state machine has frozen.
-    pub(super) fn store_view(&mut self, id: NodeId) -> Held {
+    pub(super) fn store_view(&mut self, id: NodeId) -> CheckResult {
         self.announce(Occasion::Storing(id))?;
         let Some(frozen) = self.nodes.get_mut(&id).and_then(|node| node.frozen.take()) else {
             return Ok(()); // The node has crashed.
@@ -156,7 +156,7 @@ impl Cluster {
 
     /// A caller has got the snapshot of the entry `last`. If the node has a directory, the caller reads it. A newer
     /// one may have replaced it already. Then the caller reads that, like `Node::create_backup`.
-    pub(super) fn back_up(&mut self, id: NodeId, mut last: LogId) -> Held {
+    pub(super) fn back_up(&mut self, id: NodeId, mut last: LogId) -> CheckResult {
         let is_gone = |node: &&mut SimNode| {
             let mut stored = node.disk.durable().snapshots().iter();
             stored.all(|(meta, _)| meta.id() != last)
@@ -229,7 +229,7 @@ impl Cluster {
     }
 
     /// Only a fault may make a snapshot unreadable. A machine does so if it changes the files of a checkpoint.
-    fn explain_unreadable(&self, id: NodeId, detail: &str) -> Held {
+    fn explain_unreadable(&self, id: NodeId, detail: &str) -> CheckResult {
         match self.nodes.get(&id).is_some_and(SimNode::may_be_corrupt) {
             true => Ok(()),
             false => broken(

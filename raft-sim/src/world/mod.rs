@@ -48,7 +48,7 @@ pub(crate) use self::judge::Rigor;
 pub(crate) use self::network::Network;
 pub(crate) use self::scheduler::Scheduler;
 pub(crate) use self::timeline::Timeline;
-use crate::check::{Broken, Checks, Futures, GroupTime, Held, SentOnce, Watched, broken};
+use crate::check::{Broken, CheckResult, Checks, Futures, GroupTime, SentOnce, Watched, broken};
 use crate::node::SimNode;
 use crate::node::damage::Damaged;
 use crate::node::disk::Image;
@@ -116,12 +116,12 @@ pub(crate) trait Fault {
     fn begin(self: Rc<Self>, _: &mut Cluster) {}
 
     /// Called each simulated millisecond until the faults end.
-    fn tick(&self, _: &mut Cluster) -> Held {
+    fn tick(&self, _: &mut Cluster) -> CheckResult {
         Ok(())
     }
 
     /// Something has happened at which the fault may strike.
-    fn react(&self, _: &mut Cluster, _: Occasion<'_>) -> Held {
+    fn react(&self, _: &mut Cluster, _: Occasion<'_>) -> CheckResult {
         Ok(())
     }
 
@@ -145,7 +145,7 @@ pub(crate) trait Fault {
     }
 
     /// The faults end.
-    fn end(&self, _: &mut Cluster) -> Held {
+    fn end(&self, _: &mut Cluster) -> CheckResult {
         Ok(())
     }
 }
@@ -230,7 +230,7 @@ pub(crate) enum Happening {
     Action(Option<NodeId>, Action),
 }
 
-pub(crate) type Action = Box<dyn FnOnce(&mut Cluster) -> Held>;
+pub(crate) type Action = Box<dyn FnOnce(&mut Cluster) -> CheckResult>;
 
 /// An event that a node causes for itself.
 #[derive(Clone, Debug)]
@@ -340,7 +340,7 @@ impl Cluster {
     }
 
     /// Simulates all events that are due before `end`.
-    pub(crate) fn run_until(&mut self, end: Timestamp) -> Held {
+    pub(crate) fn run_until(&mut self, end: Timestamp) -> CheckResult {
         while let Some((at, happening)) = self.timeline.next_until(end) {
             self.now = at;
             self.happenings += 1;
@@ -369,7 +369,7 @@ impl Cluster {
     pub(crate) fn after(
         &mut self,
         after: Duration,
-        action: impl FnOnce(&mut Self) -> Held + 'static,
+        action: impl FnOnce(&mut Self) -> CheckResult + 'static,
     ) {
         self.schedule(after, Happening::Action(None, Box::new(action)));
     }
@@ -392,7 +392,7 @@ impl Cluster {
 
     /// Drops the messages and snapshots that are on their way, as the handshake does with those of a different
     /// epoch or cluster.
-    pub(crate) fn fence(&mut self) -> Held {
+    pub(crate) fn fence(&mut self) -> CheckResult {
         let travels = |happening: &Happening| {
             matches!(
                 happening,

@@ -8,7 +8,7 @@ use raft_core::id::{LogId, LogIndex, NodeId, Term};
 use raft_core::node::{ReadMode, ReadPoint};
 
 use super::{Cluster, Happening};
-use crate::check::{Held, broken};
+use crate::check::{CheckResult, broken};
 use crate::report::coverage::Situation;
 use crate::user_machine::{Asked, Ending};
 use crate::workload::{End, Kind, Mode, Operation, Write};
@@ -17,7 +17,7 @@ use crate::workload::{End, Kind, Mode, Operation, Write};
 const TIME_WITHIN: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    pub(crate) fn client_turn(&mut self, client: u64) -> Held {
+    pub(crate) fn client_turn(&mut self, client: u64) -> CheckResult {
         let pause = self.plan.think;
         let think = self.clients.chance.duration(Duration::ZERO, 2 * pause);
         self.schedule(think, Happening::ClientTurn(client));
@@ -67,7 +67,7 @@ impl Cluster {
         node: NodeId,
         mut write: Write,
         forward: bool,
-    ) -> Held {
+    ) -> CheckResult {
         if self.subject.is_none() {
             for fault in self.faults().iter() {
                 fault.prepares(self, node, &mut write);
@@ -116,7 +116,7 @@ impl Cluster {
         self.clients.waiting.insert(client, operation);
     }
 
-    pub(crate) fn begin_read(&mut self, client: u64, node: NodeId) -> Held {
+    pub(crate) fn begin_read(&mut self, client: u64, node: NodeId) -> CheckResult {
         let mode = self.mode_of(client);
         let floor = match mode {
             Mode::Linearizable | Mode::Lease => self.checks.floor(),
@@ -155,7 +155,12 @@ impl Cluster {
 
     /// Checks the time that a read has returned. It is the time of an entry that was recent when the read
     /// was requested.
-    pub(crate) fn judge_time(&mut self, node: NodeId, client: u64, point: ReadPoint) -> Held {
+    pub(crate) fn judge_time(
+        &mut self,
+        node: NodeId,
+        client: u64,
+        point: ReadPoint,
+    ) -> CheckResult {
         let (operation, node) = (self.clients.waiting.get(&client), self.nodes.get(&node));
         let timed = operation.zip(node).filter(|(asked, _)| asked.is_timed);
         let Some((operation, node)) = timed.filter(|_| self.plan.mishaps.clock_jump == 0) else {
@@ -184,7 +189,7 @@ impl Cluster {
     }
 
     /// Answers at once with the state that the node has applied.
-    fn read_locally(&mut self, client: u64, at: NodeId) -> Held {
+    fn read_locally(&mut self, client: u64, at: NodeId) -> CheckResult {
         let known = self.checks.floor();
         let Some(node) = self.nodes.get_mut(&at) else {
             return Ok(());
@@ -208,7 +213,12 @@ impl Cluster {
         Ok(())
     }
 
-    pub(crate) fn write_applied(&mut self, client: u64, entry: LogId, response: &Bytes) -> Held {
+    pub(crate) fn write_applied(
+        &mut self,
+        client: u64,
+        entry: LogId,
+        response: &Bytes,
+    ) -> CheckResult {
         let Some(operation) = self.clients.waiting.get(&client).copied() else {
             return Ok(());
         };
@@ -220,7 +230,7 @@ impl Cluster {
         Ok(())
     }
 
-    pub(crate) fn read_answered(&mut self, node: NodeId, client: u64) -> Held {
+    pub(crate) fn read_answered(&mut self, node: NodeId, client: u64) -> CheckResult {
         let index = self.nodes.get(&node).map(|node| node.machine.applied());
         let operation = self.clients.waiting.get(&client).copied();
         let Some((index, operation)) = index.zip(operation) else {
@@ -263,7 +273,7 @@ impl Cluster {
     }
 
     /// A client of a user's workload does its next operation on a running node.
-    fn own_turn(&mut self, client: u64, node: NodeId) -> Held {
+    fn own_turn(&mut self, client: u64, node: NodeId) -> CheckResult {
         let Some(subject) = &mut self.subject else {
             return Ok(());
         };
@@ -276,7 +286,7 @@ impl Cluster {
     }
 
     /// Answers a client's read from the state of a node.
-    fn own_read(&mut self, client: u64, node: NodeId) -> Held {
+    fn own_read(&mut self, client: u64, node: NodeId) -> CheckResult {
         let Some(subject) = &mut self.subject else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use raft_core::state_machine::StateMachine;
 use raft_core::time::Timestamp;
 
 use super::{Cluster, Failure, Happening, Occasion, Own};
-use crate::check::{Broken, Held, Watched};
+use crate::check::{Broken, CheckResult, Watched};
 use crate::node::SimNode;
 use crate::node::calls::Calls;
 use crate::node::damage::Damaged;
@@ -16,7 +16,7 @@ use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 
 impl Cluster {
-    pub(crate) fn start(&mut self, id: NodeId) -> Held {
+    pub(crate) fn start(&mut self, id: NodeId) -> CheckResult {
         let seed = self.chance.number();
         if !self.look_at_disk(id)? {
             return Ok(());
@@ -44,7 +44,7 @@ impl Cluster {
         id: NodeId,
         machine: Box<dyn StateMachine>,
         seed: u64,
-    ) -> Held {
+    ) -> CheckResult {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
@@ -71,7 +71,7 @@ impl Cluster {
         Ok(false)
     }
 
-    fn cannot_start(&mut self, id: NodeId, error: &StartError) -> Held {
+    fn cannot_start(&mut self, id: NodeId, error: &StartError) -> CheckResult {
         let (text, node) = (error.to_string(), self.nodes.get(&id));
         let violation = no_start(id, &text);
         match error {
@@ -86,7 +86,7 @@ impl Cluster {
     }
 
     /// A running node has read corrupt data.
-    pub(super) fn stop_for_damage(&mut self, id: NodeId, damaged: &Damaged) -> Held {
+    pub(super) fn stop_for_damage(&mut self, id: NodeId, damaged: &Damaged) -> CheckResult {
         let violation = Broken {
             property: "what was stored can be read",
             detail: format!("node {id}: {}", damaged.0),
@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     /// The node has started.
-    fn begin_process(&mut self, id: NodeId, situations: Vec<Situation>) -> Held {
+    fn begin_process(&mut self, id: NodeId, situations: Vec<Situation>) -> CheckResult {
         self.mark(id, "starts");
         for situation in situations {
             self.meet(situation);
@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// A node stops by itself, and answers all callers first.
-    pub(crate) fn stop(&mut self, id: NodeId, how: &'static str) -> Held {
+    pub(crate) fn stop(&mut self, id: NodeId, how: &'static str) -> CheckResult {
         self.stop_calls(id)?;
         self.go_down(id, how);
         Ok(())

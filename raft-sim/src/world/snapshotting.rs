@@ -5,14 +5,14 @@ use raft_core::internal::{Completion, Frozen, SnapshotResult};
 use raft_core::snapshot::SnapshotMeta;
 
 use super::{Cluster, Happening, Occasion, Own};
-use crate::check::{Asked, Broken, Held, broken};
+use crate::check::{Asked, Broken, CheckResult, broken};
 use crate::node::SimNode;
 use crate::node::calls::Caller;
 use crate::node::machine::Machine;
 
 impl Cluster {
     /// A caller requests a snapshot of everything that this node has applied.
-    pub(crate) fn ask_for_snapshot(&mut self, id: NodeId) -> Held {
+    pub(crate) fn ask_for_snapshot(&mut self, id: NodeId) -> CheckResult {
         let call = self.asks.number();
         let is_up = |node: &&mut SimNode| node.raft().is_some();
         let Some(node) = self.nodes.get_mut(&id).filter(is_up) else {
@@ -39,7 +39,12 @@ impl Cluster {
     }
 
     /// The state machine has prepared a snapshot, which is now to be written.
-    pub(super) fn write_snapshot(&mut self, id: NodeId, process: u64, frozen: Frozen) -> Held {
+    pub(super) fn write_snapshot(
+        &mut self,
+        id: NodeId,
+        process: u64,
+        frozen: Frozen,
+    ) -> CheckResult {
         if !self.is_running(id, process) {
             return Ok(());
         }
@@ -70,7 +75,7 @@ impl Cluster {
         &mut self,
         id: NodeId,
         result: Result<SnapshotMeta, String>,
-    ) -> Held {
+    ) -> CheckResult {
         self.futures.answer(id, Asked::SnapshotEnd);
         if result.is_ok() {
             self.announce(Occasion::SnapshotTaken(id))?;
@@ -85,7 +90,7 @@ impl Cluster {
         id: NodeId,
         Caller { call, applied }: Caller,
         answer: Option<SnapshotResult>,
-    ) -> Held {
+    ) -> CheckResult {
         self.end_call(id, Asked::Snapshot(call), answer.is_some())?;
         let taken = answer.and_then(Result::ok);
         holds_what_was_asked_for(id, taken.as_ref(), applied)?;
@@ -93,7 +98,11 @@ impl Cluster {
     }
 }
 
-fn holds_what_was_asked_for(node: NodeId, taken: Option<&SnapshotMeta>, applied: LogIndex) -> Held {
+fn holds_what_was_asked_for(
+    node: NodeId,
+    taken: Option<&SnapshotMeta>,
+    applied: LogIndex,
+) -> CheckResult {
     match taken {
         Some(meta) if meta.id().index < applied => broken(
             "a snapshot holds what was applied when it was asked for",

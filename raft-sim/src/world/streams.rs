@@ -19,7 +19,7 @@ use raft_core::transport::{
 use super::connections::Stream;
 use super::large_state::Newest;
 use super::{Arrival, Cluster, Happening, Occasion, Own, Stage, StreamEnd, Way};
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 use crate::rng::Chance;
@@ -34,7 +34,7 @@ impl Cluster {
         &mut self,
         (from, process): (NodeId, u64),
         delivery: Delivery,
-    ) -> Held {
+    ) -> CheckResult {
         let (to, term) = (delivery.to.id, delivery.term);
         let found = self.open_newest(from, delivery.reaches)?;
         if matches!(found, Newest::Placeholder) {
@@ -106,7 +106,7 @@ impl Cluster {
         self.schedule(after, Happening::Stream(number, stage));
     }
 
-    pub(crate) fn stream_goes_on(&mut self, number: u64, stage: Stage) -> Held {
+    pub(crate) fn stream_goes_on(&mut self, number: u64, stage: Stage) -> CheckResult {
         if self.is_stream_broken(number) {
             self.break_stream(number);
             return Ok(());
@@ -294,7 +294,7 @@ impl Cluster {
         Some(end)
     }
 
-    fn on_all_sent(&mut self, mut stream: Stream) -> Held {
+    fn on_all_sent(&mut self, mut stream: Stream) -> CheckResult {
         if let Some(end) = self.ends_as_stale(&mut stream) {
             self.end_stream(&stream, &end);
             return Ok(());
@@ -342,7 +342,7 @@ impl Cluster {
     }
 
     /// The receiver has stored the snapshot of this stream.
-    fn tell_received(&mut self, stream: Stream) -> Held {
+    fn tell_received(&mut self, stream: Stream) -> CheckResult {
         let (from, term, meta) = (stream.from, stream.term, stream.meta);
         self.receive(stream.to, Inbound::SnapshotReceived { from, term, meta })
     }

@@ -7,7 +7,7 @@ use raft_core::id::NodeId;
 use raft_core::internal::{Completion, Persisted};
 
 use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
-use crate::check::{Broken, Clocks, Held};
+use crate::check::{Broken, CheckResult, Clocks};
 use crate::node::SimNode;
 
 impl SimNode {
@@ -28,7 +28,7 @@ impl SimNode {
 }
 
 impl Cluster {
-    pub(crate) fn persist(&mut self, id: NodeId, process: u64, write: Write) -> Held {
+    pub(crate) fn persist(&mut self, id: NodeId, process: u64, write: Write) -> CheckResult {
         self.checks.appended(&write.append)?;
         self.appended.note(&write.append);
         let clocks = Clocks {
@@ -59,7 +59,7 @@ impl Cluster {
         Ok(())
     }
 
-    pub(crate) fn synced(&mut self, id: NodeId, process: u64) -> Held {
+    pub(crate) fn synced(&mut self, id: NodeId, process: u64) -> CheckResult {
         if self.is_prevented(Work::Sync(id))? {
             return Ok(());
         }

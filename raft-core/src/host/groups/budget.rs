@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::driver::Driver;
 use super::neighbor::{Neighbor, Throttle};
-use super::slots::{Counted, Hosted, Tie};
+use super::slots::{Counted, Hosted, PeerState};
 use super::state::Groups;
 use crate::consensus::RoleName;
 use crate::host::limits::HostLimits;
@@ -56,11 +56,11 @@ impl<D: Driver> Groups<D> {
                 own.snapshots_failed,
             ],
         };
-        for tie in &mut hosted.ties {
-            let bytes = raft.bytes_in_flight(tie.peer);
-            let former = std::mem::replace(&mut tie.in_flight_bytes, bytes);
+        for peer_state in &mut hosted.peer_states {
+            let bytes = raft.bytes_in_flight(peer_state.peer);
+            let former = std::mem::replace(&mut peer_state.in_flight_bytes, bytes);
             if former != bytes {
-                let sum = &mut self.neighbor(tie.peer).in_flight_bytes;
+                let sum = &mut self.neighbor(peer_state.peer).in_flight_bytes;
                 *sum = *sum - former + bytes;
             }
         }
@@ -177,8 +177,8 @@ impl<D: Driver> Groups<D> {
         is_fetch: bool,
         is: bool,
     ) {
-        if let Some(tie) = hosted.tie(peer) {
-            let was = std::mem::replace(tie.under_way(is_fetch), is);
+        if let Some(peer_state) = hosted.peer_state(peer) {
+            let was = std::mem::replace(peer_state.under_way(is_fetch), is);
             let count = &mut self.neighbor(peer).throttle(is_fetch).under_way;
             *count = *count - usize::from(was) + usize::from(is);
         }
@@ -270,7 +270,7 @@ impl Neighbor {
     }
 }
 
-impl Tie {
+impl PeerState {
     fn under_way(&mut self, is_fetch: bool) -> &mut bool {
         match is_fetch {
             true => &mut self.is_fetching,

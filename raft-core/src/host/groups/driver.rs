@@ -6,9 +6,9 @@ use std::sync::Arc;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::consensus::{Effects, Event};
 use crate::hard_state::Identity;
-use crate::host::fence::Fence;
+use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::HostEvent;
-use crate::host::work::{Chore, LogJob};
+use crate::host::work::{LifecycleJob, LogJob};
 use crate::id::NodeId;
 use crate::membership::Peer;
 use crate::node::replica::Replica;
@@ -56,7 +56,7 @@ pub trait Driver {
     /// The replica has had its last input of the turn.
     fn end_turn(&mut self, _workers: &mut Self::Workers, _replica: &Replica) {}
 
-    /// The replica has stopped. Drop its parts and close its fence, and then report
+    /// The replica has stopped. Drop its parts and close its gate, and then report
     /// [`Report::Released`](crate::host::work::Report::Released).
     fn release(&mut self, workers: Self::Workers);
 
@@ -72,8 +72,8 @@ pub trait Driver {
     /// Queues a job for the log. Jobs stay in order.
     fn log(&mut self, job: LogJob);
 
-    /// Queues a chore.
-    fn run(&mut self, chore: Chore);
+    /// Queues a step in the start or the deletion of a replica.
+    fn run(&mut self, job: LifecycleJob);
 
     /// Tells the listeners.
     fn publish(&mut self, event: HostEvent);
@@ -88,8 +88,8 @@ pub struct Parts {
     pub reader: Box<dyn LogReader>,
     /// The snapshots.
     pub snapshots: Arc<NodeSnapshots>,
-    /// The fence around their store. `None` for a lone node.
-    pub fence: Option<Arc<Fence>>,
+    /// The gate around their store. `None` for a lone node.
+    pub gate: Option<Arc<SnapshotGate>>,
     /// The state machine.
     pub applier: Applier,
     pub(in crate::host) restore_check: Option<RestoreCheck>,

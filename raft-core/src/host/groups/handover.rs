@@ -23,7 +23,7 @@ const SHUTDOWN_TIMEOUTS: u32 = 100;
 impl<D: Driver> Groups<D> {
     /// Begins to transfer each leadership to the first voter by rank that is ready.
     pub fn rebalance(&mut self) {
-        self.handover_news = self.announce();
+        self.handover_change = self.announce();
         self.sums.handovers = 0;
     }
 

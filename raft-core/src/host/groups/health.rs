@@ -1,6 +1,6 @@
 //! Applies the rules of the health verdict to each replica that has had input, so that reading the sums visits none.
 //!
-//! An idle group sends nothing, so the facts about whole hosts travel in the host heartbeats. A change of them is news.
+//! An idle group sends nothing, so the facts about whole hosts travel in the host heartbeats. A sweep tells the replicas of a change.
 
 use std::time::Duration;
 
@@ -130,7 +130,7 @@ impl<D: Driver> Groups<D> {
             return;
         };
         self.visit(key, |groups, hosted| {
-            if hosted.counted.judged.has(Finding::Unready) && hosted.tie(peer).is_some() {
+            if hosted.counted.judged.has(Finding::Unready) && hosted.peer_state(peer).is_some() {
                 let link = groups.neighbor(peer).changed.0;
                 let absent = groups.verdicts.absent.entry(group).or_default();
                 absent.insert(peer, link);
@@ -162,7 +162,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// Makes news of a disk that has begun or ceased to count as stalled.
+    /// Announces a disk that has begun or ceased to count as stalled.
     pub(super) fn judge_disk(&mut self) {
         let is_stalled =
             self.disk.is_stalled || self.disk_waits() >= Duration::from_millis(SILENT_MILLIS);

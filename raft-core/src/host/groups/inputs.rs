@@ -116,7 +116,7 @@ impl<D: Driver> Groups<D> {
                 self.visit(key, |groups, hosted| groups.complete(hosted, completion));
             }
             Report::Committed(took) => self.on_committed(took),
-            Report::Crowded(oldest) => self.on_space_checked(&oldest),
+            Report::NeedsCompaction(oldest) => self.on_space_checked(&oldest),
             Report::DiskSpaceChanged { is_full, free } => self.on_disk_space(is_full, free),
             Report::MachineOpened(key, opened) => self.on_machine_opened(key, opened),
             Report::StoresOpened(key, opened) => self.on_stores_opened(key, opened),

@@ -184,9 +184,9 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn on_unreachable(&mut self, peer: NodeId) {
-        let news = self.is_lone_node(peer).then(|| self.announce());
+        let host_change = self.is_lone_node(peer).then(|| self.announce());
         if let Some(neighbor) = self.neighbors.get_mut(&peer) {
-            neighbor.broken = news.unwrap_or(neighbor.broken);
+            neighbor.broken = host_change.unwrap_or(neighbor.broken);
             neighbor.link.doubt(self.now);
         }
     }
@@ -197,8 +197,8 @@ impl<D: Driver> Groups<D> {
         }
         if let Some(neighbor) = self.neighbors.get_mut(&node) {
             self.has_new_addresses |= neighbor.move_to(&address);
-            let news = self.announce();
-            self.stated.insert(node, (address, news));
+            let host_change = self.announce();
+            self.stated.insert(node, (address, host_change));
         } else if self.stated.len() < NEIGHBORS_MAX || self.stated.contains_key(&node) {
             self.stated.insert(node, (address, 0));
         }
@@ -220,7 +220,7 @@ impl<D: Driver> Groups<D> {
         stated.is_some_and(|known| known == address)
     }
 
-    /// Makes news of a link that has come up, or has ended.
+    /// Announces a link that has come up, or has ended.
     fn review_link(&mut self, peer: NodeId) {
         let Some(neighbor) = self.neighbors.get_mut(&peer) else {
             return;

@@ -9,7 +9,7 @@
 //! until there is a stop_reason, come back by the deadline
 //! ```
 //!
-//! No turn visits all replicas. A change that concerns many, such as the end of a link, is *news*. A *sweep* tells it to
+//! No turn visits all replicas. A change that concerns many, such as the end of a link, is a *host change*. A *sweep* tells it to
 //! them in slices, and a replica that gets input earlier is told first.
 //!
 //! | file | decides |
@@ -17,7 +17,7 @@
 //! | `turn` | the order of the work in a turn |
 //! | `inputs` | the replica that an input belongs to |
 //! | `links` | when hosts send heartbeats, and which links exist |
-//! | `ties` | when a follower delegates its election timer to the link |
+//! | `delegation` | when a follower delegates its election timer to the link |
 //! | `lifecycle/` | how a replica is created, started, stopped, repaired and deleted |
 //! | `deletion` | whether a replica is deleted, and what becomes of its data |
 //! | `pacing` | when an election, a creation or a retry has its turn |
@@ -29,6 +29,7 @@
 mod agenda;
 mod budget;
 mod copy_index;
+mod delegation;
 mod deletion;
 mod driver;
 mod handover;
@@ -43,7 +44,6 @@ mod queries;
 mod slots;
 mod space;
 mod state;
-mod ties;
 mod turn;
 mod verdicts;
 

@@ -24,16 +24,16 @@ pub(super) struct Neighbor {
     pub(super) has_lone_nodes: bool,
     /// The state that the replicas are told, with the generation of a link that is up.
     pub(super) told: (LinkState, Option<u64>),
-    /// The host's news in which that state changed, and the time.
+    /// The host change in which that state changed, and the time.
     pub(super) changed: (u64, Timestamp),
-    /// The news in which a connection with a lone node broke.
+    /// The host change in which a connection with a lone node broke.
     pub(super) broken: u64,
     /// The flags of its last heartbeat.
     pub(super) needs_link: bool,
     pub(super) is_draining: bool,
     /// The revision in its last heartbeat that has counted.
     pub(super) revision: u8,
-    /// The number of ties with it.
+    /// The number of replicas that have it as a peer.
     pub(super) groups: usize,
     pub(super) in_flight_bytes: usize,
     pub(super) fetches: Throttle,
@@ -83,7 +83,7 @@ impl Neighbor {
         }
     }
 
-    /// The contact of a replica that has no bond with it.
+    /// The contact of a replica that has no delegation with it.
     pub(super) fn contact(&self) -> Contact {
         match self.state() {
             LinkState::Down => Contact::Down,

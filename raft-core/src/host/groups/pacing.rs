@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::driver::Driver;
-use super::slots::{Bond, Hosted, Stage};
+use super::slots::{Delegation, Hosted, Stage};
 use super::state::{Groups, Queue};
 use crate::consensus::{Event, RoleName};
 use crate::host::catalog::INITIAL;
@@ -32,7 +32,11 @@ impl<D: Driver> Groups<D> {
         };
         // After a pause of this process the core waits again (rule 62). A lone node relies on hearing the members of its group.
         let has_overslept = self.now.since(due) >= self.settings.config.election_timeout;
-        if hosted.ties.iter().any(|tie| self.is_lone_node(tie.peer)) {
+        if hosted
+            .peer_states
+            .iter()
+            .any(|peer_state| self.is_lone_node(peer_state.peer))
+        {
             // The timeout takes effect without a turn, and the replica may have been removed.
             self.ask_members(hosted);
         } else if !has_overslept {
@@ -77,10 +81,12 @@ impl<D: Driver> Groups<D> {
             return;
         }
         let raft = hosted.replica.raft();
-        let mut voters =
-            (hosted.ties.iter()).filter(|tie| raft.membership_in_force().1.is_voter(tie.peer));
-        let is_ready = voters
-            .all(|tie| tie.bond != Bond::Absent && self.link_state(tie.peer) != LinkState::Down);
+        let mut voters = (hosted.peer_states.iter())
+            .filter(|peer_state| raft.membership_in_force().1.is_voter(peer_state.peer));
+        let is_ready = voters.all(|peer_state| {
+            peer_state.delegation != Delegation::Absent
+                && self.link_state(peer_state.peer) != LinkState::Down
+        });
         // A candidate would give up an election that it is about to win.
         if is_ready && raft.bootstraps() && raft.leadership().role != RoleName::Candidate {
             hosted.pace.has_campaigned = true;
@@ -109,7 +115,10 @@ impl<D: Driver> Groups<D> {
                 .give_back(hosted.key, &mut pace.permit, self.now);
         }
         let is_retried = pace.queued & bit(Queue::Retries) != 0;
-        let has_absent = hosted.ties.iter().any(|tie| tie.bond == Bond::Absent);
+        let has_absent = hosted
+            .peer_states
+            .iter()
+            .any(|peer_state| peer_state.delegation == Delegation::Absent);
         let again = self.now + INVITE_TIMEOUTS * self.settings.config.election_timeout;
         pace.invites_at = (has_absent && !is_retried).then(|| pace.invites_at.unwrap_or(again));
         if pace.invites_at.take_if(|at| *at <= self.now).is_some() {
@@ -122,7 +131,12 @@ impl<D: Driver> Groups<D> {
 
     fn election_queue(&self, hosted: &Hosted<D::Workers>) -> Option<Queue> {
         let pace = &hosted.pace;
-        let has_lone_peer = || hosted.ties.iter().any(|tie| self.is_lone_node(tie.peer));
+        let has_lone_peer = || {
+            hosted
+                .peer_states
+                .iter()
+                .any(|peer_state| self.is_lone_node(peer_state.peer))
+        };
         if pace.first_wait.is_some() {
             None
         } else if pace.has_caller
@@ -136,7 +150,7 @@ impl<D: Driver> Groups<D> {
             // A member that is not a voter still has to ask whether it was removed.
             let reaches_any = || {
                 hosted
-                    .ties
+                    .peer_states
                     .iter()
                     .any(|it| self.link_state(it.peer) == LinkState::Up)
             };
@@ -246,8 +260,11 @@ impl<D: Driver> Groups<D> {
     }
 
     fn invite_again(&mut self, hosted: &mut Hosted<D::Workers>) -> bool {
-        let absent = hosted.ties.iter().filter(|tie| tie.bond == Bond::Absent);
-        let absent: Vec<NodeId> = absent.map(|tie| tie.peer).collect();
+        let absent = hosted
+            .peer_states
+            .iter()
+            .filter(|peer_state| peer_state.delegation == Delegation::Absent);
+        let absent: Vec<NodeId> = absent.map(|peer_state| peer_state.peer).collect();
         absent.iter().for_each(|peer| self.invite(hosted, *peer));
         !absent.is_empty()
     }

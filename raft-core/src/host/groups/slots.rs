@@ -53,7 +53,7 @@ pub(super) struct Slot<W> {
     /// Whether the replica starts again when it has stopped.
     pub(super) restarts: bool,
     /// Whether it is among the leaders that wait in a sweep.
-    pub(super) awaits_news: bool,
+    pub(super) awaits_sweep: bool,
     /// Set if the replica is to be deleted when it has stopped, and while it is.
     pub(super) tombstone: Option<Box<Tombstone>>,
     /// The fate of its data, while it has a tombstone.
@@ -95,16 +95,16 @@ pub(super) struct Hosted<W> {
     /// The members in the origin, until the replica's own log has them.
     pub(super) introduced: Vec<Peer>,
     /// One for each other member.
-    pub(super) ties: Vec<Tie>,
+    pub(super) peer_states: Vec<PeerState>,
     /// The replicas whose label is being compared with this one's, or differs from it. Usually none.
     pub(super) meetings: Vec<Meeting>,
     /// On a leader: one for each corrupt member that waits for its repair.
     pub(super) quorum_checks: Vec<QuorumCheck>,
     pub(super) has_new_members: bool,
-    /// Whether the membership in force had this node when the ties were made.
+    /// Whether the membership in force had this node when the peers were listed.
     pub(super) is_member: bool,
-    /// The host's news that the replica has been told.
-    pub(super) news: u64,
+    /// The last host change that the replica has been told.
+    pub(super) host_change: u64,
     pub(super) disk_is_full: bool,
     /// Its place among the deadlines.
     pub(super) due: Option<Timestamp>,
@@ -143,9 +143,9 @@ pub(super) struct QuorumCheck {
 
 /// A replica's relation with one other member.
 #[derive(Debug)]
-pub(super) struct Tie {
+pub(super) struct PeerState {
     pub(super) peer: NodeId,
-    pub(super) bond: Bond,
+    pub(super) delegation: Delegation,
     /// Whether the replica is still to be told the address that the other host has stated.
     pub(super) is_new: bool,
     /// The replica's shares of the sums in its neighbor.
@@ -156,7 +156,7 @@ pub(super) struct Tie {
 
 /// The agreement of two replicas in the present generation of their hosts' link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bond {
+pub(super) enum Delegation {
     None,
     /// The other host runs no replica, and was invited to.
     Absent,
@@ -246,7 +246,7 @@ impl<W> Slots<W> {
             is_founder: false,
             is_awaited: false,
             restarts: false,
-            awaits_news: false,
+            awaits_sweep: false,
             tombstone: None,
             disposal: Disposal::Erase,
             permit: None,
@@ -366,8 +366,10 @@ impl<W> Slot<W> {
 }
 
 impl<W> Hosted<W> {
-    pub(super) fn tie(&mut self, peer: NodeId) -> Option<&mut Tie> {
-        self.ties.iter_mut().find(|tie| tie.peer == peer)
+    pub(super) fn peer_state(&mut self, peer: NodeId) -> Option<&mut PeerState> {
+        self.peer_states
+            .iter_mut()
+            .find(|peer_state| peer_state.peer == peer)
     }
 
     /// The bootstrap id of the group, as far as this replica knows it.

@@ -57,7 +57,7 @@ pub struct Groups<D: Driver> {
     pub(super) effects: Effects,
 
     pub(super) neighbors: BTreeMap<NodeId, Neighbor>,
-    /// The address that each host has stated, and the news in which that changed. A host states it only when it connects,
+    /// The address that each host has stated, and the host change in which that changed. A host states it only when it connects,
     /// which may be long before it is a neighbor.
     pub(super) stated: BTreeMap<NodeId, (String, u64)>,
     /// The address that each lone node has stated in its group. Its connection may outlast a restart of the replica.
@@ -68,7 +68,7 @@ pub struct Groups<D: Driver> {
     pub(super) has_new_addresses: bool,
 
     /// Rises with each change that concerns many replicas. A sweep tells them, and so does their next input.
-    pub(super) news: u64,
+    pub(super) host_change: u64,
     pub(super) sweep: Sweep,
     pub(super) pacing: Pacing,
     pub(super) disk: Disk,
@@ -78,8 +78,8 @@ pub struct Groups<D: Driver> {
     /// The number of groups that each node leads, as far as the replicas know.
     pub(super) leaders: BTreeMap<NodeId, usize>,
     pub(super) is_draining: bool,
-    /// The news of the last drain or rebalance.
-    pub(super) handover_news: u64,
+    /// The host change of the last drain or rebalance.
+    pub(super) handover_change: u64,
     /// The time at which a host that shuts down stops at the latest.
     pub(super) leaves_at: Option<Timestamp>,
     pub(super) stop: Option<StopReason>,
@@ -114,11 +114,11 @@ pub struct Settings {
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
     pub(super) next: usize,
-    /// The number of slots until all have been visited since the last news.
+    /// The number of slots until all have been visited since the last host change.
     pub(super) left: usize,
     /// The number of slots that `left` allows for.
     pub(super) slots: usize,
-    /// The slots of the leaders that it has passed, which wait for a permit. They keep their places if further news come.
+    /// The slots of the leaders that it has passed, which wait for a permit. They keep their places if further changes come.
     pub(super) leaders: VecDeque<usize>,
 }
 
@@ -236,7 +236,7 @@ impl<D: Driver> Groups<D> {
             next_heartbeat: now,
             links_busy_at: now,
             has_new_addresses: false,
-            news: 1,
+            host_change: 1,
             sweep: Sweep::default(),
             pacing: Pacing {
                 queues: Default::default(),
@@ -253,7 +253,7 @@ impl<D: Driver> Groups<D> {
             verdicts: Verdicts::default(),
             leaders: BTreeMap::new(),
             is_draining: false,
-            handover_news: 0,
+            handover_change: 0,
             leaves_at: None,
             stop: None,
             counters: HostCounters::default(),
@@ -266,11 +266,11 @@ impl<D: Driver> Groups<D> {
         self.settings.identity.node
     }
 
-    /// Something has changed that concerns many replicas. Returns the number of this news.
+    /// Something has changed that concerns many replicas. Returns the number of this host change.
     pub(super) fn announce(&mut self) -> u64 {
-        self.news += 1;
+        self.host_change += 1;
         (self.sweep.left, self.sweep.slots) = (self.slots.capacity(), self.slots.capacity());
-        self.news
+        self.host_change
     }
 }
 

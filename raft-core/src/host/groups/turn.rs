@@ -125,8 +125,8 @@ impl<D: Driver> Groups<D> {
     ) -> Option<T> {
         self.enter(key, |groups, hosted| {
             groups.touch(hosted);
-            if hosted.news != groups.news {
-                groups.tell_news(hosted);
+            if hosted.host_change != groups.host_change {
+                groups.tell_host_changes(hosted);
                 groups.advance(hosted);
             }
             input(groups, hosted)

@@ -28,7 +28,7 @@ pub(super) struct Verdicts {
     tolerances: BTreeMap<u8, usize>,
     fault_sums: BTreeMap<(NodeId, &'static str), usize>,
     faults: BTreeMap<GroupId, Vec<(NodeId, Fault)>>,
-    /// For unready replicas: the members that have said that they run no replica, each with the host's news in which its
+    /// For unready replicas: the members that have said that they run no replica, each with the host change in which its
     /// link came up. The statement ends with that link.
     pub(super) absent: BTreeMap<GroupId, BTreeMap<NodeId, u64>>,
     /// The last condition of each host whose link is up.

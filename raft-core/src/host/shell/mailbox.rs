@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::pool::{Pool, Task};
 use super::threads::Reports;
-use crate::host::fence::Fence;
+use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::work::Report;
 use crate::node::StopReason;
 use crate::node::error::panic_message;
@@ -32,8 +32,8 @@ pub(super) trait Worker: Send + 'static {
 pub(super) struct Context {
     pub(super) shared: Arc<Shared>,
     pub(super) reports: Reports,
-    /// In a host: the replica's inbox, and the fence around its snapshots.
-    pub(super) hosted: Option<(Inbox, Arc<Fence>)>,
+    /// In a host: the replica's inbox, and the gate around its snapshots.
+    pub(super) hosted: Option<(Inbox, Arc<SnapshotGate>)>,
 }
 
 pub(super) struct Mailbox<W: Worker> {
@@ -129,10 +129,10 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        let Some((_, fence)) = &self.hosted else {
+        let Some((_, gate)) = &self.hosted else {
             return self.shared.loan.measure_and_end();
         };
-        fence.close();
+        gate.close();
         drop_guarded(|| self.shared.loan.end());
         // Fails if the event loop has ended.
         let _ = self.reports.send(Report::Released(self.shared.key));

@@ -76,6 +76,18 @@ pub(in crate::host) enum Contents {
     },
 }
 
+/// The part of the [`Contents`] that the replicas start from.
+enum Stored {
+    Lone {
+        recovered: Box<Recovered>,
+        configured: Vec<Peer>,
+    },
+    Host {
+        catalog: Catalog,
+        copies: Box<StoredCopies>,
+    },
+}
+
 /// The first handles.
 pub(in crate::host) struct Started {
     pub(in crate::host) common: Arc<Common>,
@@ -90,7 +102,7 @@ type Caller = oneshot::Sender<Result<Started, StartError>>;
 const READERS: PoolSize = PoolSize::fixed(4);
 const APPLIERS: PoolSize = PoolSize::elastic(64);
 const SNAPSHOT_THREADS: PoolSize = PoolSize::elastic(2);
-const CHORE_THREADS: PoolSize = PoolSize::elastic(4);
+const LIFECYCLE_THREADS: PoolSize = PoolSize::elastic(4);
 
 /// Starts a host on `runtime`, or on a thread of its own. `load` reads its stores, and may block. Returns the first handles
 /// as soon as the event loop is about to run.
@@ -218,7 +230,10 @@ fn assemble(
             HostLog::lone(),
             None,
             session_meter,
-            Err((recovered, configured)),
+            Stored::Lone {
+                recovered,
+                configured,
+            },
         ),
         Contents::Host {
             catalog,
@@ -230,7 +245,7 @@ fn assemble(
             HostLog::new(store, limits.log_bytes_max),
             Some(machines),
             None,
-            Ok((catalog, copies)),
+            Stored::Host { catalog, copies },
         ),
     };
     let written = disk.as_ref().map(DiskSpace::written_bytes);
@@ -260,12 +275,15 @@ fn assemble(
     let ((requests, requested), (calls, called)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
     let lone = match stored {
-        Ok((catalog, copies)) => {
+        Stored::Host { catalog, copies } => {
             groups.open_copies(*copies);
             groups.open(catalog);
             None
         }
-        Err((recovered, configured)) => {
+        Stored::Lone {
+            recovered,
+            configured,
+        } => {
             let group = recovered.identity.group;
             let members = groups.run_alone(*recovered);
             transport.set_members(&members);
@@ -342,7 +360,7 @@ fn start_threads(
     threads: &Threads,
 ) -> io::Result<(Pools, Option<DiskSpace>)> {
     let reserve = config.disk_reserve;
-    let (disk, [store_blocks, machine_blocks, chores_block]) = match contents {
+    let (disk, [store_blocks, machine_blocks, lifecycle_blocks]) = match contents {
         Contents::Lone { recovered, .. } => {
             let snapshots = Arc::clone(&recovered.snapshots);
             let disk = DiskSpace::watch(move || snapshots.free_bytes(), reserve, threads)?;
@@ -380,8 +398,8 @@ fn start_threads(
         appliers: machine_blocks
             .then(|| pool("apply", APPLIERS))
             .transpose()?,
-        chores: chores_block
-            .then(|| pool("open", CHORE_THREADS))
+        lifecycle: lifecycle_blocks
+            .then(|| pool("open", LIFECYCLE_THREADS))
             .transpose()?,
     };
     Ok((pools, disk))

@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::host::groups::{Driver, Groups, Parts};
 use crate::host::machines::StateMachines;
 use crate::host::status::{HostEvent, HostStatus};
-use crate::host::work::{Chore, ChoreKind, LogJob, Report};
+use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Report};
 use crate::id::{GroupId, NodeId};
 use crate::membership::Peer;
 use crate::node::clock::Clock;
@@ -68,7 +68,7 @@ pub(super) struct Pools {
     pub(super) snapshots: Pool,
     pub(super) readers: Option<Pool>,
     pub(super) appliers: Option<Pool>,
-    pub(super) chores: Option<Pool>,
+    pub(super) lifecycle: Option<Pool>,
 }
 
 /// The workers of one replica, with its jobs of the present turn. A thread gets them together.
@@ -92,8 +92,8 @@ enum Place {
     Lent,
 }
 
-struct ChoreTask {
-    chore: Mutex<Option<Chore>>,
+struct LifecycleTask {
+    job: Mutex<Option<LifecycleJob>>,
     machines: Arc<dyn StateMachines>,
     config: Arc<Config>,
     reports: Reports,
@@ -104,11 +104,11 @@ impl Driver for Shell {
 
     fn attach(&mut self, key: ReplicaKey, replica: &Replica, parts: Parts) -> Workers {
         let (identity, config) = (parts.identity, &self.common.settings.config);
-        let hosted = parts.fence.map(|fence| {
-            let snapshots = Arc::clone(&fence) as _;
+        let hosted = parts.gate.map(|gate| {
+            let snapshots = Arc::clone(&gate) as _;
             (
                 self.inbox.add_group(identity, key.serial(), snapshots),
-                fence,
+                gate,
             )
         });
         let inbox = hosted
@@ -266,14 +266,14 @@ impl Driver for Shell {
         self.log.push(job);
     }
 
-    fn run(&mut self, chore: Chore) {
+    fn run(&mut self, job: LifecycleJob) {
         let (config, Some(machines)) = (&self.common.settings.config, &self.machines) else {
             return;
         };
-        match &mut self.pools.chores {
-            None => self.done.push(chore.perform(machines.as_ref(), config)),
-            Some(pool) => pool.push(Arc::new(ChoreTask {
-                chore: Mutex::new(Some(chore)),
+        match &mut self.pools.lifecycle {
+            None => self.done.push(job.perform(machines.as_ref(), config)),
+            Some(pool) => pool.push(Arc::new(LifecycleTask {
+                job: Mutex::new(Some(job)),
                 machines: Arc::clone(machines),
                 config: Arc::clone(config),
                 reports: self.reports.clone(),
@@ -302,7 +302,11 @@ impl Shell {
     pub(super) fn hand_off(&mut self) {
         self.log.hand_off();
         let pools = &mut self.pools;
-        let others = [&mut pools.appliers, &mut pools.readers, &mut pools.chores];
+        let others = [
+            &mut pools.appliers,
+            &mut pools.readers,
+            &mut pools.lifecycle,
+        ];
         others.into_iter().flatten().for_each(Pool::hand_off);
         pools.snapshots.hand_off();
     }
@@ -389,27 +393,27 @@ impl Shell {
     }
 }
 
-impl ChoreTask {
-    fn perform(&self, chore: Chore) -> Report {
-        if matches!(chore.kind, ChoreKind::OpenMachine(_))
+impl LifecycleTask {
+    fn perform(&self, job: LifecycleJob) -> Report {
+        if matches!(job.kind, LifecycleStep::OpenMachine(_))
             && let Err(error) = open_files::check_room()
         {
-            return Report::MachineOpened(chore.key, Err(StartError::MachineNotOpened(error)));
+            return Report::MachineOpened(job.key, Err(StartError::MachineNotOpened(error)));
         }
-        chore.perform(self.machines.as_ref(), &self.config)
+        job.perform(self.machines.as_ref(), &self.config)
     }
 }
 
-impl Task for ChoreTask {
+impl Task for LifecycleTask {
     fn run(&self) -> bool {
-        let chore = self
-            .chore
+        let job = self
+            .job
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take();
         // After the end of the event loop nobody needs the result, and a start would delay the shutdown.
-        if let Some(chore) = chore.filter(|_| !self.reports.is_closed()) {
-            let _ = self.reports.send(self.perform(chore));
+        if let Some(job) = job.filter(|_| !self.reports.is_closed()) {
+            let _ = self.reports.send(self.perform(job));
         }
         false
     }

@@ -46,7 +46,7 @@ use crate::time::ClusterTime;
 
 /// The node that is to be started.
 #[derive(Clone, Debug)]
-pub struct Who {
+pub struct ReplicaSpec {
     /// The cluster.
     pub cluster: ClusterId,
     /// The group.
@@ -103,18 +103,30 @@ impl Recovered {
     }
 }
 
-/// Prepares the stores and the state machine. A replica that `is_hosted` logs nothing that is usual. Blocks.
+/// The kind of process that a replica starts in.
+pub(crate) enum Process<'a> {
+    /// A lone node, with the state that empty stores begin with.
+    Lone(Option<InitialState<'a>>),
+    /// A host, whose replicas log nothing that is usual.
+    Host,
+}
+
+/// Prepares the stores and the state machine. Blocks.
 pub(crate) fn recover(
-    who: &Who,
+    spec: &ReplicaSpec,
     config: &Config,
     mut stores: Stores,
     machine: Box<dyn StateMachine>,
-    initial_state: Option<InitialState<'_>>,
-    is_hosted: bool,
+    process: Process<'_>,
 ) -> Result<Recovered, StartError> {
+    let is_hosted = matches!(process, Process::Host);
+    let initial_state = match process {
+        Process::Lone(state) => state,
+        Process::Host => None,
+    };
     MigrationMarker::check(stores.stable.as_ref())?;
     ProtectiveStop::check(stores.stable.as_ref())?;
-    join_later_epoch(who, &mut stores)?;
+    join_later_epoch(spec, &mut stores)?;
     let Stores {
         mut log,
         mut stable,
@@ -128,12 +140,12 @@ pub(crate) fn recover(
     let before = FormerIncarnations::load(stable.as_ref())?;
     let damaged_before = before.filter(|former| !former.stores_were_empty);
     let (what, damaged) = (contents.as_deref(), damaged_before.as_ref());
-    let identity = claim(who, stable.as_mut(), what, damaged)?;
+    let identity = claim(spec, stable.as_mut(), what, damaged)?;
     let former = FormerIncarnations::load(stable.as_ref())?;
-    let joins_host = is_hosted && who.initial_membership.is_none();
+    let joins_host = is_hosted && spec.initial_membership.is_none();
     if contents.is_none() && damaged_before.is_none() && !joins_host {
         let founded = bootstrap(
-            who,
+            spec,
             identity,
             initial_state,
             machine.as_ref(),
@@ -235,15 +247,15 @@ fn begin_with(
 
 /// Checks the owner of the stores, and makes this node the owner of empty ones.
 fn claim(
-    who: &Who,
+    spec: &ReplicaSpec,
     stable: &mut dyn StableStore,
     contents: Option<&str>,
     former: Option<&FormerIncarnations>,
 ) -> Result<Identity, StartError> {
     let expected = |incarnation, epoch| Identity {
-        cluster: who.cluster,
-        group: who.group,
-        node: who.node,
+        cluster: spec.cluster,
+        group: spec.group,
+        node: spec.node,
         incarnation,
         epoch,
     };
@@ -267,8 +279,8 @@ fn claim(
             // Nothing of an earlier epoch may count in a later one, including snapshots that were kept.
             let epoch = match (before, contents) {
                 (Some(before), Some(_)) => before.epoch,
-                (Some(before), None) => before.epoch.max(who.epoch),
-                (None, _) => who.epoch,
+                (Some(before), None) => before.epoch.max(spec.epoch),
+                (None, _) => spec.epoch,
             };
             let identity = expected(Incarnation::new(entropy().max(1)), epoch);
             if former.is_none() {
@@ -284,7 +296,7 @@ fn claim(
 /// Makes the initial membership the first entry of an empty log, or, with an initial state, a snapshot of
 /// that entry. The epoch in `identity` counts, whatever the configuration says now.
 fn bootstrap(
-    who: &Who,
+    spec: &ReplicaSpec,
     identity: Identity,
     initial_state: Option<InitialState<'_>>,
     machine: &dyn StateMachine,
@@ -293,9 +305,9 @@ fn bootstrap(
 ) -> Result<Option<SnapshotMeta>, StartError> {
     // A group of a later epoch was recovered. Nodes join it, and never found it again.
     let founds = identity.epoch == RecoveryEpoch::default();
-    let Some(membership) = who.initial_membership.clone().filter(|_| founds) else {
+    let Some(membership) = spec.initial_membership.clone().filter(|_| founds) else {
         tracing::warn!(
-            node = %who.node,
+            node = %spec.node,
             "empty stores and no initial membership: the node waits to be added to a group"
         );
         return Ok(None);
@@ -304,7 +316,7 @@ fn bootstrap(
         let check = machine.restore_check();
         return state.found(identity, membership, check.as_ref(), snapshots, log);
     }
-    tracing::info!(node = %who.node, %membership, "empty stores: bootstrapping with the initial membership");
+    tracing::info!(node = %spec.node, %membership, "empty stores: bootstrapping with the initial membership");
     log.append(&[first_entry(membership)?])?;
     log.sync()?;
     Ok(None)
@@ -324,7 +336,7 @@ fn first_entry(membership: Membership) -> Result<Entry, StoreError> {
 
 /// In a host: stages steps 1 and 2 on empty stores, so that many new replicas share one commit. Blocks.
 pub(crate) fn stage_if_empty(
-    who: &Who,
+    spec: &ReplicaSpec,
     incarnation: Incarnation,
     stores: &mut Stores,
 ) -> Result<(), StoreError> {
@@ -332,15 +344,15 @@ pub(crate) fn stage_if_empty(
         return Ok(());
     }
     let identity = Identity {
-        cluster: who.cluster,
-        group: who.group,
-        node: who.node,
+        cluster: spec.cluster,
+        group: spec.group,
+        node: spec.node,
         incarnation,
-        epoch: who.epoch,
+        epoch: spec.epoch,
     };
     FormerIncarnations::of_empty_stores().save_with_log(stores.stable.as_mut())?;
     identity.save_with_log(stores.stable.as_mut())?;
-    if let Some(membership) = who.initial_membership.clone() {
+    if let Some(membership) = spec.initial_membership.clone() {
         stores.log.append(&[first_entry(membership)?])?;
     }
     stores.log.stage()
@@ -422,11 +434,11 @@ fn align(
 
 /// Checks the addresses in the initial membership, unless the stores have a state and so ignore it. Blocks.
 pub(crate) fn check_initial_addresses(
-    who: &Who,
+    spec: &ReplicaSpec,
     stores: &Stores,
     form: AddressForm,
 ) -> Result<(), StartError> {
-    let Some(membership) = &who.initial_membership else {
+    let Some(membership) = &spec.initial_membership else {
         return Ok(());
     };
     // No node dials a sole member, so it may have a placeholder such as port 0.
@@ -444,13 +456,13 @@ pub(crate) fn check_initial_addresses(
 
 /// Moves stores to the later recovery epoch of `who`, if they hold no more than an initial membership. That
 /// entry is removed first, so after a crash the stores are empty and this is repeated. Blocks.
-fn join_later_epoch(who: &Who, stores: &mut Stores) -> Result<(), StartError> {
-    if who.epoch == RecoveryEpoch::default() {
+fn join_later_epoch(spec: &ReplicaSpec, stores: &mut Stores) -> Result<(), StartError> {
+    if spec.epoch == RecoveryEpoch::default() {
         return Ok(());
     }
     let is_behind = |found: &Identity| {
-        (found.cluster, found.group, found.node) == (who.cluster, who.group, who.node)
-            && found.epoch < who.epoch
+        (found.cluster, found.group, found.node) == (spec.cluster, spec.group, spec.node)
+            && found.epoch < spec.epoch
     };
     let Some(found) = Identity::load(stores.stable.as_ref())?.filter(is_behind) else {
         return Ok(());
@@ -463,9 +475,9 @@ fn join_later_epoch(who: &Who, stores: &mut Stores) -> Result<(), StartError> {
     if is_empty {
         stores.log.truncate_suffix(LogIndex::FIRST)?;
         stores.log.sync()?;
-        let epoch = who.epoch;
+        let epoch = spec.epoch;
         Identity { epoch, ..found }.save(stores.stable.as_mut())?;
-        tracing::info!(node = %who.node, %epoch, "stores without data join a later recovery epoch");
+        tracing::info!(node = %spec.node, %epoch, "stores without data join a later recovery epoch");
     }
     Ok(())
 }

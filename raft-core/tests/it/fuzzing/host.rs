@@ -8,8 +8,8 @@ use raft_core::Config;
 use raft_core::host::{GroupInfo, HostEvent, HostLimits};
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::internal::{
-    Catalog, Chore, Driver, Groups, HostLog, LogJob, Output, Parts, Replica, ReplicaKey, Report,
-    Settings,
+    Catalog, Driver, Groups, HostLog, LifecycleJob, LogJob, Output, Parts, Replica, ReplicaKey,
+    Report, Settings,
 };
 use raft_core::membership::Peer;
 use raft_core::node::StartError;
@@ -95,10 +95,10 @@ impl Driver for Io {
         self.log.push(job);
     }
 
-    fn run(&mut self, chore: Chore) {
+    fn run(&mut self, job: LifecycleJob) {
         let machines = |_: &GroupInfo| Ok(Stateless);
         self.reports
-            .push(chore.perform(&machines, &Config::default()));
+            .push(job.perform(&machines, &Config::default()));
     }
 
     /// The host catches the panic of a replica, and only reports it.

@@ -16,7 +16,7 @@ use super::super::node::Node;
 use super::super::table::Id;
 use super::super::world::World;
 use super::Search;
-use crate::check::{Broken, Held, broken};
+use crate::check::{Broken, CheckResult, broken};
 
 const PROPERTY: &str = "liveness";
 /// The number of rounds in which a group must recover. Each has one election timeout or heartbeat.
@@ -30,7 +30,7 @@ const COMMAND: u8 = u8::MAX;
 
 impl Search {
     /// Checks the property in one state, if the bounds ask for it.
-    pub(super) fn recovers(&mut self, world: &World) -> Held {
+    pub(super) fn recovers(&mut self, world: &World) -> CheckResult {
         if !self.bounds.liveness {
             return Ok(());
         }
@@ -56,12 +56,12 @@ impl Search {
     }
 
     /// Lets the first node win an election, and tell all nodes that its entry is committed.
-    pub(super) fn elect_first(&mut self, world: &mut World) -> Held {
+    pub(super) fn elect_first(&mut self, world: &mut World) -> CheckResult {
         self.settle(world, [action(0, What::Timeout)])?;
         self.settle(world, [action(0, What::Heartbeat)])
     }
 
-    fn run_calmly(&mut self, world: &mut World, transfers: &[Id]) -> Held {
+    fn run_calmly(&mut self, world: &mut World, transfers: &[Id]) -> CheckResult {
         self.end_wrong_contacts(world)?;
         let arrivals = transfers.iter().filter_map(|id| self.arrival(*id));
         self.settle(world, arrivals.collect::<Vec<_>>())?;
@@ -108,7 +108,7 @@ impl Search {
     }
 
     /// A contact may be wrong only for a bounded time (rule 196).
-    fn end_wrong_contacts(&mut self, world: &mut World) -> Held {
+    fn end_wrong_contacts(&mut self, world: &mut World) -> CheckResult {
         if world.spent.contacts == 0 {
             return Ok(());
         }
@@ -125,7 +125,11 @@ impl Search {
     }
 
     /// Takes these actions, and then delivers messages and completes jobs until none is left.
-    fn settle(&mut self, world: &mut World, first: impl IntoIterator<Item = Action>) -> Held {
+    fn settle(
+        &mut self,
+        world: &mut World,
+        first: impl IntoIterator<Item = Action>,
+    ) -> CheckResult {
         let mut queue = VecDeque::from_iter(first);
         for _ in 0..ACTIONS_MAX {
             let next = queue.pop_front();

@@ -13,7 +13,7 @@ use super::report::{End, Progress, Report, Violation};
 use super::table::{Id, Table};
 use super::turns::{Outcome, Turns};
 use super::world::World;
-use crate::check::{Broken, Checks, Held};
+use crate::check::{Broken, CheckResult, Checks};
 
 /// All states that were found.
 #[derive(Debug)]
@@ -221,7 +221,7 @@ impl Search {
         Ok(after)
     }
 
-    fn check_disks(&self, world: &World, node: Id, facts: Id) -> Held {
+    fn check_disks(&self, world: &World, node: Id, facts: Id) -> CheckResult {
         let Some(node) = self.turns.node(node) else {
             return Ok(());
         };
@@ -234,7 +234,7 @@ impl Search {
 
     /// Answers the pre-votes that a node has just requested. All nodes are asked, and then the node
     /// receives the grants. Refusals are sent like other messages.
-    fn poll(&mut self, before: &World, world: &mut World, actor: u8) -> Held {
+    fn poll(&mut self, before: &World, world: &mut World, actor: u8) -> CheckResult {
         let asked = self.take_back(before, world, |body| matches!(body, Body::PreVote { .. }));
         for question in asked {
             let to = self.parcels.addressee(question);

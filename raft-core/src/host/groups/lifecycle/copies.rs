@@ -25,7 +25,7 @@ use crate::host::set_aside::job::{CopyDone, CopyJob, Fill, Outcome, Step};
 use crate::host::set_aside::listing::{ReplicaCopy, StoredCopies};
 use crate::host::set_aside::storage::Name;
 use crate::host::status::HostEvent;
-use crate::host::work::{Chore, ChoreKind, LogJob};
+use crate::host::work::{LifecycleJob, LifecycleStep, LogJob};
 use crate::id::GroupId;
 use crate::node::requests::request::ReplicaKey;
 use crate::store::{StoreError, Stores};
@@ -146,12 +146,12 @@ impl<D: Driver> Groups<D> {
 
     pub(super) fn work_on_copy(&mut self, key: ReplicaKey, name: Name, step: Step) {
         let storage = Arc::clone(&self.copies.storage);
-        let kind = ChoreKind::Copy(Box::new(CopyJob {
+        let kind = LifecycleStep::Copy(Box::new(CopyJob {
             storage,
             name,
             step,
         }));
-        self.driver.run(Chore { key, kind });
+        self.driver.run(LifecycleJob { key, kind });
     }
 
     pub(in crate::host::groups) fn on_copy_done(&mut self, key: ReplicaKey, done: CopyDone) {

@@ -11,7 +11,7 @@ use crate::consensus::hosted::Contact;
 use crate::host::catalog::{Cause, INITIAL, Origin, Tombstone};
 use crate::host::error::GroupError;
 use crate::host::groups::driver::Driver;
-use crate::host::groups::slots::{Bond, Hosted, Slot, Stage};
+use crate::host::groups::slots::{Delegation, Hosted, Slot, Stage};
 use crate::host::groups::state::{Groups, MEMBERS_MAX, Queue};
 use crate::host::link::notice::Notice;
 use crate::host::machines::{GroupInfo, is_valid_label};
@@ -147,8 +147,11 @@ impl<D: Driver> Groups<D> {
             return;
         };
         self.visit(key, |groups, hosted| {
-            groups.retie(hosted);
-            if hosted.tie(from).is_some_and(|tie| tie.bond == Bond::None) {
+            groups.update_peers(hosted);
+            if hosted
+                .peer_state(from)
+                .is_some_and(|peer_state| peer_state.delegation == Delegation::None)
+            {
                 groups.invite(hosted, from);
             }
         });
@@ -178,8 +181,8 @@ impl<D: Driver> Groups<D> {
             Ok(origin) => self.notify(peer, hosted.group, Notice::Create(origin)),
             Err(error) => tracing::error!(group = %hosted.group, %error, "cannot create a replica"),
         }
-        if let Some(tie) = hosted.tie(peer) {
-            tie.bond = Bond::Absent;
+        if let Some(peer_state) = hosted.peer_state(peer) {
+            peer_state.delegation = Delegation::Absent;
             hosted.pace.has_campaigned &=
                 !hosted.replica.raft().membership_in_force().1.is_voter(peer);
             hosted.replica.set_contact(peer, Contact::Down);
@@ -230,13 +233,21 @@ impl<D: Driver> Groups<D> {
     pub(in crate::host::groups) fn on_present(&mut self, from: NodeId, group: GroupId) {
         // Most of these notices are for replicas that have invited nobody.
         let hosted = self.slots.running(group);
-        let is_awaited = |hosted: &&Hosted<_>| hosted.ties.iter().any(|it| it.bond == Bond::Absent);
+        let is_awaited = |hosted: &&Hosted<_>| {
+            hosted
+                .peer_states
+                .iter()
+                .any(|it| it.delegation == Delegation::Absent)
+        };
         let Some(key) = hosted.filter(is_awaited).map(|hosted| hosted.key) else {
             return;
         };
         self.visit(key, |_, hosted| {
-            if let Some(tie) = hosted.tie(from).filter(|tie| tie.bond == Bond::Absent) {
-                tie.bond = Bond::None;
+            if let Some(peer_state) = hosted
+                .peer_state(from)
+                .filter(|peer_state| peer_state.delegation == Delegation::Absent)
+            {
+                peer_state.delegation = Delegation::None;
                 hosted.pace.failures = 0;
                 hosted.replica.set_contact(from, Contact::Plain);
             }

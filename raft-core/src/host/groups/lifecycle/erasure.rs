@@ -21,7 +21,7 @@ use crate::host::set_aside::job::{Save, Step};
 use crate::host::set_aside::listing::ReplicaCopy;
 use crate::host::set_aside::storage::Name;
 use crate::host::status::HostEvent;
-use crate::host::work::{Chore, ChoreKind, LogJob};
+use crate::host::work::{LifecycleJob, LifecycleStep, LogJob};
 use crate::id::GroupId;
 use crate::node::StopReason;
 use crate::node::requests::request::ReplicaKey;
@@ -248,8 +248,8 @@ impl<D: Driver> Groups<D> {
     fn delete_machine(&mut self, key: ReplicaKey) {
         if let Some(slot) = self.slots.get_mut(key) {
             slot.stage = Stage::DeletingMachine;
-            let kind = ChoreKind::DeleteMachine(slot.info.clone());
-            self.driver.run(Chore { key, kind });
+            let kind = LifecycleStep::DeleteMachine(slot.info.clone());
+            self.driver.run(LifecycleJob { key, kind });
         }
     }
 

@@ -13,8 +13,8 @@ use crate::id::{ChainLink, GroupId, LogIndex, NodeId};
 impl<D: Driver> Groups<D> {
     /// Asks the members whether this replica is still one of them.
     pub(in crate::host::groups) fn ask_members(&mut self, hosted: &Hosted<D::Workers>) {
-        for tie in &hosted.ties {
-            self.ask_member(hosted, tie.peer);
+        for peer_state in &hosted.peer_states {
+            self.ask_member(hosted, peer_state.peer);
         }
     }
 

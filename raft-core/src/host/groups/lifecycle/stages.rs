@@ -14,21 +14,21 @@ use rand_core::Rng;
 
 use crate::host::catalog::{Entry, Origin, Tombstone};
 use crate::host::error::GroupError;
-use crate::host::fence::Fence;
 use crate::host::groups::deletion::ReplicaFacts;
 use crate::host::groups::driver::{Driver, Parts};
 use crate::host::groups::slots::{Counted, Hosted, Pace, Stage};
 use crate::host::groups::state::Groups;
 use crate::host::link::notice::Notice;
 use crate::host::machines::GroupInfo;
+use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::HostEvent;
-use crate::host::work::{Chore, ChoreKind, LogJob, Opened, Opening};
+use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Opened, Opening};
 use crate::id::{GroupId, Incarnation};
 use crate::membership::Peer;
 use crate::node::replica::Replica;
 use crate::node::replica::peers::peers_of;
 use crate::node::requests::request::ReplicaKey;
-use crate::node::startup::stores::{Recovered, Who};
+use crate::node::startup::stores::{Recovered, ReplicaSpec};
 use crate::node::workers::log_writer::LogWriter;
 use crate::node::{ReadPoint, StartError, StopReason};
 use crate::state_machine::StateMachine;
@@ -73,15 +73,15 @@ impl<D: Driver> Groups<D> {
     pub(in crate::host::groups) fn start(&mut self, key: ReplicaKey) {
         self.slots.set_stage(key, Stage::Starting(None));
         if let Some(slot) = self.slots.get(key) {
-            let kind = ChoreKind::OpenMachine(slot.info.clone());
-            self.driver.run(Chore { key, kind });
+            let kind = LifecycleStep::OpenMachine(slot.info.clone());
+            self.driver.run(LifecycleJob { key, kind });
         }
     }
 
-    fn who(&self, key: ReplicaKey) -> Option<Who> {
+    fn spec(&self, key: ReplicaKey) -> Option<ReplicaSpec> {
         let slot = self.slots.get(key)?;
         let origin = Origin::decode(&slot.origin).unwrap_or_default();
-        Some(Who {
+        Some(ReplicaSpec {
             cluster: self.settings.identity.cluster,
             group: slot.info.id,
             node: self.id(),
@@ -100,20 +100,20 @@ impl<D: Driver> Groups<D> {
             Ok(machine) => machine,
             Err(error) => return self.fail_start(key, error),
         };
-        let Some((who, slot)) = self.who(key).zip(self.slots.get_mut(key)) else {
+        let Some((spec, slot)) = self.spec(key).zip(self.slots.get_mut(key)) else {
             return;
         };
         slot.stage = Stage::Starting(Some(machine));
         let is_new = !std::mem::replace(&mut slot.is_stored, true);
         let record = is_new.then(|| Entry::Replica(slot.origin.clone()));
-        let record = record.map(|entry| entry.encode(who.group, self.settings.identity));
+        let record = record.map(|entry| entry.encode(spec.group, self.settings.identity));
         self.counters.groups_created += u64::from(is_new);
-        self.tombstones.remove(&who.group);
+        self.tombstones.remove(&spec.group);
         self.agenda
             .declined
-            .take_if(|(group, _)| *group == who.group);
+            .take_if(|(group, _)| *group == spec.group);
         let opening = Opening {
-            who,
+            spec,
             incarnation: Incarnation::new(self.rng.next_u64().max(1)),
             record,
         };
@@ -131,20 +131,20 @@ impl<D: Driver> Groups<D> {
         };
         self.note_start_step();
         // After an error too, because dropping the machine may block or panic.
-        if let Some((who, machine)) = self.who(key).zip(machine) {
-            let kind = ChoreKind::Recover(Box::new(Opened {
-                who,
+        if let Some((spec, machine)) = self.spec(key).zip(machine) {
+            let kind = LifecycleStep::Recover(Box::new(Opened {
+                spec,
                 stores: opened,
                 machine,
             }));
-            self.driver.run(Chore { key, kind });
+            self.driver.run(LifecycleJob { key, kind });
         }
     }
 
     pub(in crate::host::groups) fn on_recovered(
         &mut self,
         key: ReplicaKey,
-        recovered: Result<Box<(Recovered, Arc<Fence>)>, StartError>,
+        recovered: Result<Box<(Recovered, Arc<SnapshotGate>)>, StartError>,
     ) {
         match recovered {
             Ok(_) if self.stop.is_some() => {}
@@ -153,7 +153,7 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    fn run(&mut self, key: ReplicaKey, recovered: Recovered, fence: Option<Arc<Fence>>) {
+    fn run(&mut self, key: ReplicaKey, recovered: Recovered, gate: Option<Arc<SnapshotGate>>) {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
@@ -184,7 +184,7 @@ impl<D: Driver> Groups<D> {
             identity,
             reader: recovered.reader,
             snapshots: recovered.snapshots,
-            fence,
+            gate,
             applier: recovered.applier,
             restore_check: recovered.restore_check,
             command_versions: recovered.command_versions,
@@ -207,12 +207,12 @@ impl<D: Driver> Groups<D> {
             since: origin.since,
             founding: origin.founding(),
             introduced: origin.membership.as_ref().map(peers_of).unwrap_or_default(),
-            ties: Vec::new(),
+            peer_states: Vec::new(),
             meetings: Vec::new(),
             quorum_checks: Vec::new(),
             has_new_members: true,
             is_member: false,
-            news: 0,
+            host_change: 0,
             disk_is_full: false,
             due: None,
             is_unsettled: false,
@@ -232,12 +232,16 @@ impl<D: Driver> Groups<D> {
     /// The first input of a replica. `tombstone` is set if it is to be deleted already.
     fn begin(&mut self, hosted: &mut Hosted<D::Workers>, tombstone: Option<Tombstone>) {
         if self.lone.is_none() {
-            self.retie(hosted);
+            self.update_peers(hosted);
             // A rebalance from before the start is over.
             hosted.pace.handovers = 0;
             self.delay_first_wait(hosted);
-            for tie in hosted.ties.iter().filter(|_| !hosted.pace.is_founder) {
-                self.notify(tie.peer, hosted.group, Notice::Present);
+            for peer_state in hosted
+                .peer_states
+                .iter()
+                .filter(|_| !hosted.pace.is_founder)
+            {
+                self.notify(peer_state.peer, hosted.group, Notice::Present);
             }
         }
         if tombstone.is_some() {
@@ -298,11 +302,11 @@ impl<D: Driver> Groups<D> {
         if let Some(slot) = self.slots.get_mut(key) {
             slot.facts = Some(Box::new(facts));
         }
-        for tie in std::mem::take(&mut hosted.ties) {
-            if let Some(notice) = self.destruction_notice(tie.peer, hosted.group, None) {
-                self.notify(tie.peer, hosted.group, notice);
+        for peer_state in std::mem::take(&mut hosted.peer_states) {
+            if let Some(notice) = self.destruction_notice(peer_state.peer, hosted.group, None) {
+                self.notify(peer_state.peer, hosted.group, notice);
             }
-            self.untie(hosted.group, tie);
+            self.remove_peer(hosted.group, peer_state);
         }
         self.driver.log(LogJob::Detach(key));
         self.driver.release(hosted.workers);

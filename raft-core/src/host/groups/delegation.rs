@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use super::driver::Driver;
-use super::slots::{Bond, Hosted, Slot, Tie};
+use super::slots::{Delegation, Hosted, PeerState, Slot};
 use super::state::Groups;
 use crate::consensus::RoleName;
 use crate::consensus::hosted::Contact;
@@ -39,12 +39,12 @@ impl<D: Driver> Groups<D> {
             return;
         }
         // The entries before this heartbeat may have brought the first membership.
-        self.retie(hosted);
-        let Some(tie) = hosted.tie(leader) else {
+        self.update_peers(hosted);
+        let Some(peer_state) = hosted.peer_state(leader) else {
             return;
         };
-        self.end_bond(group, tie);
-        tie.bond = Bond::Follows(term);
+        self.end_delegation(group, peer_state);
+        peer_state.delegation = Delegation::Follows(term);
         hosted.replica.set_contact(leader, Contact::Delegated);
         let notice = match self.is_of_first_revision(leader) {
             true => Notice::Follows(term),
@@ -58,14 +58,14 @@ impl<D: Driver> Groups<D> {
 
     pub(super) fn on_follows(&mut self, from: NodeId, group: GroupId, term: Term) {
         let accept = |groups: &mut Self, hosted: &mut Hosted<D::Workers>| {
-            groups.retie(hosted);
+            groups.update_peers(hosted);
             let now = hosted.replica.raft().leadership();
             let leads = (now.role, now.term) == (RoleName::Leader, term);
-            let Some(tie) = hosted.tie(from).filter(|_| leads) else {
+            let Some(peer_state) = hosted.peer_state(from).filter(|_| leads) else {
                 return false;
             };
-            // An earlier bond is of an earlier term, which the other replica has left.
-            tie.bond = Bond::Leads(term);
+            // An earlier delegation is of an earlier term, which the other replica has left.
+            peer_state.delegation = Delegation::Leads(term);
             hosted.replica.set_contact(from, Contact::Delegated);
             true
         };
@@ -80,47 +80,52 @@ impl<D: Driver> Groups<D> {
             return;
         };
         self.visit(key, |groups, hosted| {
-            let Some(tie) = hosted.tie(from) else { return };
-            match tie.bond {
-                Bond::Follows(own) if own == term => groups.end_bond(group, tie),
-                Bond::Leads(own) if own == term => tie.bond = Bond::None,
+            let Some(peer_state) = hosted.peer_state(from) else {
+                return;
+            };
+            match peer_state.delegation {
+                Delegation::Follows(own) if own == term => groups.end_delegation(group, peer_state),
+                Delegation::Leads(own) if own == term => peer_state.delegation = Delegation::None,
                 _ => return,
             }
             hosted.replica.set_contact(from, Contact::Plain);
         });
     }
 
-    fn end_bond(&mut self, group: GroupId, tie: &mut Tie) {
-        if let Bond::Follows(term) | Bond::Leads(term) =
-            std::mem::replace(&mut tie.bond, Bond::None)
+    fn end_delegation(&mut self, group: GroupId, peer_state: &mut PeerState) {
+        if let Delegation::Follows(term) | Delegation::Leads(term) =
+            std::mem::replace(&mut peer_state.delegation, Delegation::None)
         {
-            self.notify(tie.peer, group, Notice::Ends(term));
+            self.notify(peer_state.peer, group, Notice::Ends(term));
         }
     }
 
     /// At the end of a turn: ends the bonds that the core no longer has.
     pub(super) fn review_ties(&mut self, hosted: &mut Hosted<D::Workers>) {
-        self.retie(hosted);
-        let has_absent = hosted.ties.iter().any(|tie| tie.bond == Bond::Absent);
+        self.update_peers(hosted);
+        let has_absent = hosted
+            .peer_states
+            .iter()
+            .any(|peer_state| peer_state.delegation == Delegation::Absent);
         let may_invite = has_absent && Self::may_invite(hosted);
-        for tie in &mut hosted.ties {
-            match tie.bond {
-                Bond::Follows(_) | Bond::Leads(_)
-                    if !hosted.replica.raft().is_delegated(tie.peer) =>
+        for peer_state in &mut hosted.peer_states {
+            match peer_state.delegation {
+                Delegation::Follows(_) | Delegation::Leads(_)
+                    if !hosted.replica.raft().is_delegated(peer_state.peer) =>
                 {
-                    self.end_bond(hosted.group, tie);
+                    self.end_delegation(hosted.group, peer_state);
                 }
-                Bond::Absent if !may_invite => {
-                    tie.bond = Bond::None;
-                    hosted.replica.set_contact(tie.peer, Contact::Plain);
+                Delegation::Absent if !may_invite => {
+                    peer_state.delegation = Delegation::None;
+                    hosted.replica.set_contact(peer_state.peer, Contact::Plain);
                 }
                 _ => {}
             }
         }
     }
 
-    /// Makes the ties those with the members, if these have changed.
-    pub(super) fn retie(&mut self, hosted: &mut Hosted<D::Workers>) {
+    /// Makes the members the peers, if these have changed.
+    pub(super) fn update_peers(&mut self, hosted: &mut Hosted<D::Workers>) {
         if !std::mem::take(&mut hosted.has_new_members) {
             return;
         }
@@ -134,27 +139,30 @@ impl<D: Driver> Groups<D> {
         };
         let has_caught_up = !is_behind && !std::mem::take(&mut hosted.introduced).is_empty();
         members.retain(|member| member.id != self.id());
-        let has_left = |tie: &mut Tie| members.iter().all(|member| member.id != tie.peer);
-        for tie in hosted.ties.extract_if(.., has_left) {
-            hosted.replica.set_contact(tie.peer, Contact::Plain);
-            self.untie(hosted.group, tie);
+        let has_left =
+            |peer_state: &mut PeerState| members.iter().all(|member| member.id != peer_state.peer);
+        for peer_state in hosted.peer_states.extract_if(.., has_left) {
+            hosted.replica.set_contact(peer_state.peer, Contact::Plain);
+            self.remove_peer(hosted.group, peer_state);
         }
-        hosted.ties.reserve_exact(members.len() - hosted.ties.len());
+        hosted
+            .peer_states
+            .reserve_exact(members.len() - hosted.peer_states.len());
         for Peer { id, address } in members {
             self.has_new_addresses |= self.neighbor(id).learn_address(&address);
-            if hosted.tie(id).is_none() {
+            if hosted.peer_state(id).is_none() {
                 self.neighbor(id).groups += 1;
-                hosted.ties.push(Tie {
+                hosted.peer_states.push(PeerState {
                     peer: id,
-                    bond: Bond::None,
+                    delegation: Delegation::None,
                     is_new: true,
                     in_flight_bytes: 0,
                     is_fetching: false,
                     sends_snapshot: false,
                 });
-                self.renew_tie(hosted, id);
-            } else if has_caught_up && let Some(tie) = hosted.tie(id) {
-                tie.is_new = true;
+                self.renew_peer_state(hosted, id);
+            } else if has_caught_up && let Some(peer_state) = hosted.peer_state(id) {
+                peer_state.is_new = true;
                 self.introduce(hosted, id);
             }
         }
@@ -164,19 +172,19 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    pub(super) fn untie(&mut self, group: GroupId, mut tie: Tie) {
-        self.end_bond(group, &mut tie);
-        let neighbor = self.neighbor(tie.peer);
+    pub(super) fn remove_peer(&mut self, group: GroupId, mut peer_state: PeerState) {
+        self.end_delegation(group, &mut peer_state);
+        let neighbor = self.neighbor(peer_state.peer);
         neighbor.groups -= 1;
-        neighbor.in_flight_bytes -= tie.in_flight_bytes;
-        neighbor.fetches.under_way -= usize::from(tie.is_fetching);
-        neighbor.snapshots.under_way -= usize::from(tie.sends_snapshot);
+        neighbor.in_flight_bytes -= peer_state.in_flight_bytes;
+        neighbor.fetches.under_way -= usize::from(peer_state.is_fetching);
+        neighbor.snapshots.under_way -= usize::from(peer_state.sends_snapshot);
     }
 
-    /// Begins the tie again in the present state of the link. The other host does the same, so it needs no notice.
-    fn renew_tie(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
-        if let Some(tie) = hosted.tie(peer) {
-            tie.bond = Bond::None;
+    /// Begins again with the peer in the present state of the link. The other host does the same, so it needs no notice.
+    fn renew_peer_state(&mut self, hosted: &mut Hosted<D::Workers>, peer: NodeId) {
+        if let Some(peer_state) = hosted.peer_state(peer) {
+            peer_state.delegation = Delegation::None;
         }
         self.introduce(hosted, peer);
         if let Some(heard) = self.neighbor(peer).last_contact {
@@ -200,7 +208,7 @@ impl<D: Driver> Groups<D> {
         // A host that is down may have moved since it stated its address.
         if self.link_state(peer) != LinkState::Down
             && hosted
-                .tie(peer)
+                .peer_state(peer)
                 .is_some_and(|it| std::mem::take(&mut it.is_new))
         {
             self.tell_stated_address(hosted, peer);
@@ -214,8 +222,8 @@ impl<D: Driver> Groups<D> {
     }
 
     /// Brings a replica up to date with the host.
-    pub(super) fn tell_news(&mut self, hosted: &mut Hosted<D::Workers>) {
-        let seen = std::mem::replace(&mut hosted.news, self.news);
+    pub(super) fn tell_host_changes(&mut self, hosted: &mut Hosted<D::Workers>) {
+        let seen = std::mem::replace(&mut hosted.host_change, self.host_change);
         if hosted.disk_is_full != self.disk.is_full {
             let (is_full, free) = (self.disk.is_full, self.disk.free);
             hosted.disk_is_full = is_full;
@@ -227,8 +235,8 @@ impl<D: Driver> Groups<D> {
         let raft = hosted.replica.raft_mut();
         raft.set_host_state(self.disk.is_stalled, self.is_draining);
         let (leader, mut leader_lost_at) = (raft.leadership().leader, None);
-        for at in 0..hosted.ties.len() {
-            let Some(peer) = hosted.ties.get(at).map(|tie| tie.peer) else {
+        for at in 0..hosted.peer_states.len() {
+            let Some(peer) = hosted.peer_states.get(at).map(|peer_state| peer_state.peer) else {
                 break;
             };
             let neighbor = self.neighbor(peer);
@@ -237,11 +245,15 @@ impl<D: Driver> Groups<D> {
             if neighbor.broken > seen {
                 hosted.replica.receive(Inbound::Unreachable(peer));
             }
-            if self.stated.get(&peer).is_some_and(|(_, news)| *news > seen) {
+            if self
+                .stated
+                .get(&peer)
+                .is_some_and(|(_, host_change)| *host_change > seen)
+            {
                 self.tell_stated_address(hosted, peer);
             }
             if changed > seen {
-                self.renew_tie(hosted, peer);
+                self.renew_peer_state(hosted, peer);
                 leader_lost_at = leader_lost_at.or(is_lost.then_some(changed_at));
             }
         }
@@ -249,13 +261,13 @@ impl<D: Driver> Groups<D> {
             self.campaign_first(hosted, at);
         }
         self.begin_first_wait(hosted);
-        if self.handover_news > seen || self.is_draining {
+        if self.handover_change > seen || self.is_draining {
             self.allow_handovers(hosted);
         }
     }
 
-    /// Tells the news to a slice of the replicas. A leader may then send heartbeats and entries, so it needs a permit, or
-    /// the other host could not keep up. Followers never wait for that, because the news may be that their leader is lost.
+    /// Tells the host changes to a slice of the replicas. A leader may then send heartbeats and entries, so it needs a permit, or
+    /// the other host could not keep up. Followers never wait for that, because the change may be that their leader is lost.
     pub(super) fn continue_sweep(&mut self) {
         if self.sweep_deadline().is_none() {
             return;
@@ -272,7 +284,7 @@ impl<D: Driver> Groups<D> {
             let key = slot.key;
             if slot.state != GroupState::Leader {
                 self.tell_if_behind(key);
-            } else if !std::mem::replace(&mut slot.awaits_news, true) {
+            } else if !std::mem::replace(&mut slot.awaits_sweep, true) {
                 self.sweep.leaders.push_back(key.index());
             }
         }
@@ -283,7 +295,7 @@ impl<D: Driver> Groups<D> {
                 break;
             };
             if let Some(slot) = self.slots.at(index) {
-                slot.awaits_news = false;
+                slot.awaits_sweep = false;
                 let key = slot.key;
                 self.tell_if_behind(key);
             }
@@ -293,7 +305,7 @@ impl<D: Driver> Groups<D> {
 
     fn tell_if_behind(&mut self, key: ReplicaKey) {
         let hosted = self.slots.get(key).and_then(Slot::hosted);
-        if hosted.is_some_and(|it| it.news != self.news) {
+        if hosted.is_some_and(|it| it.host_change != self.host_change) {
             self.visit(key, |groups, hosted| {
                 if groups.awaits_followers(hosted) {
                     (groups.pacing.rounds).take(key, &mut hosted.pace.round_permit, groups.now);
@@ -313,11 +325,11 @@ impl<D: Driver> Groups<D> {
     /// Whether the replica leads, and a member that it reaches has not delegated or caught up yet.
     pub(super) fn awaits_followers(&self, hosted: &Hosted<D::Workers>) -> bool {
         let raft = hosted.replica.raft();
-        let is_open = |tie: &Tie| match tie.bond {
-            Bond::None => self.link_state(tie.peer) == LinkState::Up,
-            Bond::Leads(_) => raft.members_behind().any(|it| it == tie.peer),
-            Bond::Absent | Bond::Follows(_) => false,
+        let is_open = |peer_state: &PeerState| match peer_state.delegation {
+            Delegation::None => self.link_state(peer_state.peer) == LinkState::Up,
+            Delegation::Leads(_) => raft.members_behind().any(|it| it == peer_state.peer),
+            Delegation::Absent | Delegation::Follows(_) => false,
         };
-        raft.leadership().role == RoleName::Leader && hosted.ties.iter().any(is_open)
+        raft.leadership().role == RoleName::Leader && hosted.peer_states.iter().any(is_open)
     }
 }

@@ -12,22 +12,22 @@ use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 
 /// A snapshot store that fails every call once it is closed.
-pub struct Fence(Arc<Gate>);
+pub struct SnapshotGate(Arc<Gate>);
 
 struct Gate {
     store: RwLock<Option<Arc<dyn SnapshotStore>>>,
     sinks: Mutex<Vec<Weak<Slot>>>,
 }
 
-/// `None` once the sink has ended, or the fence is closed.
+/// `None` once the sink has ended, or the gate is closed.
 type Slot = Mutex<Option<Box<dyn SnapshotSink>>>;
 
-struct FencedSink {
+struct GatedSink {
     gate: Arc<Gate>,
     sink: Arc<Slot>,
 }
 
-impl Fence {
+impl SnapshotGate {
     pub(super) fn around(store: Arc<dyn SnapshotStore>) -> Arc<Self> {
         let (store, sinks) = (RwLock::new(Some(store)), Mutex::default());
         Arc::new(Self(Arc::new(Gate { store, sinks })))
@@ -48,11 +48,11 @@ impl Fence {
         let mut sinks = lock(&self.0.sinks);
         sinks.retain(|it| it.strong_count() > 0);
         sinks.push(Arc::downgrade(&sink));
-        Box::new(FencedSink { gate, sink })
+        Box::new(GatedSink { gate, sink })
     }
 }
 
-impl FencedSink {
+impl GatedSink {
     fn with<T>(&self, call: impl FnOnce(&mut dyn SnapshotSink) -> io::Result<T>) -> io::Result<T> {
         let called = pass(&self.gate, |_| match lock(&self.sink).as_mut() {
             Some(sink) => call(sink.as_mut()),
@@ -66,7 +66,7 @@ impl FencedSink {
     }
 }
 
-/// Makes a call, unless the fence is closed. The fence stays open meanwhile.
+/// Makes a call, unless the gate is closed. The gate stays open meanwhile.
 fn pass<T>(gate: &Gate, call: impl FnOnce(&dyn SnapshotStore) -> T) -> Result<T, StoreError> {
     let store = gate.store.read().unwrap_or_else(PoisonError::into_inner);
     Ok(call(store.as_deref().ok_or_else(stopped)?))
@@ -76,7 +76,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl SnapshotStore for Fence {
+impl SnapshotStore for SnapshotGate {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
         pass(&self.0, SnapshotStore::list)?
     }
@@ -110,7 +110,7 @@ impl SnapshotStore for Fence {
     }
 }
 
-impl io::Write for FencedSink {
+impl io::Write for GatedSink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.with(|sink| sink.write(bytes))
     }
@@ -120,7 +120,7 @@ impl io::Write for FencedSink {
     }
 }
 
-impl SnapshotSink for FencedSink {
+impl SnapshotSink for GatedSink {
     fn kept(&self) -> ContentDigest {
         let sink = lock(&self.sink);
         sink.as_ref().map_or(ContentDigest::NOTHING, |it| it.kept())
@@ -140,16 +140,16 @@ impl SnapshotSink for FencedSink {
     }
 }
 
-impl Drop for FencedSink {
+impl Drop for GatedSink {
     /// Passes the gate, so that a close waits for the drop.
     fn drop(&mut self) {
         let _ = self.end(drop);
     }
 }
 
-impl fmt::Debug for Fence {
+impl fmt::Debug for SnapshotGate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Fence").finish_non_exhaustive()
+        f.debug_struct("SnapshotGate").finish_non_exhaustive()
     }
 }
 
@@ -163,28 +163,28 @@ mod tests {
     use crate::store::FileSnapshotStore;
 
     #[test]
-    fn a_closed_fence_drops_the_store_and_fails_every_call() {
+    fn a_closed_gate_drops_the_store_and_fails_every_call() {
         let store = MemoryStores::new().open().snapshots;
-        let fence = Fence::around(Arc::clone(&store));
+        let gate = SnapshotGate::around(Arc::clone(&store));
         let last = link(1, 5, 0);
-        let mut sink = fence.create(&header(last)).unwrap();
+        let mut sink = gate.create(&header(last)).unwrap();
         sink.write_all(b"state").unwrap();
         let meta = sink.finish().unwrap();
-        fence.close();
+        gate.close();
         assert_eq!(Arc::strong_count(&store), 1);
-        assert!(fence.list().is_err() && fence.open(last.id).is_err());
-        assert!(fence.create(&header(last)).is_err() && fence.receive(&meta).is_err());
-        assert!(fence.retain(0, LogIndex::new(9)).is_err());
+        assert!(gate.list().is_err() && gate.open(last.id).is_err());
+        assert!(gate.create(&header(last)).is_err() && gate.receive(&meta).is_err());
+        assert!(gate.retain(0, LogIndex::new(9)).is_err());
         assert_eq!(store.list().unwrap(), [meta]);
     }
 
     #[test]
-    fn a_snapshot_that_was_arriving_when_the_fence_closed_is_never_stored() {
+    fn a_snapshot_that_was_arriving_when_the_gate_closed_is_never_stored() {
         let store = MemoryStores::new().open().snapshots;
-        let fence = Fence::around(Arc::clone(&store));
-        let mut sink = fence.receive(&meta_of(link(1, 5, 0), b"state")).unwrap();
+        let gate = SnapshotGate::around(Arc::clone(&store));
+        let mut sink = gate.receive(&meta_of(link(1, 5, 0), b"state")).unwrap();
         sink.write_all(b"state").unwrap();
-        fence.close();
+        gate.close();
         assert!(sink.write(b"more").is_err() && sink.flush().is_err());
         assert!(sink.finish().is_err());
         assert_eq!(store.list().unwrap(), []);
@@ -195,9 +195,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let open = || FileSnapshotStore::open(directory.path()).unwrap();
         let header = header(link(1, 5, 0));
-        let fence = Fence::around(Arc::new(open()));
-        let old = fence.create(&header).unwrap();
-        fence.close();
+        let gate = SnapshotGate::around(Arc::new(open()));
+        let old = gate.create(&header).unwrap();
+        gate.close();
         let new = open().create(&header).unwrap();
         drop(old);
         new.finish().unwrap();
