@@ -13,7 +13,7 @@ use crate::health::SILENT_MILLIS;
 
 /// The state of a host and its links.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Witness {
+pub(crate) struct HostObservation {
     pub(crate) id: u64,
     /// The hosts with which it shares a group.
     pub(crate) links: BTreeMap<u64, LinkState>,
@@ -45,7 +45,7 @@ pub(crate) struct Findings {
     pub(crate) doubts: Vec<String>,
 }
 
-impl Witness {
+impl HostObservation {
     /// The hosts whose link is in this state.
     pub(crate) fn peers(&self, state: LinkState) -> impl Iterator<Item = u64> {
         let links = self.links.iter();
@@ -76,7 +76,7 @@ impl DeadHosts {
     }
 
     /// Takes one look, every [`LOOK_EVERY`]. `others` are the hosts that have answered.
-    pub(crate) fn look(&mut self, own: &Witness, others: &[Witness]) -> Findings {
+    pub(crate) fn look(&mut self, own: &HostObservation, others: &[HostObservation]) -> Findings {
         let (before, mut findings) = (std::mem::take(&mut self.silent), Findings::default());
         // The first look begins the measurement.
         let time = |looks: u32| LOOK_EVERY * looks.saturating_sub(1);
@@ -123,15 +123,15 @@ mod tests {
     use super::*;
 
     /// One of five hosts.
-    fn host(id: u64, down: &[u64]) -> Witness {
+    fn host(id: u64, down: &[u64]) -> HostObservation {
         let link = |peer| match down.contains(&peer) {
             true => (peer, LinkState::Down),
             false => (peer, LinkState::Up),
         };
-        Witness {
+        HostObservation {
             id,
             links: (1..=5).filter(|peer| *peer != id).map(link).collect(),
-            ..Witness::default()
+            ..HostObservation::default()
         }
     }
 
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn no_host_is_dead_while_the_fault_may_be_on_this_side() {
-        let with_disk = |disk_is_full, disk_is_stalled| Witness {
+        let with_disk = |disk_is_full, disk_is_stalled| HostObservation {
             disk_is_full,
             disk_is_stalled,
             ..host(1, &[5])

@@ -20,7 +20,7 @@ pub(crate) use self::enter_service::enter_service;
 use self::sweep::Sweep;
 use super::backup::pause;
 use crate::api::{HostReport, now};
-use crate::autopilot::dead_hosts::Witness;
+use crate::autopilot::dead_hosts::HostObservation;
 use crate::autopilot::{Autopilot, LOOK_EVERY, Mode};
 use crate::backup::BackupConfig;
 use crate::backup::host_schedule::{HostSchedule, Round};
@@ -49,30 +49,30 @@ pub(crate) async fn autopilot(api: Weak<HostShared>, settings: Autopilot) {
 
 async fn look(api: &HostShared, sweep: &mut Sweep) -> Result<Vec<String>, StopReason> {
     let report = HostReport::of(&api.host.status().await?);
-    let own = witness(&report);
+    let own = observation(&report);
     let ask = async |id: u64| {
         let host = Location::from(api.directory.url(id)?);
         let answer = api.ask::<HostReport>(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN);
         let answer = answer.await.ok()?;
         // A different program may have taken over the URL.
-        ((answer.id, &answer.cluster) == (id, &report.cluster)).then(|| witness(&answer))
+        ((answer.id, &answer.cluster) == (id, &report.cluster)).then(|| observation(&answer))
     };
     let needs_witnesses = own.peers(LinkState::Down).next().is_some();
     let asked = own.peers(LinkState::Up).filter(|_| needs_witnesses);
     let asked: Vec<u64> = asked.collect();
     let others = join_all(asked.into_iter().map(ask)).await;
-    let others: Vec<Witness> = others.into_iter().flatten().collect();
+    let others: Vec<HostObservation> = others.into_iter().flatten().collect();
     sweep.look(&api.host, &own, &others).await
 }
 
-fn witness(report: &HostReport) -> Witness {
+fn observation(report: &HostReport) -> HostObservation {
     let links = report.peers.iter().map(|peer| match peer.link.as_str() {
         "up" => (peer.id, LinkState::Up),
         "down" => (peer.id, LinkState::Down),
         // This state, and any of a later release, is no evidence either way.
         _ => (peer.id, LinkState::Lone),
     });
-    Witness {
+    HostObservation {
         id: report.id,
         links: links.collect(),
         disk_is_full: report.disk_is_full,

@@ -14,7 +14,7 @@ use raft_core::node::StopReason;
 use tokio::time::Instant;
 
 use crate::api::{NodeReport, NodeView};
-use crate::autopilot::dead_hosts::{DeadHosts, Witness};
+use crate::autopilot::dead_hosts::{DeadHosts, HostObservation};
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, Pilot};
 use crate::health::SILENT_MILLIS;
 use crate::server::tasks::autopilot::carry_out;
@@ -62,8 +62,8 @@ impl Sweep {
     pub(super) async fn look(
         &mut self,
         host: &Host,
-        own: &Witness,
-        others: &[Witness],
+        own: &HostObservation,
+        others: &[HostObservation],
     ) -> Result<Vec<String>, StopReason> {
         let findings = self.hosts.look(own, others);
         let mut news = findings.doubts.clone();
@@ -84,7 +84,7 @@ impl Sweep {
         &mut self,
         host: &Host,
         dead: &BTreeMap<u64, Duration>,
-        others: &[Witness],
+        others: &[HostObservation],
     ) -> Result<Option<GroupId>, StopReason> {
         let deadline = Instant::now() + FINDINGS_LAST;
         let mut query = GroupQuery::default();
@@ -133,7 +133,7 @@ async fn steer(
     group: GroupId,
     settings: &Autopilot,
     dead: &BTreeMap<u64, Duration>,
-    others: &[Witness],
+    others: &[HostObservation],
 ) -> Option<(Outcome, String)> {
     let node = host.node(group)?;
     let status = node.status().await.ok()?;
@@ -167,7 +167,7 @@ async fn steer(
 }
 
 /// The views of the hosts that cannot store entries, and so are neither spares nor part of the tolerance.
-fn disk_faults(others: &[Witness], leader: &NodeReport) -> Vec<NodeView> {
+fn disk_faults(others: &[HostObservation], leader: &NodeReport) -> Vec<NodeView> {
     let faulty = (others.iter()).filter(|host| host.disk_is_full || host.disk_is_stalled);
     let views = faulty.map(|host| NodeView {
         id: host.id,
