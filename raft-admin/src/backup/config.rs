@@ -50,10 +50,11 @@ pub struct S3Config {
     pub bucket: Option<String>,
     /// The folder within the bucket, such as `prod/orders`.
     pub prefix: String,
-    /// The server's URL, without the bucket. `None` means Amazon S3. With `http://`, backups travel unencrypted.
+    /// The server's URL, without the bucket. `None` means the variable `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, or else
+    /// Amazon S3. With `http://`, backups travel unencrypted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
-    /// The bucket's region. `None` means the variable `AWS_REGION`, or else `us-east-1`.
+    /// The bucket's region. `None` means the variable `AWS_REGION` or `AWS_DEFAULT_REGION`, or else `us-east-1`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
     /// The access key. `None` means that all credentials come from the environment.
@@ -152,15 +153,27 @@ impl S3Config {
         if object_store::path::Path::parse(&self.prefix).is_err() {
             return invalid("backup.s3.prefix must be a folder such as \"prod/orders\"");
         }
-        let region = self.region.clone().or_else(|| variable("AWS_REGION"));
+        let region = self
+            .region
+            .clone()
+            .or_else(|| variable("AWS_REGION"))
+            .or_else(|| variable("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".into());
         if !is_plain(&region) {
-            return invalid("backup.s3.region or AWS_REGION must be a name such as \"eu-west-1\"");
+            return invalid(
+                "backup.s3.region, AWS_REGION or AWS_DEFAULT_REGION must be a name such as \"eu-west-1\"",
+            );
         }
         let amazon = format!("https://s3.{region}.amazonaws.com");
-        if !is_endpoint(self.endpoint.as_ref().unwrap_or(&amazon)) {
+        let endpoint = self
+            .endpoint
+            .clone()
+            .or_else(|| variable("AWS_ENDPOINT_URL_S3"))
+            .or_else(|| variable("AWS_ENDPOINT_URL"));
+        if !is_endpoint(endpoint.as_ref().unwrap_or(&amazon)) {
             return invalid(
-                "backup.s3.endpoint must be a URL such as \"https://s3.example.com\", without credentials or a query",
+                "backup.s3.endpoint, AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL must be a URL such as \
+                 \"https://s3.example.com\", without credentials or a query",
             );
         }
         let credentials = match (self.access_key_id.clone(), self.secret_access_key.clone()) {
@@ -186,7 +199,7 @@ impl S3Config {
         Ok(BucketAccess {
             bucket,
             prefix: self.prefix.clone(),
-            endpoint: self.endpoint.clone(),
+            endpoint,
             region,
             key_id,
             secret,
@@ -278,7 +291,8 @@ mod tests {
     #[test]
     fn s3_credentials_come_whole_from_the_settings_or_else_from_the_environment() {
         let found = |config, has_variables: bool| {
-            let config: S3Config = from_value(config).unwrap();
+            let mut config: S3Config = from_value(config).unwrap();
+            config.endpoint = Some("http://127.0.0.1:9000".into());
             let access = config.access(|name| has_variables.then(|| format!("{name}\n")));
             access.ok().map(|it| (it.key_id, it.secret, it.token))
         };
@@ -319,5 +333,35 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[cfg(feature = "s3")]
+    #[test]
+    fn s3_endpoint_and_region_come_from_the_settings_or_else_the_most_specific_variable() {
+        let variables = [
+            ("AWS_ENDPOINT_URL", "http://127.0.0.1:1"),
+            ("AWS_DEFAULT_REGION", "general"),
+            ("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:2"),
+            ("AWS_REGION", "specific"),
+        ];
+        let found = |config: &S3Config, set: &[(&str, &str)]| {
+            let access = config
+                .access(|name| set.iter().find(|it| it.0 == name).map(|it| it.1.into()))
+                .unwrap();
+            [access.endpoint.unwrap(), access.region]
+        };
+        let keys = json!({ "bucket": "b", "access_key_id": "i", "secret_access_key": "s" });
+        let mut config: S3Config = from_value(keys).unwrap();
+        assert_eq!(
+            found(&config, &variables[..2]),
+            ["http://127.0.0.1:1", "general"]
+        );
+        assert_eq!(
+            found(&config, &variables),
+            ["http://127.0.0.1:2", "specific"]
+        );
+        config.endpoint = Some("http://127.0.0.1:3".into());
+        config.region = Some("own".into());
+        assert_eq!(found(&config, &variables), ["http://127.0.0.1:3", "own"]);
     }
 }

@@ -39,7 +39,6 @@ pub(crate) struct HostSchedule {
 
 struct Led {
     archive: Archive,
-    epoch: u64,
     /// The last interval in which the group's state was found in the destination.
     done_in: Option<u64>,
 }
@@ -51,6 +50,15 @@ pub(crate) struct Round {
     pub(crate) failed: usize,
     /// The first failure, with its group.
     pub(crate) failure: Option<String>,
+    /// The first failure to delete old backups. Its group has a current one, and does not count as failed.
+    pub(crate) retention_failure: Option<String>,
+}
+
+/// The result for a group that needs no further backup from this host in this interval.
+#[derive(Default)]
+struct Done {
+    is_written: bool,
+    retention_error: Option<io::Error>,
 }
 
 impl HostSchedule {
@@ -78,12 +86,20 @@ impl HostSchedule {
             let mut query = GroupQuery::default();
             (query.after, query.limit, query.state) = (self.after, PAGE, Some(GroupState::Leader));
             let page = host.groups(query).await.map_err(io::Error::other)?;
-            let groups = page.groups.iter().map(|group| group.info.id);
-            let nodes: Vec<Node> = groups.filter_map(|group| host.node(group)).collect();
             let mut known = self.take_known(page.next);
-            let jobs = nodes.into_iter().map(|node| {
-                let led = known.remove(&node.identity().group);
-                self.back_up(host, node, led, &now)
+            let jobs = page.groups.iter().filter_map(|summary| {
+                let group = summary.info.id;
+                let node = host.node(group)?;
+                let author = Author::of(
+                    node.identity(),
+                    summary.membership.as_deref()?,
+                    self.cluster_name.clone(),
+                );
+                let led = known
+                    .remove(&group)
+                    .filter(|led| led.archive.is_of(&author));
+                let led = led.unwrap_or_else(|| self.begin(group, author));
+                Some(self.back_up(host, node, led, &now))
             });
             let jobs: Vec<_> = jobs.collect();
             let results: Vec<_> = iter(jobs).buffer_unordered(BACKUPS_MAX).collect().await;
@@ -111,40 +127,44 @@ impl HostSchedule {
         known.collect()
     }
 
-    /// The result tells whether a file was written.
     async fn back_up(
         &self,
         host: &Host,
         node: Node,
-        led: Option<Led>,
+        mut led: Led,
         now: &(impl Fn() -> u64 + Sync),
-    ) -> (GroupId, Led, io::Result<bool>) {
-        let (identity, every) = (node.identity(), self.config.every.0);
-        let led = led.filter(|led| led.epoch == identity.epoch.get());
-        let mut led = led.unwrap_or_else(|| self.begin(&node));
+    ) -> (GroupId, Led, io::Result<Done>) {
+        let identity = node.identity();
+        let every = self.config.every.0;
         let now = now();
         let interval = Some(now / every.as_secs().max(1));
         if led.done_in == interval {
-            return (identity.group, led, Ok(false));
+            return (identity.group, led, Ok(Done::default()));
         }
         let within = every.max(BACKUP_WITHIN_MIN);
         let work = Box::pin(self.back_up_changes(host, &node, &mut led.archive, now));
         let late = |_| Err(io::Error::other(format!("it took more than {within:?}")));
         let result = timeout(within, work).await.unwrap_or_else(late);
-        led.done_in = interval.filter(|_| result.is_ok());
+        led.done_in = interval.filter(|_| {
+            result
+                .as_ref()
+                .is_ok_and(|done| done.retention_error.is_none())
+        });
         let leadership = node.watch();
         let leads =
             leadership.has_changed().is_ok() && leadership.borrow().leader == Some(node.id());
         // The new leader's host takes over.
-        let result = if leads { result } else { result.or(Ok(false)) };
+        let result = if leads {
+            result
+        } else {
+            result.or(Ok(Done::default()))
+        };
         (identity.group, led, result)
     }
 
-    fn begin(&self, node: &Node) -> Led {
-        let author = Author::of(node.identity(), self.cluster_name.clone());
-        let folder = (self.folders)(&format!("g{}", author.group));
+    fn begin(&self, group: GroupId, author: Author) -> Led {
+        let folder = (self.folders)(&format!("g{group}"));
         Led {
-            epoch: author.epoch,
             archive: Archive::new(folder, &self.config, author),
             done_in: None,
         }
@@ -156,7 +176,7 @@ impl HostSchedule {
         node: &Node,
         archive: &mut Archive,
         now: u64,
-    ) -> io::Result<bool> {
+    ) -> io::Result<Done> {
         if (self.is_given_up)(node.identity().group) {
             return Err(io::Error::other(
                 "a recovery has given this replica up, so its state is not the group's: discard the replica",
@@ -173,19 +193,44 @@ impl HostSchedule {
         if let Some(location) = &written {
             tracing::debug!(node = %node.id(), %location, "wrote and verified a scheduled backup");
         }
-        archive.prune().await?;
-        Ok(written.is_some())
+        Ok(Done {
+            is_written: written.is_some(),
+            retention_error: archive.prune().await.err(),
+        })
     }
 }
 
 impl Round {
-    fn count(&mut self, group: GroupId, result: io::Result<bool>) {
+    fn count(&mut self, group: GroupId, result: io::Result<Done>) {
         match result {
-            Ok(is_written) => self.written += usize::from(is_written),
+            Ok(done) => {
+                self.written += usize::from(done.is_written);
+                if let Some(error) = done.retention_error {
+                    self.retention_failure
+                        .get_or_insert_with(|| format!("group {group}: {error}"));
+                }
+            }
             Err(error) => {
                 self.failed += 1;
                 (self.failure).get_or_insert_with(|| format!("group {group}: {error}"));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_deletion_is_reported_and_does_not_count_as_a_missing_backup() {
+        let mut round = Round::default();
+        let done = Done {
+            is_written: true,
+            retention_error: Some(io::Error::other("locked")),
+        };
+        round.count(GroupId::new(7), Ok(done));
+        assert_eq!([round.written, round.failed], [1, 0]);
+        assert_eq!(round.retention_failure.unwrap(), "group 7: locked");
     }
 }

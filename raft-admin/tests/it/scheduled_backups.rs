@@ -128,6 +128,19 @@ async fn a_failure_is_reported_and_counted_and_the_backup_is_retried() {
     events(&api, "backup_written", 1).await;
 }
 
+#[cluster_test]
+async fn a_group_that_is_created_again_takes_its_own_backup_and_keeps_that_of_the_lost_one() {
+    let place = tempfile::tempdir().unwrap();
+    let section = json!({ "directory": place.path(), "every": ONCE, "keep": 1 });
+    let lost = start(9).await;
+    newest(&serve_admin(&lost, 1, section.clone()).await).await;
+    let again = start(9).await;
+    again.node(1).propose("a later index").await.unwrap();
+    newest(&serve_admin(&again, 1, section).await).await;
+    let folder = place.path().join(if is_hosted() { "g0" } else { "" });
+    assert_eq!(folder.read_dir().unwrap().count(), 2);
+}
+
 #[cluster_test(lone = "hosts announce differently: see `host_services`")]
 async fn a_node_that_a_recovery_has_given_up_stops_its_backups() {
     let place = tempfile::tempdir().unwrap();

@@ -2,7 +2,12 @@
 //!
 //! Time is divided into intervals, and a backup is due while the destination has no intact one of the current
 //! interval. The destination is the only record, so a new leader or a restarted node needs no state of its own.
+//!
+//! Other groups and people may use the destination too. Only a file that is shown to be this group's counts or is deleted, and
+//! no other file keeps a backup from being written.
 
+mod author;
+mod retention;
 #[cfg(test)]
 mod tests;
 mod unchanged;
@@ -10,13 +15,12 @@ mod unchanged;
 use std::io::{self, ErrorKind, Read};
 
 use futures_util::TryStreamExt as _;
-use raft_core::Identity;
 use raft_core::host::Host;
-use raft_core::id::ClusterId;
 use raft_core::node::{Node, SnapshotError};
 
+pub(crate) use self::author::Author;
 use super::config::BackupConfig;
-use super::destination::{Destination, INCOMPLETE};
+use super::destination::Destination;
 use super::file::{Header, Hosted, Verifier};
 use super::name::Name;
 use super::stream::BackupStream;
@@ -30,22 +34,14 @@ pub(crate) struct Archive {
     /// In seconds.
     every: u64,
     keep: usize,
+    /// The backup that this node has written and failed to read back. A retry must not pile up further ones.
+    unread: Option<Name>,
     /// The last backup that this node has read to its end and found intact.
     verified: Option<Name>,
     /// The verified backup for which the old ones have been deleted.
     pruned: Option<Name>,
     /// The time of the newest known backup, in seconds since 1970.
     newest: Option<u64>,
-}
-
-/// The node that writes backups.
-#[derive(Clone, Debug)]
-pub(crate) struct Author {
-    pub(crate) cluster: ClusterId,
-    pub(crate) cluster_name: Option<String>,
-    pub(crate) group: u64,
-    pub(crate) node: u64,
-    pub(crate) epoch: u64,
 }
 
 /// A state to be backed up.
@@ -56,18 +52,6 @@ pub(crate) struct Source {
     pub(crate) state: Box<dyn Read + Send>,
     /// The space that must stay free on a local disk, in bytes.
     pub(crate) reserve: u64,
-}
-
-impl Author {
-    pub(crate) fn of(identity: Identity, cluster_name: Option<String>) -> Self {
-        Self {
-            cluster: identity.cluster,
-            cluster_name,
-            group: identity.group.get(),
-            node: identity.node.get(),
-            epoch: identity.epoch.get(),
-        }
-    }
 }
 
 impl Source {
@@ -107,22 +91,22 @@ impl Archive {
         config: &BackupConfig,
         author: Author,
     ) -> Self {
-        let is_portable = |name: &String| {
-            (1..=64).contains(&name.len())
-                && (name.bytes()).all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
-        };
-        let cluster = author.cluster_name.clone().filter(is_portable);
-        let cluster = cluster.unwrap_or_else(|| author.cluster.to_string());
         Self {
             destination,
-            prefix: format!("{cluster}_g{}", author.group),
+            prefix: author.prefix(),
             author,
             every: config.every.0.as_secs().max(1),
             keep: config.keep,
+            unread: None,
             verified: None,
             pruned: None,
             newest: None,
         }
+    }
+
+    /// Whether the archive was made for this author. A recovered or recreated group needs a new one.
+    pub(crate) fn is_of(&self, author: &Author) -> bool {
+        self.author == *author
     }
 
     /// The time of the newest backup that the last round has seen, in seconds since 1970.
@@ -142,54 +126,30 @@ impl Archive {
         if self.verified.as_ref().is_some_and(is_current) {
             return Ok(None);
         }
-        let files = self.list().await?;
-        // A wrong clock may have dated a backup in the future. The group that a recovery has given up may still write.
-        let mut names = self.names(&files);
-        names.retain(|name| name.time / every <= now / every && name.epoch == self.author.epoch);
-        for name in names {
-            if !self.is_own(name).await? {
-                continue;
-            }
-            if !is_current(&name) {
-                self.newest = Some(name.time);
-                break;
-            }
+        if let Some(name) = self.unread.filter(is_current) {
+            return self.read_back(name).await.map(Some);
+        }
+        // The backup comes first. Retention needs the list too, and reports its error.
+        let files = self.list().await.unwrap_or_default();
+        let names = self.usable(&files, now);
+        for name in names.iter().copied().filter(is_current) {
             // Its writer may have stopped before it had verified the file.
-            if self.verify(name).await?.is_ok() {
+            if self.is_own(name).await && self.is_intact(name).await {
                 return Ok(None);
             }
         }
-        self.delete_incomplete(&files, now).await?;
-        self.write(now, source.await?, &files).await.map(Some)
-    }
-
-    /// Deletes the backups that the verified one has superseded, except for the newest of them.
-    ///
-    /// A backup with a higher index or epoch is never superseded. So the empty cluster that is bootstrapped after a
-    /// disaster leaves the backups alone that are waiting to be restored.
-    pub(crate) async fn prune(&mut self) -> io::Result<()> {
-        let Some(verified) = self.verified.filter(|name| self.pruned != Some(*name)) else {
-            return Ok(());
+        self.delete_incomplete(&files, now).await;
+        let written = match source.await {
+            Ok(source) => self.write(now, source, &files).await,
+            Err(error) => Err(error),
         };
-        let mut names = self.names(&self.list().await?);
-        if !names.contains(&verified) {
-            self.verified = None;
-            let file = verified.with(&self.prefix);
-            return Err(self.failed("find", &file, &ErrorKind::NotFound.into()));
-        }
-        names.retain(|it| {
-            *it < verified && it.index <= verified.index && it.epoch <= verified.epoch
-        });
-        let mut kept = 1;
-        for name in names {
-            match self.is_own(name).await? {
-                true if kept < self.keep => kept += 1,
-                true => self.delete(&name.with(&self.prefix)).await?,
-                false => {}
+        for name in names.into_iter().filter(|name| !is_current(name)) {
+            // After a failure, the alerts need the age of the last backup, which a different leader may have written.
+            if self.newest < Some(name.time) && self.is_own(name).await {
+                self.newest = Some(name.time);
             }
         }
-        self.pruned = Some(verified);
-        Ok(())
+        written.map(Some)
     }
 
     async fn write(&mut self, now: u64, source: Source, files: &[String]) -> io::Result<String> {
@@ -208,42 +168,70 @@ impl Archive {
         let stream = BackupStream::new(&header, source.hosted.as_ref(), source.state)?;
         let written = self.destination.write(&file, stream, source.reserve).await;
         written.map_err(|error| self.failed("write", &file, &error))?;
+        self.read_back(name).await
+    }
+
+    /// Verifies the backup that this node has written, and returns its location.
+    async fn read_back(&mut self, name: Name) -> io::Result<String> {
+        let file = name.with(&self.prefix);
+        self.unread = Some(name);
         let verified = self.verify(name).await?;
+        self.unread = None;
         verified.map_err(|error| self.failed("verify", &file, &error))?;
         Ok(self.location(&file))
     }
 
-    /// Reads a backup of this schedule to its end. The inner error says how it is corrupt. Such a file is deleted, so
+    /// Reads a backup of this schedule to its end. The inner error says why it is of no use. A corrupt file is deleted, so
     /// that it never takes the place of a good one among those that are retained.
     async fn verify(&mut self, name: Name) -> io::Result<io::Result<()>> {
         let file = name.with(&self.prefix);
-        let read = self.read(&file, |_| false).await;
-        let read = read.map_err(|error| self.failed("read", &file, &error))?;
-        let verified = read.and_then(Verifier::finish).map(drop);
-        match verified {
-            Ok(()) => (self.verified, self.newest) = (Some(name), Some(name.time)),
-            Err(_) => self.delete(&file).await?,
-        }
-        Ok(verified)
-    }
-
-    /// Whether this cluster's schedule wrote the file under this name. The name alone does not prove that.
-    async fn is_own(&self, name: Name) -> io::Result<bool> {
-        Ok(self.own_header(name).await?.is_some())
-    }
-
-    /// The first line of a file. `None` unless it [is this schedule's](Self::is_own).
-    async fn own_header(&self, name: Name) -> io::Result<Option<Header>> {
-        let file = name.with(&self.prefix);
-        let verifier = match self.read(&file, |it| it.header().is_some()).await {
-            Ok(verifier) => verifier.ok(),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
+        let read = match self.read(&file, |_| false).await {
+            Ok(read) => read,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Err(error)),
             Err(error) => return Err(self.failed("read", &file, &error)),
         };
-        let header = verifier.as_ref().and_then(Verifier::header);
-        Ok(header.cloned().filter(|header| {
-            header.backup.cluster == Some(self.author.cluster) && header.scheduled_as == Some(file)
-        }))
+        Ok(match read.and_then(Verifier::finish) {
+            Ok(header) if self.author.owns(&file, &header) => {
+                self.verified = Some(name);
+                self.newest = Some(name.time);
+                Ok(())
+            }
+            Ok(_) => Err(io::Error::other(
+                "a different cluster of the same name has replaced the file: give each cluster its own destination",
+            )),
+            Err(corruption) => {
+                if let Err(error) = self.delete(&file).await {
+                    tracing::warn!(%error, "failed to delete a corrupt backup");
+                }
+                Err(corruption)
+            }
+        })
+    }
+
+    /// Whether the file can be read, and passes [`Self::verify`].
+    async fn is_intact(&mut self, name: Name) -> bool {
+        matches!(self.verify(name).await, Ok(Ok(())))
+    }
+
+    /// Whether the file can be read, and this group's schedule wrote it.
+    async fn is_own(&self, name: Name) -> bool {
+        matches!(self.own_header(name).await, Ok(Some(_)))
+    }
+
+    /// The first line of a file. `None` unless this group's schedule wrote it.
+    async fn own_header(&self, name: Name) -> io::Result<Option<Header>> {
+        let file = name.with(&self.prefix);
+        let header = self.header(&file).await?;
+        Ok(header.filter(|header| self.author.owns(&file, header)))
+    }
+
+    /// The first line of a file. `None` if the file is gone, or does not begin like a backup.
+    async fn header(&self, file: &str) -> io::Result<Option<Header>> {
+        match self.read(file, |it| it.header().is_some()).await {
+            Ok(verifier) => Ok(verifier.ok().and_then(|it| it.header().cloned())),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(self.failed("read", file, &error)),
+        }
     }
 
     /// Reads a file until it ends or `is_enough`. The outer error is the destination's, the inner one the content's.
@@ -266,17 +254,14 @@ impl Archive {
         Ok(Ok(verifier))
     }
 
-    /// Deletes what crashes have left. A former leader may still be writing its file of the current interval.
-    async fn delete_incomplete(&self, files: &[String], now: u64) -> io::Result<()> {
-        for file in files {
-            let name = file.strip_suffix(INCOMPLETE);
-            if let Some(name) = name.and_then(|name| Name::parse(name, &self.prefix))
-                && (name.node == self.author.node || name.time / self.every < now / self.every)
-            {
-                self.delete(file).await?;
-            }
-        }
-        Ok(())
+    /// The names that may stand for a recent backup, the newest first. A wrong clock may have dated a backup in the future,
+    /// and the group that a recovery has given up may still write.
+    fn usable(&self, files: &[String], now: u64) -> Vec<Name> {
+        let mut names = self.names(files);
+        names.retain(|name| {
+            name.time / self.every <= now / self.every && name.epoch == self.author.epoch
+        });
+        names
     }
 
     /// The files that are named like backups of this group, the newest first.
@@ -288,7 +273,7 @@ impl Archive {
     }
 
     async fn list(&self) -> io::Result<Vec<String>> {
-        let listed = self.destination.list().await;
+        let listed = self.destination.list(&self.prefix).await;
         listed.map_err(|error| self.failed("list", "", &error))
     }
 

@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_core::id::LogIndex;
+use raft_core::id::{ClusterId, LogIndex};
+use raft_core::membership::Membership;
 use raft_core::units::HumanDuration;
 use tempfile::{TempDir, tempdir};
 
+use super::author::Lineage;
 use super::*;
-use crate::backup::destination::{Directory, Pending};
+use crate::backup::destination::{Directory, INCOMPLETE, Pending};
 use crate::backup::file::tests::{STATE, header};
 use crate::backup::stream::Pieces;
 
@@ -22,8 +24,12 @@ enum Fault {
     NoSpace,
     /// The destination stores a wrong last byte.
     Flip,
-    Read,
     Delete,
+    List,
+    /// The backup of this time cannot be read.
+    Archived(u64),
+    /// The backup of this time cannot be deleted.
+    Locked(u64),
 }
 
 /// A directory that can fail.
@@ -32,6 +38,7 @@ struct Faulty(Directory, Arc<Mutex<Option<Fault>>>);
 /// A node with a schedule.
 struct Writer {
     archive: Archive,
+    membership: Membership,
     fault: Arc<Mutex<Option<Fault>>>,
 }
 
@@ -45,8 +52,8 @@ impl Faulty {
 }
 
 impl Destination for Faulty {
-    fn list(&self) -> Pending<'_, Vec<String>> {
-        self.0.list()
+    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+        self.unless(Fault::List, self.0.list(prefix))
     }
 
     fn write<'a>(&'a self, name: &'a str, file: BackupStream, reserve: u64) -> Pending<'a, ()> {
@@ -60,11 +67,12 @@ impl Destination for Faulty {
     }
 
     fn read<'a>(&'a self, name: &'a str) -> Pending<'a, Pieces> {
-        self.unless(Fault::Read, self.0.read(name))
+        self.unless(Fault::Archived(time_of(name)), self.0.read(name))
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> Pending<'a, ()> {
-        self.unless(Fault::Delete, self.0.delete(name))
+        let delete = self.unless(Fault::Delete, self.0.delete(name));
+        self.unless(Fault::Locked(time_of(name)), delete)
     }
 }
 
@@ -89,6 +97,7 @@ fn author(node: u64) -> Author {
         group: 0,
         node,
         epoch: 0,
+        lineage: Lineage::of(&header().backup.snapshot.header.membership),
     }
 }
 
@@ -103,8 +112,20 @@ impl Writer {
         };
         Self {
             archive: Archive::new(Box::new(directory), &config, author),
+            membership: Membership::clone(&header().backup.snapshot.header.membership),
             fault,
         }
+    }
+
+    /// Node 1 of a cluster with the usual name, which keeps one backup.
+    fn of_group(place: &TempDir, bootstrap_id: Option<u64>, incarnation: u64) -> Self {
+        let mut writer = Self::new(place, 1, author(1));
+        let mut membership = serde_json::to_value(&writer.membership).unwrap();
+        membership["founding"] = bootstrap_id.into();
+        membership["members"]["2"]["incarnation"] = incarnation.into();
+        writer.membership = serde_json::from_value(membership).unwrap();
+        writer.archive.author.lineage = Lineage::of(&writer.membership);
+        writer
     }
 
     /// Whether it has written a backup, which ends at `index`.
@@ -113,6 +134,7 @@ impl Writer {
         let mut header = header();
         header.backup.cluster = Some(self.archive.author.cluster);
         header.backup.snapshot.header.last.id.index = LogIndex::new(index);
+        header.backup.snapshot.header.membership = self.membership.clone().into();
         let source = Source {
             hosted: None,
             header,
@@ -130,6 +152,10 @@ impl Writer {
     async fn round(&mut self, now: u64) -> bool {
         self.try_round(now, 500, None).await.unwrap()
     }
+}
+
+fn time_of(file: &str) -> u64 {
+    Name::parse(file, "orders_g0").map_or(0, |name| name.time)
 }
 
 fn flip_last_byte(path: &Path) {
@@ -201,7 +227,6 @@ async fn a_failed_backup_leaves_the_last_good_one_and_nothing_else() {
     for (fault, words) in [
         (Fault::Source, "cannot write"),
         (Fault::Flip, "cannot verify"),
-        (Fault::Read, "cannot read"),
         #[cfg(target_os = "linux")]
         (Fault::NoSpace, "free some space"),
     ] {
@@ -293,16 +318,16 @@ async fn leftovers_of_crashes_are_deleted_unless_their_writer_may_be_at_work() {
 }
 
 #[tokio::test]
-async fn an_empty_cluster_of_the_same_name_keeps_the_backups_until_one_is_restored() {
+async fn a_backup_with_a_higher_index_stays_until_the_log_has_passed_it() {
     let place = tempdir().unwrap();
     Writer::new(&place, 1, author(1)).round(100).await;
-    let mut empty = Writer::new(&place, 1, author(1));
+    let mut behind = Writer::new(&place, 1, author(1));
     for now in [200, 300] {
-        assert!(empty.try_round(now, 3, None).await.unwrap());
+        assert!(behind.try_round(now, 3, None).await.unwrap());
     }
     assert_eq!(times(&place), [100, 300]);
     // A restore continues above the backup's index.
-    empty.try_round(400, 504, None).await.unwrap();
+    behind.try_round(400, 504, None).await.unwrap();
     assert_eq!(times(&place), [400]);
 }
 
@@ -344,4 +369,91 @@ async fn a_cluster_name_cannot_lead_out_of_the_directory() {
     let id = author.cluster.to_string();
     Writer::new(&place, 1, author).round(100).await;
     assert!(files(&place)[0].starts_with(&id));
+}
+
+#[tokio::test]
+async fn a_backup_counts_and_is_deleted_only_with_proof_that_it_is_of_this_group() {
+    // Each pair is a bootstrap id and an incarnation. All groups of release 0.1.0 have the id 1.
+    for (first, second, is_same_group) in [
+        ((Some(7), 5), (Some(7), 6), true),
+        ((Some(7), 5), (Some(8), 5), false),
+        ((None, 5), (Some(8), 6), false),
+        ((Some(1), 5), (Some(1), 5), true),
+        ((Some(1), 5), (Some(1), 6), false),
+    ] {
+        let place = tempdir().unwrap();
+        Writer::of_group(&place, first.0, first.1).round(100).await;
+        let mut writer = Writer::of_group(&place, second.0, second.1);
+        assert_eq!(writer.round(110).await, !is_same_group);
+        writer.try_round(200, 900, None).await.unwrap();
+        let expected: &[u64] = if is_same_group { &[200] } else { &[100, 200] };
+        assert_eq!(times(&place), expected, "{first:?} {second:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_file_of_a_namesake_is_neither_overwritten_nor_deleted_while_it_is_incomplete() {
+    let place = tempdir().unwrap();
+    Writer::of_group(&place, Some(7), 5).round(100).await;
+    let mut writer = Writer::of_group(&place, Some(8), 6);
+    let error = writer
+        .try_round(100, 500, Some(Fault::List))
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains("cannot write"), "{error}");
+    let incomplete = format!("{}{INCOMPLETE}", name(100, 1));
+    fs::rename(
+        place.path().join(name(100, 1)),
+        place.path().join(&incomplete),
+    )
+    .unwrap();
+    writer.round(200).await;
+    assert_eq!(files(&place), [incomplete, name(200, 1)]);
+}
+
+#[tokio::test]
+async fn an_error_with_old_files_stops_neither_the_backup_nor_the_other_deletions() {
+    for (fault, left, failure) in [
+        (Fault::Archived(300), vec![300, 400], None),
+        (Fault::Locked(200), vec![200, 400], Some(name(200, 1))),
+        // The first failure is reported, so the oldest backup was the first to go.
+        (Fault::Delete, vec![100, 200, 300, 400], Some(name(100, 1))),
+        (
+            Fault::List,
+            vec![100, 200, 300, 400],
+            Some("cannot list".into()),
+        ),
+    ] {
+        let place = tempdir().unwrap();
+        for now in [100, 200, 300] {
+            Writer::new(&place, 9, author(1)).round(now).await;
+        }
+        let mut writer = Writer::new(&place, 1, author(1));
+        let outcome = writer.try_round(400, 500, Some(fault)).await;
+        match failure {
+            Some(words) => assert!(outcome.unwrap_err().to_string().contains(&words)),
+            None => assert!(outcome.unwrap()),
+        }
+        assert_eq!(times(&place), left, "{fault:?}");
+        assert_eq!(writer.archive.newest(), Some(400));
+    }
+}
+
+#[tokio::test]
+async fn a_backup_that_cannot_be_read_back_is_written_once_and_replaces_nothing() {
+    let place = tempdir().unwrap();
+    Writer::new(&place, 1, author(2)).round(100).await;
+    let mut writer = Writer::new(&place, 1, author(1));
+    for now in [200, 205] {
+        let error = writer
+            .try_round(now, 500, Some(Fault::Archived(200)))
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains("cannot read"), "{error}");
+        writer.archive.prune().await.unwrap();
+        assert_eq!(times(&place), [100, 200]);
+        assert_eq!(writer.archive.newest(), Some(100));
+    }
+    assert!(writer.round(210).await);
+    assert_eq!(times(&place), [200]);
 }

@@ -3,24 +3,26 @@
 use std::error::Error;
 use std::iter::successors;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
 use async_trait::async_trait;
 use futures_util::stream::try_unfold;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, StreamBody};
 use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect};
 use hyper_util::rt::TokioExecutor;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
 };
+use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 use object_store::{
-    ClientOptions, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutPayload, RetryConfig,
+    ClientOptions, MultipartUpload, ObjectStoreExt as _, PutPayload, RetryConfig,
     StaticCredentialProvider,
 };
 use rustls::{ClientConfig, RootCertStore};
@@ -36,14 +38,26 @@ use crate::backup::stream::{BackupStream, Pieces};
 const PART_BYTES_MIN: u64 = 8 << 20;
 /// The limit of S3.
 const PARTS_MAX: u64 = 10_000;
-/// The timeout of one request with its retries, and of a pause in a download.
+/// A page usually has 1,000 objects.
+const PAGES_MAX: usize = 10_000;
+/// The timeout of one request with its retries.
 const REQUEST_WITHIN: Duration = Duration::from_secs(300);
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+/// The default of `object_store`, which only its own HTTP client applies.
+const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+/// The default of `object_store` for one attempt. Here it limits the wait for the response, and then for each piece of it, so
+/// that a download may have any size.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(30);
+/// An upload has more time, as if it were sent at this rate.
+const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 /// The schedule retries too, and reports each failure.
 const RETRIES_MAX: usize = 4;
 
 pub(super) struct Bucket {
     store: AmazonS3,
+    store_with_checksums: AmazonS3,
+    /// Object Lock needs a checksum with each upload, and some servers reject one. After a rejection, the schedule's next
+    /// attempt goes the other way.
+    sends_checksums: Arc<AtomicBool>,
     name: String,
     prefix: Path,
 }
@@ -76,7 +90,9 @@ impl Bucket {
             builder = builder.with_endpoint(endpoint);
         }
         Ok(Self {
-            store: builder.build()?,
+            store: builder.clone().build()?,
+            store_with_checksums: builder.with_checksum_algorithm(Checksum::SHA256).build()?,
+            sends_checksums: Arc::new(AtomicBool::new(true)),
             name: access.bucket,
             prefix: Path::parse(access.prefix).map_err(io::Error::other)?,
         })
@@ -86,6 +102,8 @@ impl Bucket {
     pub(super) fn folder(&self, name: &str) -> Self {
         Self {
             store: self.store.clone(),
+            store_with_checksums: self.store_with_checksums.clone(),
+            sends_checksums: Arc::clone(&self.sends_checksums),
             name: self.name.clone(),
             prefix: self.path(name),
         }
@@ -97,29 +115,49 @@ impl Bucket {
 }
 
 impl Destination for Bucket {
-    fn list(&self) -> Pending<'_, Vec<String>> {
-        Box::pin(async {
-            let listed = timed(self.store.list_with_delimiter(Some(&self.prefix))).await?;
-            let names = listed.objects.iter();
-            let names = names.filter_map(|object| object.location.filename());
-            Ok(names.map(str::to_owned).collect())
+    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            // The server selects, because `object_store` rejects a whole page for one legal key such as `a//b`.
+            let prefix = self.path(prefix);
+            let mut options = PaginatedListOptions {
+                delimiter: Some("/".into()),
+                ..PaginatedListOptions::default()
+            };
+            let mut names = Vec::new();
+            for _ in 0..PAGES_MAX {
+                let page = timed(
+                    self.store
+                        .list_paginated(Some(prefix.as_ref()), options.clone()),
+                )
+                .await?;
+                let found = page
+                    .result
+                    .objects
+                    .iter()
+                    .filter_map(|object| object.location.filename());
+                names.extend(found.map(str::to_owned));
+                options.page_token = page.page_token.filter(|token| !token.is_empty());
+                if options.page_token.is_none() {
+                    return Ok(names);
+                }
+            }
+            Err(io::Error::other(format!(
+                "the list has more than {PAGES_MAX} pages: delete old backups"
+            )))
         })
     }
 
     fn write<'a>(&'a self, name: &'a str, file: BackupStream, _: u64) -> Pending<'a, ()> {
         Box::pin(async move {
-            let path = self.path(name);
-            let part_bytes = file.length.div_ceil(PARTS_MAX).max(PART_BYTES_MIN);
-            let mut data = StreamReader::new(file.pieces);
-            if file.length < part_bytes {
-                let whole = next_part(&mut data, part_bytes).await?;
-                return timed(self.store.put(&path, whole)).await.map(drop);
-            }
-            let mut upload = timed(self.store.put_multipart(&path)).await?;
-            let uploaded = upload_parts(upload.as_mut(), data, part_bytes).await;
-            if uploaded.is_err() {
-                // If this fails too, the parts stay until a lifecycle rule of the bucket removes them.
-                let _ = timed(upload.abort()).await;
+            let sends_checksums = self.sends_checksums.load(Ordering::Relaxed);
+            let store = match sends_checksums {
+                true => &self.store_with_checksums,
+                false => &self.store,
+            };
+            let uploaded = upload(store, &self.path(name), file).await;
+            if uploaded.as_ref().is_err_and(may_concern_checksums) {
+                self.sends_checksums
+                    .store(!sends_checksums, Ordering::Relaxed);
             }
             uploaded
         })
@@ -144,6 +182,36 @@ impl Destination for Bucket {
             }
         })
     }
+}
+
+/// Servers have no common error code for that, and `object_store` passes only their text on.
+fn may_concern_checksums(error: &io::Error) -> bool {
+    let text = error.to_string().to_lowercase();
+    let signs = [
+        "checksum",
+        "notimplemented",
+        "invalidargument",
+        "invalidrequest",
+        "invalidpart",
+        "malformedxml",
+    ];
+    signs.iter().any(|sign| text.contains(sign))
+}
+
+async fn upload(store: &AmazonS3, path: &Path, file: BackupStream) -> io::Result<()> {
+    let part_bytes = file.length.div_ceil(PARTS_MAX).max(PART_BYTES_MIN);
+    let mut data = StreamReader::new(file.pieces);
+    if file.length < part_bytes {
+        let whole = next_part(&mut data, part_bytes).await?;
+        return timed(store.put(path, whole)).await.map(drop);
+    }
+    let mut upload = timed(store.put_multipart(path)).await?;
+    let uploaded = upload_parts(upload.as_mut(), data, part_bytes).await;
+    if uploaded.is_err() {
+        // If this fails too, the parts stay until a lifecycle rule of the bucket removes them.
+        let _ = timed(upload.abort()).await;
+    }
+    uploaded
 }
 
 async fn upload_parts(
@@ -207,19 +275,38 @@ impl HttpConnector for Http {
 #[async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let response = self.0.request(request).await.map_err(|error| {
-            let kind = match error.is_connect() {
-                true => HttpErrorKind::Connect,
-                false => HttpErrorKind::Interrupted,
-            };
-            // Only the causes tell a refused connection from an untrusted certificate.
-            let causes = successors(Some(&error as &dyn Error), |&error| error.source());
-            let causes: Vec<String> = causes.map(ToString::to_string).collect();
-            HttpError::new(kind, io::Error::other(causes.join(": ")))
-        })?;
-        let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
-        Ok(response.map(|body| HttpResponseBody::new(body.map_err(interrupted))))
+        let sending = request.body().content_length() as u64 / UPLOAD_BYTES_PER_SECOND_MIN;
+        let limit = RESPONSE_WITHIN + Duration::from_secs(sending);
+        let response = within(limit, self.0.request(request))
+            .await?
+            .map_err(|error| {
+                let kind = match error.is_connect() {
+                    true => HttpErrorKind::Connect,
+                    false => HttpErrorKind::Interrupted,
+                };
+                // Only the causes tell a refused connection from an untrusted certificate.
+                let causes = successors(Some(&error as &dyn Error), |&error| error.source());
+                let causes: Vec<String> = causes.map(ToString::to_string).collect();
+                HttpError::new(kind, io::Error::other(causes.join(": ")))
+            })?;
+        Ok(response.map(|body| {
+            let frames = try_unfold(body, |mut body| async {
+                let frame = within(RESPONSE_WITHIN, body.frame()).await?.transpose();
+                let frame =
+                    frame.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
+                Ok(frame.map(|frame| (frame, body)))
+            });
+            HttpResponseBody::new(StreamBody::new(frames))
+        }))
     }
+}
+
+/// Limits a step of one attempt. `object_store` retries after this kind of error.
+async fn within<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, HttpError> {
+    timeout(limit, step).await.map_err(|_| {
+        let error = io::Error::other(format!("the server has sent nothing for {limit:?}"));
+        HttpError::new(HttpErrorKind::Timeout, error)
+    })
 }
 
 impl fmt::Display for Bucket {
@@ -233,10 +320,13 @@ mod tests {
     use std::sync::Mutex;
 
     use axum::Router;
+    use axum::body::{Body, Bytes};
     use axum::extract::Request;
-    use axum::http::{Method, StatusCode};
-    use futures_util::stream::iter;
+    use axum::http::{HeaderMap, Method, StatusCode, Uri};
+    use futures_util::stream::{iter, pending};
     use tokio::net::TcpListener;
+    use tokio::sync::mpsc;
+    use tokio::time::{advance, pause, resume};
 
     use super::*;
 
@@ -248,24 +338,33 @@ mod tests {
             seen.lock().unwrap().push(request.method().clone());
             (status, [("location", "/elsewhere")], body)
         });
+        (bucket_of(server).await, requests)
+    }
+
+    async fn serve(server: Router) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async { axum::serve(listener, server).await });
+        endpoint
+    }
+
+    async fn bucket_of(server: Router) -> Bucket {
         let access = BucketAccess {
             bucket: "backups".into(),
             prefix: String::new(),
-            endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
+            endpoint: Some(serve(server).await),
             region: "test".into(),
             key_id: "id".into(),
             secret: "secret".into(),
             token: None,
         };
-        tokio::spawn(async { axum::serve(listener, server).await });
-        (Bucket::open(access).unwrap(), requests)
+        Bucket::open(access).unwrap()
     }
 
     #[tokio::test]
     async fn s3_redirects_are_not_followed() {
         let (bucket, requests) = mock(StatusCode::TEMPORARY_REDIRECT, "").await;
-        bucket.list().await.unwrap_err();
+        bucket.list("a").await.unwrap_err();
         assert_eq!(*requests.lock().unwrap(), [Method::GET]);
     }
 
@@ -285,5 +384,79 @@ mod tests {
             assert_eq!(written.unwrap_err().to_string(), "injected");
             assert_eq!(*requests.lock().unwrap(), expected);
         }
+    }
+
+    #[tokio::test]
+    async fn s3_lists_have_all_pages_and_ask_for_no_foreign_keys() {
+        let server = Router::new().fallback(async |uri: Uri| {
+            let query = uri.query().unwrap();
+            let (key, next) = match () {
+                () if !query.contains("prefix=g7%2Forders") => ("g7//notes", ""),
+                () if query.contains("continuation-token=2") => ("g7/orders_2", ""),
+                () => ("g7/orders_1", "<NextContinuationToken>2</NextContinuationToken>"),
+            };
+            let facts = "<Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>";
+            format!("<ListBucketResult><Contents><Key>{key}</Key>{facts}</Contents>{next}</ListBucketResult>")
+        });
+        let folder = bucket_of(server).await.folder("g7");
+        assert_eq!(
+            folder.list("orders").await.unwrap(),
+            ["orders_1", "orders_2"]
+        );
+    }
+
+    #[tokio::test]
+    async fn s3_uploads_have_a_checksum_unless_the_server_has_rejected_one() {
+        for has_object_lock in [true, false] {
+            // The announced length chooses between one request and a multipart upload.
+            for length in [5, PART_BYTES_MIN] {
+                let answer = move |method: Method, headers: HeaderMap, _: Bytes| async move {
+                    if method == Method::PUT
+                        && headers.contains_key("x-amz-checksum-sha256") != has_object_lock
+                    {
+                        return Err((StatusCode::BAD_REQUEST, "<Code>InvalidRequest</Code>"));
+                    }
+                    Ok((
+                        [("etag", "1")],
+                        "<Result><UploadId>7</UploadId><ETag>1</ETag></Result>",
+                    ))
+                };
+                let bucket = bucket_of(Router::new().fallback(answer)).await;
+                for succeeds in [has_object_lock, true, true] {
+                    let pieces = iter([Ok("state".into())]).boxed();
+                    let written = bucket
+                        .write("name", BackupStream { length, pieces }, 0)
+                        .await;
+                    assert_eq!(written.is_ok(), succeeds, "{written:?}");
+                }
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn s3_requests_without_a_response_are_repeated() {
+        let (arrived, mut arrivals) = mpsc::unbounded_channel();
+        let server = Router::new().fallback(move || {
+            arrived.send(()).unwrap();
+            std::future::pending::<()>()
+        });
+        let bucket = bucket_of(server).await;
+        tokio::spawn(async move { bucket.list("a").await });
+        arrivals.recv().await;
+        pause();
+        advance(RESPONSE_WITHIN).await;
+        resume();
+        timeout(REQUEST_WITHIN / 2, arrivals.recv()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn s3_responses_that_stall_time_out() {
+        let stalled = async || Body::from_stream(pending::<io::Result<Bytes>>());
+        let url = serve(Router::new().fallback(stalled)).await;
+        let request = Request::get(url).body(HttpRequestBody::empty()).unwrap();
+        let response = Http::new(true).unwrap().call(request).await.unwrap();
+        pause();
+        let body = timeout(2 * RESPONSE_WITHIN, response.into_body().bytes()).await;
+        assert_eq!(body.unwrap().unwrap_err().kind(), HttpErrorKind::Timeout);
     }
 }

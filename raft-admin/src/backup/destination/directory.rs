@@ -26,8 +26,9 @@ impl Directory {
 }
 
 impl Destination for Directory {
-    fn list(&self) -> Pending<'_, Vec<String>> {
-        self.blocking(|directory| {
+    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+        let prefix = prefix.to_owned();
+        self.blocking(move |directory| {
             let entries = match fs::read_dir(directory) {
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
                 entries => entries?,
@@ -39,6 +40,7 @@ impl Destination for Directory {
                     names.extend(entry.file_name().into_string());
                 }
             }
+            names.retain(|name: &String| name.starts_with(&prefix));
             Ok(names)
         })
     }
@@ -59,6 +61,10 @@ impl Destination for Directory {
                     // On the descriptor that wrote: a different one might not learn of a failed write-back.
                     out.sync_all()?;
                     drop(out);
+                    // A different cluster of the same name may have written it since the schedule has listed the files.
+                    if directory.join(&name).try_exists()? {
+                        return Err(ErrorKind::AlreadyExists.into());
+                    }
                     publish(&directory.join(published), &directory.join(name))
                         .map_err(io::Error::other)
                 });

@@ -13,8 +13,8 @@ pub(crate) type Pending<'a, T> = BoxFuture<'a, io::Result<T>>;
 
 /// A flat collection of named files. Several nodes may use it at once. `Display` gives its location, without secrets.
 pub(crate) trait Destination: fmt::Display + Send + Sync {
-    /// The names of all files, in any order.
-    fn list(&self) -> Pending<'_, Vec<String>>;
+    /// The names of the files that begin with `prefix`, in any order.
+    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>>;
 
     /// Stores a file. It is durable on return, and never visible under `name` unless it is complete. A crash may leave
     /// a file with [`INCOMPLETE`] after that name. The write must leave `reserve` bytes free on a local disk.

@@ -57,18 +57,18 @@ async fn round(
     now: u64,
 ) -> io::Result<()> {
     let identity = api.node.identity();
-    let own = api.report().await.map_err(io::Error::other)?;
+    let status = api.node.status().await.map_err(io::Error::other)?;
+    let own = api.report_of(&status);
     if api.epochs.newest(&own) > own.recovery_epoch {
         return Err(io::Error::other(
             "a recovery has given this node up, so its state is not the group's: stop the node",
         ));
     }
+    let author = Author::of(identity, &status.raft.membership, api.cluster_name.clone());
+    archive.take_if(|archive| !archive.is_of(&author));
     let archive = match archive {
         Some(archive) => archive,
-        None => {
-            let author = Author::of(identity, api.cluster_name.clone());
-            archive.insert(Archive::new(destination::open(config)?, config, author))
-        }
+        None => archive.insert(Archive::new(destination::open(config)?, config, author)),
     };
     let source = async { (take(api).await).map_err(|problem| io::Error::other(problem.message)) };
     if let Some(location) = archive.back_up(now, source).await? {

@@ -127,28 +127,32 @@ pub(crate) async fn backups(api: Weak<HostShared>, config: BackupConfig) {
             failed: round.as_ref().map_or(usize::MAX, |round| round.failed),
         });
         let round = round.unwrap_or_else(|error| Round {
-            written: 0,
             failed: 1,
             failure: Some(error.to_string()),
+            ..Round::default()
         });
         if round.written > 0 {
             let text = format!("groups backed up and verified: {}", round.written);
             tracing::info!(node = %api.id, "{text}");
             api.recent.add(api.id.get(), "backup_written", text);
         }
-        if let Some(failure) = round.failure {
-            failures = failures.saturating_add(1);
-            let text = format!(
-                "backups that failed, and will be retried: {}, such as {failure}",
+        if round.failed == 0 {
+            api.backups
+                .send_modify(|meter| meter.newest = Some(began / 1000));
+        }
+        let failure = round.failure.map(|first| {
+            format!(
+                "backups that failed, and will be retried: {}, such as {first}",
                 round.failed
-            );
+            )
+        });
+        if let Some(text) = failure.or(round.retention_failure) {
+            failures = failures.saturating_add(1);
             tracing::warn!(node = %api.id, "{text}");
             api.recent.add(api.id.get(), "backup_failed", text);
             api.backups.send_modify(|meter| meter.failures += 1);
         } else {
             failures = 0;
-            api.backups
-                .send_modify(|meter| meter.newest = Some(began / 1000));
         }
         drop(api);
         sleep(pause(config.every.0, began, now(), failures)).await;

@@ -339,7 +339,7 @@ async fn groups_whose_backups_keep_failing_starve_no_others() {
     let mut schedule = schedule(&place);
     let first = schedule.round(&hosts[0], || EVERY).await.unwrap();
     assert_eq!((first.written, first.failed), (0, 256));
-    assert!(first.failure.unwrap().contains(": cannot list "));
+    assert!(first.failure.unwrap().contains(": cannot write "));
     fs::remove_file(blocked(7)).unwrap();
     let second = schedule.round(&hosts[0], || EVERY).await.unwrap();
     assert_eq!((second.written, second.failed), (5, 255));

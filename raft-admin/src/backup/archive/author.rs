@@ -1,0 +1,89 @@
+//! The replica that writes scheduled backups, and the proof that a backup is of its group.
+
+use std::collections::BTreeSet;
+
+use raft_core::Identity;
+use raft_core::id::{ClusterId, FoundingId, Incarnation};
+use raft_core::membership::Membership;
+
+use crate::backup::file::Header;
+
+/// Release 0.1.0 drew no bootstrap id, so all groups that it has bootstrapped have this one.
+const SHARED_BOOTSTRAP_ID: FoundingId = FoundingId::new(1);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Author {
+    pub(super) cluster: ClusterId,
+    pub(super) cluster_name: Option<String>,
+    pub(super) group: u64,
+    pub(super) node: u64,
+    pub(super) epoch: u64,
+    pub(super) lineage: Lineage,
+}
+
+/// Tells a group from one with the same cluster name and group id. Every backup has it, in its snapshot's membership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Lineage {
+    BootstrapId(FoundingId),
+    /// The group has no bootstrap id of its own. A disk belongs to only one group, so one in common is proof too.
+    Disks(BTreeSet<Incarnation>),
+}
+
+impl Author {
+    pub(crate) fn of(
+        identity: Identity,
+        membership: &Membership,
+        cluster_name: Option<String>,
+    ) -> Self {
+        Self {
+            cluster: identity.cluster,
+            cluster_name,
+            group: identity.group.get(),
+            node: identity.node.get(),
+            epoch: identity.epoch.get(),
+            lineage: Lineage::of(membership),
+        }
+    }
+
+    /// The beginning of every file name.
+    pub(super) fn prefix(&self) -> String {
+        let is_portable = |name: &String| {
+            (1..=64).contains(&name.len())
+                && name
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+        };
+        let cluster = self.cluster_name.clone().filter(is_portable);
+        let cluster = cluster.unwrap_or_else(|| self.cluster.to_string());
+        format!("{cluster}_g{}", self.group)
+    }
+
+    /// Whether this group's schedule wrote the backup under the name `file`. The name alone does not prove that.
+    pub(super) fn owns(&self, file: &str, header: &Header) -> bool {
+        header.backup.cluster == Some(self.cluster)
+            && header.scheduled_as.as_deref() == Some(file)
+            && self
+                .lineage
+                .matches(&Lineage::of(&header.backup.snapshot.header.membership))
+    }
+}
+
+impl Lineage {
+    pub(super) fn of(membership: &Membership) -> Self {
+        if let Some(id) = membership
+            .founding()
+            .filter(|id| *id != SHARED_BOOTSTRAP_ID)
+        {
+            return Self::BootstrapId(id);
+        }
+        let members = membership.members().values();
+        Self::Disks(members.filter_map(|member| member.incarnation).collect())
+    }
+
+    fn matches(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Disks(own), Self::Disks(others)) => !own.is_disjoint(others),
+            _ => self == other,
+        }
+    }
+}
