@@ -259,6 +259,7 @@ impl World {
             }
             _ => return broken("every replica starts", format!("host {id}: {error}")),
         }
+        let is_not_set_aside = matches!(error, GroupError::NotSetAside { .. });
         let at = self.now + self.a_while(10);
         self.in_process(id, at, move |world| {
             if world.state_of(id, group) != Some(GroupState::Stopped) {
@@ -267,6 +268,12 @@ impl World {
             // A call waits for the end of a pause, so this one ends it.
             if let Some(process) = world.process(id) {
                 (process.paused_until, process.next_turn) = (Timestamp::ZERO, None);
+            }
+            // The error names the cause, and says to give the data up if that cannot be fixed.
+            let store = world.run_state().store(id);
+            if is_not_set_aside && (store.is_corrupt(group) || store.has_lost_record(group)) {
+                world.announce(Some(id), "corrupt replicas given up", group);
+                return world.turn(id, |groups| drop(groups.erase(group)));
             }
             world.turn(id, |groups| {
                 if let Err(GroupError::Deleted(_)) = groups.restart(group) {
