@@ -8,10 +8,7 @@ const README: &str = include_str!("../../README.md");
 fn the_first_two_blocks_are_the_demo_and_the_tests() {
     // `.ci/run` executes the second one.
     let first_two: Vec<&str> = README.split("\n```").skip(1).step_by(2).take(2).collect();
-    let expected = [
-        "sh\ncargo run -p raft-kv -- demo",
-        "sh\nscripts/test.sh",
-    ];
+    let expected = ["sh\ncargo run -p raft-kv -- demo", "sh\nscripts/test.sh"];
     assert_eq!(first_two, expected);
 }
 

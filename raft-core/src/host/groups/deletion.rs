@@ -64,7 +64,9 @@ pub(super) enum Evidence {
         epoch: RecoveryEpoch,
     },
     /// A different creation of the same id takes precedence.
-    RivalCreation,
+    RivalCreation {
+        is_bootstrapped: bool,
+    },
     /// A caller destroys the group, and its log cannot be used.
     DestroyRequest,
     DiscardRequest,
@@ -116,10 +118,9 @@ pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Dele
         Evidence::QuorumElsewhere { founding, epoch } => {
             replica.deletion(Cause::Discarded, for_repair(replica, founding, epoch)?)
         }
-        Evidence::RivalCreation if replica.is_empty() && replica.founding.is_none() => {
-            replica.deletion(Cause::Discarded, Disposal::Erase)
+        Evidence::RivalCreation { is_bootstrapped } => {
+            replica.deletion(Cause::Discarded, for_rival(replica, is_bootstrapped)?)
         }
-        Evidence::RivalCreation => return None,
         Evidence::DestroyRequest => replica.deletion(own_word(replica)?, Disposal::SetAside),
         Evidence::EraseRequest => replica.deletion(Cause::Discarded, Disposal::Erase),
         Evidence::DiscardRequest => replica.deletion(Cause::Discarded, Disposal::SetAside),
@@ -238,6 +239,19 @@ fn for_repair(
         Some(own) if Some(own) != founding => None,
         Some(_) if epoch == replica.epoch => Some(Disposal::SetAsideIfPossible),
         Some(_) | None => Some(Disposal::SetAside),
+    }
+}
+
+/// A replica gives way only if it has no sign of a bootstrap (rule 203).
+fn for_rival(replica: &ReplicaFacts, is_bootstrapped: bool) -> Option<Disposal> {
+    match replica.contents {
+        _ if replica.founding.is_some() => None,
+        Contents::Nothing => Some(Disposal::Erase),
+        // Corruption has taken its log, and the state machine may have outlasted that.
+        Contents::Log(own) if own.last == ChainLink::ORIGIN => {
+            is_bootstrapped.then_some(Disposal::SetAside)
+        }
+        Contents::Log(_) | Contents::Unread => None,
     }
 }
 

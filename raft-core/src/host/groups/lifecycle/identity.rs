@@ -200,11 +200,12 @@ impl<D: Driver> Groups<D> {
         let has_voted = hosted.replica.raft().leadership().term > INITIAL.term;
         // A creation that does not need the vote of `from` can still succeed.
         let is_blocked = hosted.replica.raft().membership_in_force().1.is_voter(from);
+        let is_bootstrapped = theirs.founding().is_some();
         let gives_way = !has_voted
-            && (is_blocked || theirs.founding().is_some())
+            && (is_blocked || is_bootstrapped)
             && theirs.names(self.id())
             && theirs.precedes(own)
-            && self.delete_running_on(hosted, &Evidence::RivalCreation);
+            && self.delete_running_on(hosted, &Evidence::RivalCreation { is_bootstrapped });
         if gives_way && std::mem::take(&mut hosted.pace.is_founder) {
             let group = hosted.group;
             let error = GroupError::Exists(group);
