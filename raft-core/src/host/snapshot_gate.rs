@@ -1,4 +1,6 @@
-//! Cuts a stopped replica off from its snapshot store.
+//! Stands between the transport and the snapshot store of a hosted replica.
+//!
+//! A snapshot is stored before the event loop sees it, and the next start trusts it. So the gate checks its bootstrap id.
 //!
 //! Snapshots that are still arriving may outlast the replica. They must neither keep its store and its state directory open nor
 //! write to them, because the group may be started again, or be deleted and created again.
@@ -6,7 +8,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::{fmt, io};
 
-use crate::id::{LogId, LogIndex};
+use crate::id::{FoundingId, LogId, LogIndex};
 use crate::node::workers::loan::stopped;
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
@@ -17,6 +19,8 @@ pub struct SnapshotGate(Arc<Gate>);
 struct Gate {
     store: RwLock<Option<Arc<dyn SnapshotStore>>>,
     sinks: Mutex<Vec<Weak<Slot>>>,
+    /// The bootstrap id whose snapshots may arrive.
+    admitted: Mutex<Option<FoundingId>>,
 }
 
 /// `None` once the sink has ended, or the gate is closed.
@@ -29,8 +33,16 @@ struct GatedSink {
 
 impl SnapshotGate {
     pub(super) fn around(store: Arc<dyn SnapshotStore>) -> Arc<Self> {
-        let (store, sinks) = (RwLock::new(Some(store)), Mutex::default());
-        Arc::new(Self(Arc::new(Gate { store, sinks })))
+        Arc::new(Self(Arc::new(Gate {
+            store: RwLock::new(Some(store)),
+            sinks: Mutex::default(),
+            admitted: Mutex::default(),
+        })))
+    }
+
+    /// Lets the snapshots of this bootstrap arrive, and those of no other (rule 203).
+    pub(super) fn admit(&self, founding: FoundingId) {
+        *lock(&self.0.admitted) = Some(founding);
     }
 
     /// Waits for the calls in progress, and drops the store and its sinks. A sink may hold the store's lock, and changes
@@ -43,7 +55,7 @@ impl SnapshotGate {
         *store = None;
     }
 
-    fn fenced(&self, sink: Box<dyn SnapshotSink>) -> Box<dyn SnapshotSink> {
+    fn gated(&self, sink: Box<dyn SnapshotSink>) -> Box<dyn SnapshotSink> {
         let (gate, sink) = (Arc::clone(&self.0), Arc::new(Mutex::new(Some(sink))));
         let mut sinks = lock(&self.0.sinks);
         sinks.retain(|it| it.strong_count() > 0);
@@ -86,11 +98,17 @@ impl SnapshotStore for SnapshotGate {
     }
 
     fn create(&self, header: &SnapshotHeader) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        pass(&self.0, |store| Ok(self.fenced(store.create(header)?)))?
+        pass(&self.0, |store| Ok(self.gated(store.create(header)?)))?
     }
 
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        pass(&self.0, |store| Ok(self.fenced(store.receive(meta)?)))?
+        // An initial state is from before the bootstrap, and has no id.
+        let founding = meta.header.membership.founding();
+        if founding.is_some() && founding != *lock(&self.0.admitted) {
+            let reason = "its bootstrap id is not known to be that of this replica";
+            return Err(StoreError::misuse(meta.to_string(), &reason));
+        }
+        pass(&self.0, |store| Ok(self.gated(store.receive(meta)?)))?
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {
@@ -188,6 +206,19 @@ mod tests {
         assert!(sink.write(b"more").is_err() && sink.flush().is_err());
         assert!(sink.finish().is_err());
         assert_eq!(store.list().unwrap(), []);
+    }
+
+    #[test]
+    fn only_the_snapshots_of_the_admitted_bootstrap_arrive() {
+        let gate = SnapshotGate::around(MemoryStores::new().open().snapshots);
+        let mut meta = meta_of(link(1, 5, 0), b"state");
+        let membership = Arc::unwrap_or_clone(meta.header.membership);
+        meta.header.membership = membership.founded(FoundingId::new(5)).into();
+        assert!(gate.receive(&meta).is_err());
+        gate.admit(FoundingId::new(6));
+        assert!(gate.receive(&meta).is_err());
+        gate.admit(FoundingId::new(5));
+        assert!(gate.receive(&meta).is_ok());
     }
 
     #[test]

@@ -91,6 +91,10 @@ impl<D: Driver> Groups<D> {
         {
             hosted.replica.state_address(*node, address);
         }
+        let is_unidentified = hosted.replica.raft().founding().is_none();
+        if is_unidentified {
+            hosted.admit_snapshots(message.founding);
+        }
         hosted.replica.receive(Inbound::Message(message, None));
     }
 

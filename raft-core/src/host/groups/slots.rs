@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use super::deletion::{Disposal, ReplicaFacts};
 use super::verdicts::Judged;
 use crate::host::catalog::Tombstone;
 use crate::host::machines::GroupInfo;
+use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::{GroupCounts, GroupState};
 use crate::id::{FoundingId, GroupId, Incarnation, LogId, NodeId, RecoveryEpoch, Term};
 use crate::membership::Peer;
@@ -89,6 +91,8 @@ pub(super) struct Hosted<W> {
     pub(super) epoch: RecoveryEpoch,
     pub(super) replica: Replica,
     pub(super) workers: W,
+    /// `None` for a lone node.
+    pub(super) gate: Option<Arc<SnapshotGate>>,
     /// The entry of the membership in the origin, and that membership's bootstrap id.
     pub(super) since: LogId,
     pub(super) founding: Option<FoundingId>,
@@ -366,6 +370,13 @@ impl<W> Slot<W> {
 }
 
 impl<W> Hosted<W> {
+    /// Lets the snapshots of this bootstrap arrive, if its id is known.
+    pub(super) fn admit_snapshots(&self, founding: Option<FoundingId>) {
+        if let Some((gate, founding)) = self.gate.as_ref().zip(founding) {
+            gate.admit(founding);
+        }
+    }
+
     pub(super) fn peer_state(&mut self, peer: NodeId) -> Option<&mut PeerState> {
         self.peer_states
             .iter_mut()

@@ -227,10 +227,11 @@ impl<D: Driver> Groups<D> {
                 .retain(|it| it.outcome == Match::Different || !it.held.is_empty());
             hosted.meetings.shrink_to_fit();
         }
-        if hosted.founding == Some(founding)
-            || !raft.has_final_membership()
-            || raft.membership_in_force().0 < hosted.since
-        {
+        if hosted.founding == Some(founding) {
+            return;
+        }
+        hosted.admit_snapshots(Some(founding));
+        if !raft.has_final_membership() || raft.membership_in_force().0 < hosted.since {
             return;
         }
         hosted.founding = Some(founding);
