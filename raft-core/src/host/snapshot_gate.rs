@@ -102,9 +102,10 @@ impl SnapshotStore for SnapshotGate {
     }
 
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        // An initial state is from before the bootstrap, and has no id.
+        // A snapshot from before the bootstrap has no id.
         let founding = meta.header.membership.founding();
-        if founding.is_some() && founding != *lock(&self.0.admitted) {
+        let admitted = *lock(&self.0.admitted);
+        if !admitted.is_some_and(|own| founding.is_none_or(|it| it == own)) {
             let reason = "its bootstrap id is not known to be that of this replica";
             return Err(StoreError::misuse(meta.to_string(), &reason));
         }
@@ -188,6 +189,7 @@ mod tests {
         let mut sink = gate.create(&header(last)).unwrap();
         sink.write_all(b"state").unwrap();
         let meta = sink.finish().unwrap();
+        gate.admit(FoundingId::new(5));
         gate.close();
         assert_eq!(Arc::strong_count(&store), 1);
         assert!(gate.list().is_err() && gate.open(last.id).is_err());
@@ -200,6 +202,7 @@ mod tests {
     fn a_snapshot_that_was_arriving_when_the_gate_closed_is_never_stored() {
         let store = MemoryStores::new().open().snapshots;
         let gate = SnapshotGate::around(Arc::clone(&store));
+        gate.admit(FoundingId::new(5));
         let mut sink = gate.receive(&meta_of(link(1, 5, 0), b"state")).unwrap();
         sink.write_all(b"state").unwrap();
         gate.close();
@@ -212,6 +215,7 @@ mod tests {
     fn only_the_snapshots_of_the_admitted_bootstrap_arrive() {
         let gate = SnapshotGate::around(MemoryStores::new().open().snapshots);
         let mut meta = meta_of(link(1, 5, 0), b"state");
+        assert!(gate.receive(&meta).is_err());
         let membership = Arc::unwrap_or_clone(meta.header.membership);
         meta.header.membership = membership.founded(FoundingId::new(5)).into();
         assert!(gate.receive(&meta).is_err());
