@@ -105,7 +105,7 @@ impl SnapshotStore for SnapshotGate {
         // A snapshot from before the bootstrap has no id.
         let founding = meta.header.membership.founding();
         let admitted = *lock(&self.0.admitted);
-        if !admitted.is_some_and(|own| founding.is_none_or(|it| it == own)) {
+        if admitted.is_none_or(|own| founding.is_some_and(|it| it != own)) {
             let reason = "its bootstrap id is not known to be that of this replica";
             return Err(StoreError::misuse(meta.to_string(), &reason));
         }
