@@ -105,8 +105,12 @@ impl Hosts {
                 .within(PATIENCE)
                 .await
         });
-        for created in join_all(each).await {
-            created.unwrap();
+        // In batches, so that the deadline of a creation does not include the work of all others.
+        let mut each = each.peekable();
+        while each.peek().is_some() {
+            for created in join_all(each.by_ref().take(1_000)).await {
+                created.unwrap();
+            }
         }
     }
 
