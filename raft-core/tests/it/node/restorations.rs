@@ -132,6 +132,7 @@ async fn a_running_group_is_restored_and_goes_on_from_the_backup() {
 async fn an_empty_backup_empties_the_machine() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
+    succeeds(cluster.node(leader).barrier()).await;
     let (meta, bytes) = backup_of(cluster.node(leader)).await;
     assert_eq!(bytes, b"");
     cluster.write(leader, 0..3).await;

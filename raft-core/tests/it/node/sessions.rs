@@ -103,6 +103,8 @@ async fn each_command_is_applied_once_across_a_change_of_leaders() {
 async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_session() {
     let (cluster, committed) = cluster(3).await;
     let first = cluster.leader().await;
+    // A leader that still probes its followers would not send them the command.
+    succeeds(cluster.node(first).barrier()).await;
     let status = succeeds(cluster.node(first).status()).await;
     let now = status.raft.time;
     lose_answers_to(&cluster, first);
