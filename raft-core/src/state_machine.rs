@@ -10,6 +10,8 @@
 //!
 //! A node runs each of them as a [`StateMachine`], so the rules of that trait hold for all.
 
+mod digest;
+mod error;
 mod replay;
 mod view;
 
@@ -25,9 +27,11 @@ use crate::membership::Membership;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
 
+pub use self::digest::{DigestView, StateHasher};
+pub use self::error::StateMachineError;
 pub(crate) use self::replay::{BeginReplay, Replay};
 pub(crate) use self::view::Body;
-pub use self::view::{SnapshotView, StateMachineError};
+pub use self::view::SnapshotView;
 
 /// A deterministic machine that every member feeds with the same commands in the same order (thesis §2.1).
 ///
@@ -71,6 +75,20 @@ pub trait StateMachine: Send + 'static {
     #[doc(alias("Sync", "durable_index"))]
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
         self.snapshot()
+    }
+
+    /// A frozen view of the state after the last applied command, by whose digest the members compare their states.
+    /// `None`, the default, if the machine has no digest. Keep this cheap: another thread computes the digest while the
+    /// machine continues.
+    ///
+    /// **Equal states must have equal digests.** Leave out whatever depends on one member's history: page layout,
+    /// caches, and the [last applied entry](StateMachine::last_applied).
+    ///
+    /// # Errors
+    /// An error, from here or from the view, is reported in place of the digest, and the node continues. If it is
+    /// [corruption](StateMachineError::corrupt) and a majority is intact, the node stops to be repaired.
+    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        Ok(None)
     }
 
     /// The directory of this machine's [checkpoints](crate::checkpoint). Without it they work too, but are copied

@@ -16,7 +16,8 @@ use crate::membership::Membership;
 use crate::node::SessionMeter;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
-    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+    CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
+    StateMachineError,
 };
 
 /// Makes a machine apply each command of a session exactly once. See [`crate::sessions`].
@@ -136,6 +137,15 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
         let machine = self.machine.snapshot_for_purge()?;
         Ok(saved::with_table(self.table.frozen(), machine))
+    }
+
+    /// The digest of the wrapped machine and the table. `None` if that machine has none.
+    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let Some(machine) = self.machine.digest()? else {
+            return Ok(None);
+        };
+        let table = self.table.frozen();
+        Ok(Some(machine.and(move |hasher| table.add_to(hasher))))
     }
 
     fn state_directory(&self) -> Option<StateDirectory> {

@@ -18,6 +18,7 @@ use super::request::{Call, Once};
 use super::{Sequence, SessionId};
 use crate::id::LogIndex;
 use crate::node::SessionUsage;
+use crate::state_machine::{StateHasher, StateMachineError};
 use crate::time::ClusterTime;
 
 /// Every open session and named request. Replicas that have applied the same entries have equal tables.
@@ -78,6 +79,26 @@ impl Session {
             floor: Sequence(1),
             answers: BTreeMap::new(),
         }
+    }
+}
+
+impl FrozenTable {
+    /// Adds what decides whether a command is applied. Responses are left out, because equal ones may be encoded
+    /// differently, as a `HashMap` is. So are fingerprints, which not every release has computed.
+    pub(super) fn add_to(&self, hasher: &mut StateHasher<'_>) -> Result<(), StateMachineError> {
+        for (id, session) in &self.sessions {
+            let id = id.index().get().to_le_bytes();
+            let deadline = session.deadline.as_micros().to_le_bytes();
+            hasher.add(&[b"session", &id, &deadline, &session.floor.0.to_le_bytes()])?;
+            for sequence in session.answers.keys() {
+                hasher.add(&[b"answer", &id, &sequence.0.to_le_bytes()])?;
+            }
+        }
+        for named in self.named.iter() {
+            let deadline = named.deadline.as_micros().to_le_bytes();
+            hasher.add(&[b"named request", &named.name.to_le_bytes(), &deadline])?;
+        }
+        Ok(())
     }
 }
 

@@ -1,10 +1,11 @@
-//! The frozen state that a machine gives to its node, and the error of a machine.
+//! The frozen state that a machine gives to its node.
 
 use std::fmt;
 use std::io::Write;
 
 use bytes::Bytes;
 
+use super::error::StateMachineError;
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint::stub::Spooled;
 
@@ -25,11 +26,6 @@ pub(crate) enum Body {
 }
 
 type WriteOnce = Box<dyn FnOnce(&mut dyn Write) -> Result<(), StateMachineError> + Send>;
-
-/// The reason why a state machine cannot continue.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct StateMachineError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 impl SnapshotView {
     /// A view that the function `write` writes out.
@@ -63,6 +59,19 @@ impl SnapshotView {
     /// node reports corruption.
     pub fn placeholder() -> Self {
         Self::of(Body::Placeholder(None))
+    }
+
+    /// The same view, which is stored only if `check` succeeds. So a corrupt state reaches no backup and no other
+    /// member. `check` runs first, on the thread that writes the view, and must not change the files of a checkpoint.
+    ///
+    /// Return [`StateMachineError::corrupt`] to have the node repaired. After any other error the node continues
+    /// without this snapshot.
+    #[must_use]
+    pub fn checked<F>(self, check: F) -> Self
+    where
+        F: FnOnce() -> Result<(), StateMachineError> + Send + 'static,
+    {
+        self.after(|_| check())
     }
 
     /// Writes the state.
@@ -128,18 +137,5 @@ impl From<Checkpoint> for SnapshotView {
 impl fmt::Debug for SnapshotView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SnapshotView").finish_non_exhaustive()
-    }
-}
-
-impl StateMachineError {
-    /// Wraps a cause.
-    pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
-        Self(cause.into())
-    }
-}
-
-impl From<std::io::Error> for StateMachineError {
-    fn from(cause: std::io::Error) -> Self {
-        Self::new(cause)
     }
 }

@@ -15,8 +15,8 @@ use crate::id::LogId;
 use crate::sessions::{DurableSessions, RecordsOf, SessionRecord, Sessions};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
-    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
-    default_kind,
+    CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
+    StateMachineError, default_kind,
 };
 
 /// A deterministic machine that keeps its state in a database, and applies typed commands exactly once.
@@ -125,6 +125,15 @@ pub trait DurableStateMachine: Sized + Send + 'static {
     /// Any error stops the node.
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, DurableError> {
         self.snapshot()
+    }
+
+    /// A frozen view by which the members compare their states; see [`StateMachine::digest`]. It must not contain the
+    /// [`Records`], which differ between members.
+    ///
+    /// # Errors
+    /// Any error is reported in place of the digest.
+    fn digest(&mut self) -> Result<Option<DigestView>, DurableError> {
+        Ok(None)
     }
 
     /// See [`StateMachine::state_directory`].
@@ -284,6 +293,10 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
         let view = self.machine.snapshot_for_purge();
         view.map_err(StateMachineError::new)
+    }
+
+    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        self.machine.digest().map_err(StateMachineError::new)
     }
 
     fn state_directory(&self) -> Option<StateDirectory> {

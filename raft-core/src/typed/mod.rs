@@ -94,8 +94,8 @@ use crate::membership::Membership;
 use crate::sessions::{is_of_a_session, refuse_sessions};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
-    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
-    default_kind,
+    CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
+    StateMachineError, default_kind,
 };
 use crate::time::ClusterTime;
 
@@ -140,6 +140,14 @@ pub trait TypedStateMachine: Send + 'static {
     /// # Errors
     /// [`StateMachineError`] stops the node.
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError>;
+
+    /// A frozen view by which the members compare their states; see [`StateMachine::digest`].
+    ///
+    /// # Errors
+    /// [`StateMachineError`] is reported in place of the digest.
+    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        Ok(None)
+    }
 
     /// See [`StateMachine::last_applied`]. Prefer [`DurableStateMachine`] for a state on disk: this trait does
     /// not learn the position of a snapshot, so its node may not restart after a backup was restored.
@@ -198,6 +206,10 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
         self.0.snapshot()
+    }
+
+    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        self.0.digest()
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {

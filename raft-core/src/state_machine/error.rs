@@ -1,0 +1,84 @@
+//! The error of a state machine, which may report that its state is corrupt.
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+
+/// The reason why a state machine cannot continue.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct StateMachineError(#[source] Box<dyn Error + Send + Sync>);
+
+/// Marks an error as corruption, however often it is wrapped afterwards.
+#[derive(Debug, thiserror::Error)]
+#[error("the state is corrupt: {cause}")]
+struct Corruption {
+    cause: Box<dyn Error + Send + Sync>,
+    paths: Vec<PathBuf>,
+}
+
+impl StateMachineError {
+    /// Wraps a cause.
+    pub fn new(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self(cause.into())
+    }
+
+    /// Reports that this member's copy of the state is corrupt, so that it is repaired from the other members. Do not
+    /// use it for an invalid command or backup, which every member would report.
+    ///
+    /// The node stops with a reason that [is corruption](crate::node::StopReason::is_damage), also if the error comes
+    /// from a [`SnapshotView`](super::SnapshotView). A host then replaces the replica. A lone service renames `paths`,
+    /// in this order, and starts again. So name the files or directories without which the machine opens empty, and
+    /// none that contains the node's log. They need not all exist.
+    pub fn corrupt(
+        cause: impl Into<Box<dyn Error + Send + Sync>>,
+        paths: impl IntoIterator<Item = impl Into<PathBuf>>,
+    ) -> Self {
+        Self::new(Corruption {
+            cause: cause.into(),
+            paths: paths.into_iter().map(Into::into).collect(),
+        })
+    }
+
+    /// Whether this error, or one of its causes, was made by [`StateMachineError::corrupt`].
+    pub fn is_corruption(&self) -> bool {
+        self.corrupt_paths().is_some()
+    }
+
+    /// The paths that were given to [`StateMachineError::corrupt`]. `None` for any other error.
+    pub fn corrupt_paths(&self) -> Option<&[PathBuf]> {
+        let mut error: &(dyn Error + 'static) = self;
+        loop {
+            if let Some(corruption) = error.downcast_ref::<Corruption>() {
+                return Some(&corruption.paths);
+            }
+            error = match error.downcast_ref::<io::Error>() {
+                // Its `source` skips the error that it wraps.
+                Some(wrapper) => wrapper.get_ref()?,
+                None => error.source()?,
+            };
+        }
+    }
+}
+
+impl From<io::Error> for StateMachineError {
+    fn from(cause: io::Error) -> Self {
+        Self::new(cause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn corruption_is_recognised_through_every_wrapper() {
+        let corrupt = StateMachineError::corrupt("page 7 is empty", ["state.db"]);
+        let wrapped = StateMachineError::from(io::Error::other(StateMachineError::new(corrupt)));
+        assert_eq!(
+            wrapped.corrupt_paths().unwrap(),
+            [PathBuf::from("state.db")]
+        );
+        assert!(!StateMachineError::from(io::Error::other("no space")).is_corruption());
+    }
+}
