@@ -164,6 +164,11 @@ pub struct Config {
     /// [`Config::trailing_entries`] and [`Config::trailing_bytes`] say, unless the disk is full. So the log can be twice as
     /// long as with 1.
     pub snapshots_retained: usize,
+    /// The pause after which the leader [verifies](crate::node::Node::verify) again that all members have the same
+    /// state, also in an idle group. A new leader begins at a random time within the first interval. At least the
+    /// election timeout. Default off, because every member reads its whole state each time.
+    #[serde(with = "optional_duration", skip_serializing_if = "Option::is_none")]
+    pub verify_interval: Option<Duration>,
 }
 
 /// Settings that contradict each other. The message says how to fix them.
@@ -199,6 +204,7 @@ impl Default for Config {
             trailing_bytes: 64 << 20,
             catch_up_bytes: 512 << 20,
             snapshots_retained: 2,
+            verify_interval: None,
         }
     }
 }
@@ -250,14 +256,17 @@ impl Config {
                 "clock_drift_max_percent must be at most 40: no lease would be left".into(),
             );
         }
-        if self
-            .snapshot_interval
-            .is_some_and(|interval| interval < self.election_timeout)
-        {
-            return fail(format!(
-                "snapshot_interval must be at least election_timeout ({:?}), or off",
-                self.election_timeout
-            ));
+        let intervals = [
+            ("snapshot_interval", self.snapshot_interval),
+            ("verify_interval", self.verify_interval),
+        ];
+        for (name, interval) in intervals {
+            if interval.is_some_and(|interval| interval < self.election_timeout) {
+                return fail(format!(
+                    "{name} must be at least election_timeout ({:?}), or off",
+                    self.election_timeout
+                ));
+            }
         }
         Ok(())
     }

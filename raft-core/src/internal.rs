@@ -5,6 +5,8 @@
 use std::io;
 
 use crate::config::Config;
+use crate::consensus::VerificationEntry;
+use crate::entry::Entry;
 use crate::host::link::notice::HostHeartbeat;
 use crate::node::restore::InitialState;
 use crate::node::startup::stores::{self, Process};
@@ -27,6 +29,7 @@ pub use crate::host::log::HostLog;
 pub use crate::host::recovered_record::recovered_record;
 pub use crate::host::snapshot_gate::SnapshotGate;
 pub use crate::host::work::{LifecycleJob, LogJob, Opening, Report};
+pub use crate::machine_error::corrupt_paths;
 pub use crate::node::replica::Replica;
 pub use crate::node::replica::output::Output;
 pub use crate::node::replica::published::ReadView;
@@ -36,6 +39,8 @@ pub use crate::node::requests::pending_snapshots::SnapshotResult;
 pub use crate::node::requests::request::ReplicaKey;
 pub use crate::node::results::{ProposeResult, ReadResult};
 pub use crate::node::startup::stores::{Recovered, ReplicaSpec};
+pub use crate::node::verification::digesting::{AppliedEntries, DigestJob, Digested};
+pub use crate::node::verification::round::VerifyResult;
 pub use crate::node::workers::applier::{Applier, Position};
 pub use crate::node::workers::completion::Completion;
 pub use crate::node::workers::jobs::{Delivery, Frozen, Job, Progress, Replaced};
@@ -83,6 +88,11 @@ pub fn recover_with_state(
 ) -> Result<Recovered, StartError> {
     let state = state.map(|(meta, data)| InitialState::new(meta, Box::new(io::Cursor::new(data))));
     stores::recover(spec, config, stores, machine, Process::Lone(state))
+}
+
+/// Whether the entry belongs to a verification of the state, although it is stored as a part of a restore.
+pub fn is_of_verification(entry: &Entry) -> bool {
+    VerificationEntry::of(entry).is_some()
 }
 
 /// Whether the view is a [placeholder](SnapshotView::placeholder).

@@ -74,6 +74,7 @@
 //! | add and remove nodes | [`Node::change_membership`], [`Node::ensure_membership`], [`MembershipChange`] |
 //! | monitor a node | [`Node::status`], [`Node::wait_for`], [`Node::watch`], [`Node::events`] |
 //! | back up and restore | [`Node::create_backup`], [`Node::restore_backup`] |
+//! | find a diverged or corrupt state | [`Node::verify`], [`StateMachineError::corrupt`] |
 //! | recover from a lost quorum | [`recover`] |
 //! | run many groups in one process | [`host`] |
 //! | write a store or a transport | [`store`], [`transport`], [`wire`] |
@@ -119,6 +120,7 @@ mod deprecated;
 mod first_release;
 mod former_incarnations;
 mod hard_state;
+mod machine_error;
 mod node_map;
 mod queue;
 mod remedy;

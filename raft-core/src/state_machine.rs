@@ -11,7 +11,6 @@
 //! A node runs each of them as a [`StateMachine`], so the rules of that trait hold for all.
 
 mod digest;
-mod error;
 mod replay;
 mod view;
 
@@ -28,10 +27,10 @@ use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
 
 pub use self::digest::{DigestView, StateHasher};
-pub use self::error::StateMachineError;
 pub(crate) use self::replay::{BeginReplay, Replay};
 pub(crate) use self::view::Body;
 pub use self::view::SnapshotView;
+pub use crate::machine_error::StateMachineError;
 
 /// A deterministic machine that every member feeds with the same commands in the same order (thesis §2.1).
 ///
@@ -77,7 +76,9 @@ pub trait StateMachine: Send + 'static {
         self.snapshot()
     }
 
-    /// A frozen view of the state after the last applied command, by whose digest the members compare their states.
+    /// A frozen view of the state after the last applied command, by whose digest the members
+    /// [compare their states](crate::node::Node::verify).
+    ///
     /// `None`, the default, if the machine has no digest. Keep this cheap: another thread computes the digest while the
     /// machine continues.
     ///
@@ -87,7 +88,7 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// An error, from here or from the view, is reported in place of the digest, and the node continues. If it is
     /// [corruption](StateMachineError::corrupt) and a majority is intact, the node stops to be repaired.
-    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
         Ok(None)
     }
 

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::SystemTime;
 
@@ -25,6 +26,7 @@ use super::files::{
 };
 use super::manifest::{Listed, Manifest, invalid};
 use super::reader::{CheckpointReader, Hold};
+use crate::machine_error::StateMachineError;
 use crate::store::StoreError;
 use crate::store::rng::entropy;
 use crate::store::support::directory::{DirectoryLock, create_directory, publish};
@@ -61,6 +63,8 @@ struct Inner {
     holds: Mutex<Vec<Weak<u64>>>,
     /// The immutable files of the latest checkpoint, so that the next one reads only new files.
     known: Mutex<BTreeMap<Stamp, FileDigest>>,
+    /// Set if a reader has found a corrupt file, so that the known files are read again.
+    doubt: Arc<AtomicBool>,
     /// The number of the latest receiver. Only that one may use `incoming`.
     receiver: Mutex<u64>,
     _lock: DirectoryLock,
@@ -112,6 +116,7 @@ impl StateDirectory {
             is_immutable,
             holds: Mutex::default(),
             known: Mutex::default(),
+            doubt: Arc::default(),
             receiver: Mutex::default(),
             _lock: lock,
         })))
@@ -265,8 +270,34 @@ impl StateDirectory {
 
     /// Reads a file for its digest, unless that is known.
     fn digest(&self, path: &Path, stamp: &Stamp) -> io::Result<FileDigest> {
+        if self.0.doubt.swap(false, Ordering::Relaxed) {
+            lock(&self.0.known).clear();
+        }
         let known = lock(&self.0.known).get(stamp).copied();
         known.map_or_else(|| Ok(Digester::of_file(path)?.digest()), Ok)
+    }
+
+    /// The digests that the stored checkpoints have for their immutable files. Unlike the known ones, they survive a
+    /// restart.
+    fn recorded_digests(&self) -> io::Result<BTreeMap<Stamp, FileDigest>> {
+        let mut recorded = BTreeMap::new();
+        // An unfinished or unreadable checkpoint proves nothing about the database.
+        let stored = self.checkpoints()?.into_iter();
+        for (manifest, files, _hold) in stored.filter_map(|number| self.load(number).ok()) {
+            for Listed { name, digest } in manifest.files {
+                if self.is_immutable(&name)
+                    && let Ok(stamp) = stamp(&files, &name)
+                {
+                    recorded.insert(stamp, digest);
+                }
+            }
+        }
+        Ok(recorded)
+    }
+
+    /// The flag by which a reader reports a corrupt file.
+    pub(super) fn doubt(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.0.doubt)
     }
 
     pub(super) fn is_immutable(&self, name: &str) -> bool {
@@ -304,8 +335,20 @@ impl Checkpoint {
         let mut stamps = stamps.collect::<io::Result<Vec<_>>>()?;
         stamps.sort();
         stamps.sort_by_key(|(_, name, ..)| !self.home.is_immutable(name));
+        let recorded = self.home.recorded_digests()?;
         let listed = stamps.iter().map(|stamp @ (_, name, ..)| {
             let digest = self.home.digest(&files.join(name), stamp)?;
+            if recorded.get(stamp).is_some_and(|it| *it != digest) {
+                // It is a hard link, so the database has the same bytes.
+                let detail = format!(
+                    "{} has changed since an earlier checkpoint",
+                    self.home.current().join(name).display()
+                );
+                return Err(io::Error::other(StateMachineError::corrupt(
+                    detail,
+                    [&self.home.0.path],
+                )));
+            }
             let name = name.clone();
             Ok(Listed { name, digest })
         });
@@ -341,7 +384,8 @@ impl Checkpoint {
     /// Writes the checkpoint as one stream.
     pub(crate) fn write(self, out: &mut dyn Write) -> io::Result<()> {
         let hold = Arc::clone(&self.hold);
-        let mut stream = CheckpointReader::new(&[], self.describe()?, self.files(), hold);
+        let mut stream =
+            CheckpointReader::new(&[], self.describe()?, self.files(), hold, self.home.doubt());
         io::copy(&mut stream, out).map(drop)
     }
 }

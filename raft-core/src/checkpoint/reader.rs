@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::files::{Digester, at, corrupt};
 use super::manifest::{Listed, Manifest};
@@ -25,10 +26,18 @@ pub(super) struct CheckpointReader {
     /// The file at `offset`, with the digest of its bytes before that.
     open: Option<(File, ContentDigest)>,
     _hold: Hold,
+    /// Tells the directory of a file with a wrong checksum.
+    doubt: Arc<AtomicBool>,
 }
 
 impl CheckpointReader {
-    pub(super) fn new(head: &[u8], manifest: Manifest, directory: PathBuf, hold: Hold) -> Self {
+    pub(super) fn new(
+        head: &[u8],
+        manifest: Manifest,
+        directory: PathBuf,
+        hold: Hold,
+        doubt: Arc<AtomicBool>,
+    ) -> Self {
         Self {
             start: [head, &manifest.encoded].concat(),
             files: manifest.ends_after(head),
@@ -36,6 +45,7 @@ impl CheckpointReader {
             offset: 0,
             open: None,
             _hold: hold,
+            doubt,
         }
     }
 
@@ -69,6 +79,7 @@ impl CheckpointReader {
         if (count as u64) < left {
             self.open = Some((file, digest));
         } else if digest != expected {
+            self.doubt.store(true, Ordering::Relaxed);
             return Err(corrupt(&path, "the file has a wrong checksum"));
         }
         Ok(count)

@@ -201,7 +201,7 @@ impl SnapshotStore for NodeSnapshots {
         let loaded = directory.load(number);
         let (manifest, files, hold) = loaded.map_err(|error| store_error(&meta, "read", error))?;
         let meta = described(meta, manifest.digest_after(&head));
-        let reader = CheckpointReader::new(&head, manifest, files, hold);
+        let reader = CheckpointReader::new(&head, manifest, files, hold, directory.doubt());
         Ok((meta, Box::new(reader)))
     }
 

@@ -13,6 +13,7 @@ use super::store::NodeSnapshots;
 use super::stub::{Spooled, Stub};
 use super::{Checkpoint, NewState, StateDirectory};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
+use crate::machine_error::StateMachineError;
 use crate::membership::Membership;
 use crate::memory::MemoryStores;
 use crate::memory::fixtures::hex;
@@ -534,5 +535,32 @@ fn a_spool_takes_parts_of_any_size_again_and_is_verified_when_it_becomes_the_sta
         let restored = member.home.restore(&mut data).and_then(NewState::commit);
         assert_eq!(restored.is_ok(), is_intact, "{restored:?}");
         assert_eq!(member.state() == source.state(), is_intact);
+    }
+}
+
+/// Changes a file of the database as a failing disk does, without a new time of change.
+fn rot(member: &Member, name: &str) {
+    let path = member.home.current().join(name);
+    let mut file = fs::File::options().write(true).open(path).unwrap();
+    let changed = file.metadata().unwrap().modified().unwrap();
+    file.write_all(b"X").unwrap();
+    file.set_modified(changed).unwrap();
+}
+
+#[test]
+fn a_rotten_file_is_a_corrupt_state_after_a_restart_or_a_failed_read() {
+    for restarts in [true, false] {
+        let mut member = Member::with(&[("fixed-1", 1, 100)]);
+        let first = member.take(5);
+        rot(&member, "fixed-1");
+        if restarts {
+            member = member.restart();
+        } else {
+            let (_, mut data) = member.snapshots.open(first.id()).unwrap();
+            io::copy(&mut data, &mut io::sink()).unwrap_err();
+        }
+        let error = StateMachineError::from(member.checkpoint().describe().unwrap_err());
+        assert_eq!(error.corrupt_paths().unwrap(), [member.root.path()]);
+        assert!(error.to_string().contains("fixed-1"), "{error}");
     }
 }

@@ -60,6 +60,7 @@ impl Config {
             snapshot_bytes,
             disk_reserve,
             snapshot_interval,
+            verify_interval,
             trailing_entries,
             trailing_bytes,
             catch_up_bytes,
@@ -96,6 +97,7 @@ impl Config {
             free("snapshot_bytes", ByteSize(*snapshot_bytes)),
             free("disk_reserve", ByteSize(*disk_reserve)),
             free("snapshot_interval", or_off(*snapshot_interval)),
+            free("verify_interval", or_off(*verify_interval)),
             free("trailing_entries", trailing_entries),
             free("trailing_bytes", ByteSize(*trailing_bytes)),
             free("catch_up_bytes", ByteSize(*catch_up_bytes)),
@@ -160,6 +162,7 @@ mod tests {
         let config = Config {
             snapshot_interval: Some(Duration::from_secs(300)),
             blocking_sync_timeout: Some(Duration::from_millis(5)),
+            verify_interval: Some(Duration::from_secs(300)),
             ..Config::default()
         };
         let file = serde_json::to_value(&config).unwrap();

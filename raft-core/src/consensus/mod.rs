@@ -57,6 +57,8 @@ pub use event::{Conditions, Event, IndexRange, Reader, Sequence, TransferTarget}
 pub use reasons::{LeadershipReason, Obstacle};
 #[cfg_attr(not(api_check), doc(hidden))]
 pub use snapshot::restore::{Backup, Gathered, Gathering};
+pub(crate) use state::findings::{Findings, Suspect, VerificationEntry};
+pub(crate) use state::quorum::has_majority;
 pub use status::{PeerStatus, RaftStatus};
 pub use stored_state::{Recovery, RecoveryError};
 
@@ -149,6 +151,7 @@ impl Raft {
             now,
             hosting: None,
             disk_is_full: false,
+            findings: recovery.findings,
             dropped: 0,
             transfer: None,
             promise: None,

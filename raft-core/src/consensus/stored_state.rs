@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::state::findings::{Findings, VerificationEntry};
 use super::state::log_view::LogView;
 use super::state::memberships::Memberships;
 use crate::config::Config;
@@ -30,6 +31,7 @@ pub struct Recovery {
     pub(super) committed: LogIndex,
     pub(super) former: Option<FormerIncarnations>,
     pub(super) epoch: RecoveryEpoch,
+    pub(super) findings: Option<Box<Findings>>,
 }
 
 /// Stored parts that do not fit together: the data is corrupt, or comes from several nodes.
@@ -96,6 +98,7 @@ impl Recovery {
             memberships: Memberships::new(base),
             committed: LogIndex::ZERO,
             former: None,
+            findings: None,
             epoch: RecoveryEpoch::default(),
         })
     }
@@ -141,6 +144,10 @@ impl Recovery {
             && entry.index() > self.memberships.current_at().index
         {
             self.memberships.push(entry.id(), Arc::clone(membership));
+        }
+        // Findings concern a committed entry, so they are true even if their own entry is never committed.
+        if let Some(VerificationEntry::Findings(findings)) = VerificationEntry::of(&entry) {
+            findings.update(&mut self.findings);
         }
         let through = entry.index();
         // An entry can only tell that earlier ones are committed. A damaged claim must not count for later

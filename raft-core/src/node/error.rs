@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -408,6 +409,12 @@ pub enum SnapshotError {
     /// The node has stopped, or did so meanwhile.
     #[error("{0}")]
     Stopped(StopReason),
+    /// A [verification](super::Node::verify) has found that this node's state differs from that of a majority.
+    #[error(
+        "this node's state has diverged from the majority, so it gives no backups or snapshots: use a different \
+         member, and replace this node's data"
+    )]
+    Diverged,
 }
 
 /// The reason why a node did not start. A failed start loses no stored data.
@@ -516,22 +523,41 @@ pub enum StartError {
 }
 
 impl StopReason {
+    /// The files of the state machine, if it has reported that its state is [corrupt](StateMachineError::corrupt).
+    pub fn corrupt_paths(&self) -> Option<&[PathBuf]> {
+        match self {
+            Self::StateMachine(error) => error.corrupt_paths(),
+            _ => None,
+        }
+    }
+
     /// Whether stored data is corrupt. If so, the stores can be [rebuilt](crate::store::Rebuild), and the
-    /// node started again.
+    /// node started again. If the state machine has reported the corruption, move
+    /// [its files](Self::corrupt_paths) aside first.
     #[doc(alias = "is_corrupt")]
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Store(error) if error.is_damage())
+        matches!(self, Self::Store(error) if error.is_damage()) || self.corrupt_paths().is_some()
     }
 }
 
 impl StartError {
+    /// As [`StopReason::corrupt_paths`].
+    pub fn corrupt_paths(&self) -> Option<&[PathBuf]> {
+        match self {
+            Self::Restore { reason, .. } | Self::StateMachine(reason) => reason.corrupt_paths(),
+            Self::MachineNotOpened(error) => error.corrupt_paths(),
+            _ => None,
+        }
+    }
+
     /// Whether stored data is corrupt. If so, the stores can be [rebuilt](crate::store::Rebuild), and the
     /// node started again.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Store(error) => error.is_damage(),
             Self::Damaged(_) | Self::NoIdentity { .. } => true,
-            Self::Restore { reason, .. } => reason.is_damage(),
+            Self::Restore { reason, .. } | Self::StateMachine(reason) => reason.is_damage(),
+            Self::MachineNotOpened(error) => error.is_corruption(),
             // No stored data is damaged, or it belongs to another node.
             Self::Config(_)
             | Self::NotAMember { .. }
@@ -540,10 +566,8 @@ impl StartError {
             | Self::ForeignState(_)
             | Self::InitialState(_)
             | Self::UnreadableState(_)
-            | Self::StateMachine(_)
             | Self::Transport { .. }
             | Self::Thread(_)
-            | Self::MachineNotOpened(_)
             | Self::Stopped(_)
             | Self::Panicked => false,
         }

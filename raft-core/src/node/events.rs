@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::{broadcast, watch};
 
 use super::error::StopReason;
+use super::verification::report::Verification;
 use super::watched::Watched;
 use crate::config::SettingChange;
 use crate::consensus::{InvalidMessage, Leadership, LeadershipReason, Obstacle};
@@ -155,6 +156,8 @@ pub enum NodeEvent {
     /// On a leader: a member that it has reported as [silent](NodeEvent::PeerSilent) answers again.
     #[doc(alias = "ResumedHeartbeatObservation")]
     PeerResumed(NodeId),
+    /// This leader has compared the members' states, on request or on its schedule.
+    Verified(Verification),
 }
 
 /// The events of one node since [`super::Node::events`] was called, or those of a [host](crate::host::Host::events).

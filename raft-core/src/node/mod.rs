@@ -15,14 +15,13 @@
 //! dropped, all this happens in the background.
 
 mod backup;
+mod calls;
 pub(crate) mod check_config;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod events;
 pub(crate) mod handle;
 pub(crate) mod latency;
-mod leader;
-mod members;
 mod propose;
 pub(crate) mod replica;
 pub(crate) mod requests;
@@ -31,6 +30,7 @@ pub(crate) mod results;
 pub(crate) mod startup;
 mod status;
 mod subscription;
+pub(crate) mod verification;
 pub(crate) mod watched;
 pub(crate) mod workers;
 
@@ -49,3 +49,4 @@ pub use restore::Restored;
 pub use results::{Applied, ReadMode, ReadPoint};
 pub use status::{Counters, SessionMeter, SessionUsage, Status};
 pub use subscription::Subscription;
+pub use verification::report::{Agreement, Verification, VerifiedMember};

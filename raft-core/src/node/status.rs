@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::latency::Latencies;
 use crate::consensus::RaftStatus;
 use crate::hard_state::Identity;
+use crate::id::NodeId;
 
 /// One consistent view of a node, taken between two steps.
 #[derive(Clone, Debug)]
@@ -32,6 +33,11 @@ pub struct Status {
     pub peer_connections: Option<u64>,
     /// The size of the session tables. `None` without a [meter](super::NodeBuilder::session_meter).
     pub sessions: Option<SessionUsage>,
+    /// The members that have [diverged](super::Agreement::Diverged), as far as this node knows. A member leaves the list
+    /// when its data is replaced, or when it agrees in a later [verification](super::Node::verify).
+    pub diverged: Vec<NodeId>,
+    /// As [`Status::diverged`], for the members whose state is [disputed](super::Agreement::Disputed).
+    pub disputed: Vec<NodeId>,
 }
 
 /// Counters since the node started.

@@ -140,8 +140,8 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     }
 
     /// The digest of the wrapped machine and the table. `None` if that machine has none.
-    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        let Some(machine) = self.machine.digest()? else {
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let Some(machine) = self.machine.digest_view()? else {
             return Ok(None);
         };
         let table = self.table.frozen();

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::error::StateMachineError;
+use crate::machine_error::StateMachineError;
 
 /// A frozen state whose digest can be computed once, on any thread. See
-/// [`StateMachine::digest`](super::StateMachine::digest).
+/// [`StateMachine::digest_view`](super::StateMachine::digest_view).
 ///
 /// ```
 /// use std::collections::HashMap;

@@ -5,9 +5,9 @@ use std::io::Write;
 
 use bytes::Bytes;
 
-use super::error::StateMachineError;
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint::stub::Spooled;
+use crate::machine_error::StateMachineError;
 
 /// A frozen state. It can be written once, on any thread.
 #[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]

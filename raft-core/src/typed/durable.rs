@@ -127,12 +127,12 @@ pub trait DurableStateMachine: Sized + Send + 'static {
         self.snapshot()
     }
 
-    /// A frozen view by which the members compare their states; see [`StateMachine::digest`]. It must not contain the
+    /// A frozen view by which the members compare their states; see [`StateMachine::digest_view`]. It must not contain the
     /// [`Records`], which differ between members.
     ///
     /// # Errors
     /// Any error is reported in place of the digest.
-    fn digest(&mut self) -> Result<Option<DigestView>, DurableError> {
+    fn digest_view(&mut self) -> Result<Option<DigestView>, DurableError> {
         Ok(None)
     }
 
@@ -295,8 +295,8 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
         view.map_err(StateMachineError::new)
     }
 
-    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        self.machine.digest().map_err(StateMachineError::new)
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        self.machine.digest_view().map_err(StateMachineError::new)
     }
 
     fn state_directory(&self) -> Option<StateDirectory> {

@@ -141,11 +141,11 @@ pub trait TypedStateMachine: Send + 'static {
     /// [`StateMachineError`] stops the node.
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError>;
 
-    /// A frozen view by which the members compare their states; see [`StateMachine::digest`].
+    /// A frozen view by which the members compare their states; see [`StateMachine::digest_view`].
     ///
     /// # Errors
     /// [`StateMachineError`] is reported in place of the digest.
-    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
         Ok(None)
     }
 
@@ -208,8 +208,8 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
         self.0.snapshot()
     }
 
-    fn digest(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        self.0.digest()
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        self.0.digest_view()
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {

@@ -116,7 +116,7 @@ impl World {
                 Output::WriteSnapshot(frozen) => {
                     world.run_state().count("snapshots taken");
                     let taken = SnapshotKeeper::new(&snapshots, &NEVER).take(*frozen, drop);
-                    Some(Completion::SnapshotWritten(taken))
+                    Some(Completion::of_snapshot(taken))
                 }
                 Output::SendSnapshot(delivery) => return world.send_snapshot(&worker, &delivery),
                 Output::RetainSnapshots { count, through } => {

@@ -51,6 +51,7 @@ impl Cluster {
         let Some(taken) = taken else {
             return Ok(());
         };
+        let taken = taken.map_err(|error| error.to_string());
         let meta = taken.map_err(|detail| Broken {
             property: "the machine goes on",
             detail: format!("node {id}: its snapshot cannot be written: {detail}"),

@@ -1,6 +1,7 @@
 //! Elections: when a node campaigns, and how it counts the votes (thesis §3.4, §9.6). `vote` has the voter's side.
 
 mod bootstrap;
+mod divergence;
 mod lost_leader;
 mod priority;
 mod term_jump;

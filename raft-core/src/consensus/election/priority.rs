@@ -22,6 +22,8 @@ use crate::membership::Priority;
 const TURNS_MAX: usize = 3;
 /// The number of election timeouts that a drained host leaves to the others.
 const DRAINED_TURNS: usize = 2;
+/// The number of election timeouts that a node whose state has diverged leaves to the others.
+const DIVERGED_TURNS: u32 = 10;
 /// The number of election timeouts for which a voter of higher priority must have been ready before the
 /// leadership is transferred to it. This is also the shortest time between two attempts, so that the
 /// leadership does not change back and forth.
@@ -57,6 +59,7 @@ impl NodeState {
         let is_drained = (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_draining);
         let drained = if is_drained { DRAINED_TURNS } else { 0 };
         let defers = (turns as usize) < (better.len() + drained).min(TURNS_MAX);
+        let defers = defers || (turns < DIVERGED_TURNS && self.has_diverged(self.id));
         self.backoff.turns += u32::from(defers);
         defers
     }
@@ -153,13 +156,13 @@ impl Leader {
     }
 
     /// Transfers the leadership to a voter that can serve clients, if this node cannot: its disk is full, or its
-    /// state machine has stopped responding. Called with every heartbeat.
+    /// state machine has diverged or stopped responding. Called with every heartbeat.
     pub(crate) fn transfer_to_able(&mut self, state: &mut NodeState, out: &mut Effects) {
         // Compares with the entries that the state machine was given. Others only wait for the disk, which
         // has its own limit (`has_stalled_disk`).
         state.apply.check_lag(state.now, state.apply.handed);
         let patience = STALL_TIMEOUTS * state.config.election_timeout;
-        let serves = state.apply.lag(state.now) < patience && !state.disk_is_full;
+        let serves = state.apply.lag(state.now) < patience && !state.is_unfit_to_lead();
         if serves || state.transfer.is_some() {
             return;
         }
@@ -210,6 +213,7 @@ impl Leader {
             let is_able = !self.preferred.unable_to_lead.contains(&node) && !state.is_down(node);
             state.has_heard(progress)
                 && is_able
+                && !state.has_diverged(node)
                 && progress.matched >= self.preferred.caught_up_from
         })
     }

@@ -167,6 +167,9 @@ impl Raft {
         if self.leader() != Some(from) || !self.state.could_lead() || is_draining {
             return; // The leader gives the transfer up after a while.
         }
+        if self.has_diverged() {
+            return;
+        }
         let now = self.state.now;
         let patience = ASKING_TIMEOUTS * self.state.config.election_timeout;
         let Role::Follower(follower) = &mut self.role else {

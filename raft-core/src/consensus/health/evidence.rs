@@ -16,6 +16,7 @@ impl Raft {
         let state = &self.state;
         let mut evidence = Evidence {
             lag: (state.relied_on.index.get()).saturating_sub(state.apply.applied.get()),
+            has_diverged: state.has_diverged(state.id),
             ..Evidence::default()
         };
         let membership = state.membership();
@@ -57,10 +58,18 @@ impl Raft {
                 is_identified,
                 lag: last.saturating_sub(progress.matched.get()),
                 must_catch_up: matches!(progress.state, Replication::Snapshot { .. }),
+                has_diverged: state.has_diverged(*id),
+                is_disputed: self.is_disputed(*id),
                 ..Evidence::default()
             };
             each(*id, evidence);
         }
+    }
+
+    /// Whether the members' states differ, and no majority confirms that of `node`.
+    #[inline]
+    pub(crate) fn is_disputed(&self, node: NodeId) -> bool {
+        self.state.suspect(node).is_some_and(|it| !it.has_diverged)
     }
 
     /// Whether this node leads, or its log reaches both the entry `since` and the commit index of its leader's last

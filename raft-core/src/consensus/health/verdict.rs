@@ -38,6 +38,10 @@ pub enum Fault {
     ApiSilent,
     /// It has started with an empty disk, and the leader has not heard it since.
     NewDisk,
+    /// Its state differs from the one on which a majority agrees.
+    Diverged,
+    /// The members' states differ, and no majority confirms this one.
+    Disputed,
 }
 
 /// The known facts about one member. The default is a member against which nothing is known.
@@ -70,6 +74,10 @@ pub struct Evidence {
     pub api_is_silent: bool,
     /// Its incarnation differs from the one that the leader last heard.
     pub has_new_disk: bool,
+    /// A verification has found that its state differs from that of a majority.
+    pub has_diverged: bool,
+    /// A verification has found a mismatch, and no majority that confirms its state.
+    pub is_disputed: bool,
 }
 
 impl Evidence {
@@ -83,6 +91,8 @@ impl Evidence {
             () if self.disk_is_stalled => Fault::DiskStalled,
             () if self.is_repairing => Fault::Repairing,
             () if self.has_old_disk => Fault::OldDisk,
+            () if self.has_diverged => Fault::Diverged,
+            () if self.is_disputed => Fault::Disputed,
             () if self.is_probing => Fault::Probing,
             () if self.lacks_vote => Fault::NoVote,
             () if self.lag > LAG_MAX || self.must_catch_up => Fault::Behind(self.lag),
@@ -131,7 +141,7 @@ pub fn commits<Id: Copy>(
 
 impl Fault {
     /// The values of the label `fault` in the metrics.
-    pub const LABELS: [&str; 10] = [
+    pub const LABELS: [&str; 12] = [
         "silent",
         "given_up",
         "disk_full",
@@ -142,6 +152,8 @@ impl Fault {
         "no_vote",
         "behind",
         "api_silent",
+        "diverged",
+        "disputed",
     ];
 
     /// The name of the fault for programs: one of [`Self::LABELS`].
@@ -157,6 +169,8 @@ impl Fault {
             Self::NoVote | Self::NewDisk => "no_vote",
             Self::Behind(_) => "behind",
             Self::ApiSilent => "api_silent",
+            Self::Diverged => "diverged",
+            Self::Disputed => "disputed",
         }
     }
 }
@@ -175,6 +189,8 @@ impl fmt::Display for Fault {
             Self::NoVote | Self::NewDisk => f.write_str("has no vote yet"),
             Self::Behind(lag) => write!(f, "is {lag} entries behind"),
             Self::ApiSilent => f.write_str("does not answer at its admin API"),
+            Self::Diverged => f.write_str("has a state that has diverged from the majority"),
+            Self::Disputed => f.write_str("has a state that no majority confirms"),
         }
     }
 }

@@ -98,10 +98,12 @@ impl Leader {
         let membership = state.membership();
         let others = || membership.voters().iter().filter(|it| **it != state.id);
         let is_preferred = |voter: &NodeId| {
-            membership.priority(*voter) > membership.priority(state.id) && !state.is_down(*voter)
+            membership.priority(*voter) > membership.priority(state.id)
+                && !state.is_down(*voter)
+                && !state.has_diverged(*voter)
         };
-        let has_more_room =
-            |voter: &NodeId| state.disk_is_full && self.could_take_over(state, *voter);
+        let is_fitter =
+            |voter: &NodeId| state.is_unfit_to_lead() && self.could_take_over(state, *voter);
         let is_heard = |voter| {
             voter == state.id
                 || (self.delegated.contains(&voter)
@@ -111,7 +113,7 @@ impl Leader {
             && state.pending.waiting_since().is_none()
             && !self.needs_round(state)
             && !state.has_stalled_disk()
-            && !others().any(|voter| is_preferred(voter) || has_more_room(voter))
+            && !others().any(|voter| is_preferred(voter) || is_fitter(voter))
             && quorum::has_majority(membership, is_heard)
             // Entries that were kept for a follower are purged with the next heartbeat.
             && !state.has_unneeded(|| self.needed_after(state))

@@ -4,6 +4,7 @@
 //! with its functions in backquotes.
 
 mod dedup;
+pub(super) mod findings;
 pub(super) mod log_view;
 pub(super) mod memberships;
 pub(super) mod pending;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::dedup::Seen;
+use self::findings::Findings;
 use self::log_view::LogView;
 use self::memberships::Memberships;
 use self::pending::Pending;
@@ -109,6 +111,8 @@ pub(crate) struct NodeState {
 
     /// Whether the free space on the disk is below the reserve (`admission`).
     pub(crate) disk_is_full: bool,
+    /// The findings of the last verification of the state (`divergence`).
+    pub(crate) findings: Option<Box<Findings>>,
     /// The number of invalid messages that were dropped.
     pub(crate) dropped: u64,
     /// Whether this node has stopped, because going on would lose data.

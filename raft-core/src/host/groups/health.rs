@@ -47,6 +47,8 @@ impl<D: Driver> Groups<D> {
         judged.note(Finding::CatchingUp, catches_up);
         judged.note(Finding::OldDisk, own.has_old_disk);
         if leader == self.id() {
+            // A dispute leaves the replicas ready, or it would take the whole group out of service.
+            own.is_disputed = raft.is_disputed(leader);
             self.judge_members(hosted, own, &mut judged);
         } else if !raft.is_delegated(leader) {
             // The leader may be gone: a follower remembers it until its election timeout.

@@ -283,7 +283,7 @@ impl<D: Driver> Groups<D> {
         self.driver.end_turn(&mut hosted.workers, &hosted.replica);
         let due = [hosted.replica.deadline(), hosted.pace.invites_at];
         self.set_deadline(hosted, due.into_iter().flatten().min());
-        if hosted.due.is_none() && self.lone.is_none() {
+        if self.lone.is_none() && hosted.due == hosted.replica.verification_scheduled() {
             hosted.replica.shrink();
         }
     }

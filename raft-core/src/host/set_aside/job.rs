@@ -132,7 +132,9 @@ impl Save {
                 saver.copy_files(&directory, Path::new(""))?;
             }
         }
-        saver.copy_later_state(self.has_started)?;
+        if let Err(error) = saver.copy_later_state(self.has_started) {
+            saver.copy_corrupt_state(error)?;
+        }
         if saver.is_empty() {
             return Ok(None);
         }

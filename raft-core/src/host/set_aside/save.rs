@@ -15,6 +15,7 @@ use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
 use crate::host::machines::{GroupInfo, StateMachines, guarded};
 use crate::id::{ChainLink, LogIndex};
+use crate::machine_error::corrupt_paths;
 use crate::node::workers::applier::Position;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::state_machine::{StateMachine, StateMachineError};
@@ -33,6 +34,8 @@ pub(super) struct Saver<'a> {
     /// It is opened only if the stores may lack a part of the state.
     machine: Option<Box<dyn StateMachine>>,
     is_rebuilding: bool,
+    /// Whether the copy has the files of a corrupt machine.
+    has_corrupt_state: bool,
 }
 
 impl<'a> Saver<'a> {
@@ -48,6 +51,7 @@ impl<'a> Saver<'a> {
             machines,
             machine: None,
             is_rebuilding: false,
+            has_corrupt_state: false,
         }
     }
 
@@ -110,15 +114,37 @@ impl<'a> Saver<'a> {
         let directory = root.join(folder);
         for item in fs::read_dir(&directory).map_err(failed(&directory, "list"))? {
             let item = item.map_err(failed(&directory, "list"))?;
-            let path = item.path();
-            let name = folder.join(item.file_name());
-            if path.is_dir() {
-                self.copy_files(root, &name)?;
-            } else if path.is_file() {
-                self.draft.write(Path::new(FILES).join(name), |out| {
-                    let copied = File::open(&path).and_then(|mut file| io::copy(&mut file, out));
-                    copied.map(drop).map_err(failed(&path, "copy"))
-                })?;
+            self.copy_path(root, &folder.join(item.file_name()))?;
+        }
+        Ok(())
+    }
+
+    fn copy_path(&mut self, root: &Path, name: &Path) -> Result<(), StoreError> {
+        let path = root.join(name);
+        if path.is_dir() {
+            self.copy_files(root, name)?;
+        } else if path.is_file() {
+            self.draft.write(Path::new(FILES).join(name), |out| {
+                let copied = File::open(&path).and_then(|mut file| io::copy(&mut file, out));
+                copied.map(drop).map_err(failed(&path, "copy"))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// If `error` says that the machine's state is corrupt, copies its files as they are. Returns any other error.
+    pub(super) fn copy_corrupt_state(&mut self, error: StoreError) -> Result<(), StoreError> {
+        let Some(paths) = corrupt_paths(&error) else {
+            return Err(error);
+        };
+        self.contents.note_loss(&error);
+        self.machine = None;
+        if std::mem::replace(&mut self.has_corrupt_state, true) {
+            return Ok(());
+        }
+        for path in paths {
+            if let Some((root, name)) = path.parent().zip(path.file_name()) {
+                self.copy_path(root, Path::new(name))?;
             }
         }
         Ok(())
@@ -163,7 +189,7 @@ impl<'a> Saver<'a> {
                     self.contents.snapshot = Some(whole);
                     return Ok(());
                 }
-                Err(error) if !error.is_damage() => return Err(error),
+                Err(error) if !error.is_damage() => self.copy_corrupt_state(error)?,
                 Err(error) if meta.id().index > bounds.last.id.index => {
                     self.contents.note_loss(&error);
                 }

@@ -13,7 +13,7 @@ use crate::membership::Membership;
 use crate::node::check_config::{check_change, inbox_bytes_max};
 use crate::node::replica::Replica;
 use crate::node::requests::request::{ReplicaKey, Request};
-use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError};
+use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError, StopReason};
 
 /// The settings that are the same for all groups of a host.
 const OF_THE_HOST: [&str; 5] = [
@@ -75,6 +75,10 @@ impl Shell {
                 Err(error) => drop(reply.send(Err(error))),
             },
             Request::Snapshot(reply) => replica.snapshot(reply),
+            Request::Verify(within, reply) => replica.verify(within, reply),
+            Request::ReportCorruption(error) => {
+                replica.stop_for(StopReason::StateMachine(Arc::new(error)));
+            }
             Request::Change(change, reply) => match self.check_change_size(replica, &change) {
                 Ok(()) => replica.change_membership(change, reply),
                 Err(error) => drop(reply.send(Err(error))),

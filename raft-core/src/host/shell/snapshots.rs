@@ -7,18 +7,22 @@ use super::mailbox::{Context, Worker};
 use crate::checkpoint::store::NodeSnapshots;
 use crate::host::work::Report;
 use crate::id::LogIndex;
+use crate::node::verification::digesting::DigestJob;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::{Delivery, Frozen};
 use crate::node::workers::replay_start::ReplayStart;
 use crate::node::workers::snapshot_worker::SnapshotKeeper;
 use crate::node::{NodeEvent, StopReason};
 use crate::snapshot::{ContentDigest, SnapshotMeta};
+use crate::state_machine::StateMachineError;
 use crate::store::{SnapshotRead, SnapshotStore};
 use crate::transport::{Envelope, OutboundSnapshot, Transport};
 
 pub(super) enum SnapshotJob {
     /// Write out a view, unless the store has an intact snapshot of the same entry.
     Write(Box<Frozen>),
+    /// Compute the digest of a frozen state.
+    Digest(Box<DigestJob>),
     /// Open the newest snapshot and give it to the transport.
     Send(Delivery),
     /// Remove old snapshots, of those that end at `through` or before, except the newest `count`.
@@ -42,7 +46,10 @@ impl Worker for SnapshotWorker {
         for job in jobs {
             match job {
                 SnapshotJob::Write(frozen) => {
-                    context.complete(Completion::SnapshotWritten(self.take(*frozen, context)));
+                    context.complete(Completion::of_snapshot(self.take(*frozen, context)));
+                }
+                SnapshotJob::Digest(job) => {
+                    context.complete(Completion::Digested(job.perform(&shared.is_closed)));
                 }
                 SnapshotJob::Send(delivery) => self.send(delivery, context),
                 SnapshotJob::Retain { count, through } => {
@@ -64,7 +71,7 @@ impl SnapshotWorker {
         SnapshotKeeper::new(&self.snapshots, &context.shared.is_closed)
     }
 
-    fn take(&self, frozen: Frozen, context: &Context) -> Result<SnapshotMeta, String> {
+    fn take(&self, frozen: Frozen, context: &Context) -> Result<SnapshotMeta, StateMachineError> {
         self.keeper(context).take(frozen, |detail| {
         let (group, to) = (context.shared.identity.group, context.shared.identity.node);
         tracing::error!(

@@ -175,6 +175,7 @@ impl Driver for Shell {
             }
             Output::Apply(job) => workers.jobs.push(job),
             Output::WriteSnapshot(frozen) => self.post(workers, SnapshotJob::Write(frozen)),
+            Output::Digest(job) => self.post(workers, SnapshotJob::Digest(job)),
             Output::SendSnapshot(delivery) => self.post(workers, SnapshotJob::Send(delivery)),
             Output::RetainSnapshots { count, through } => {
                 self.post(workers, SnapshotJob::Retain { count, through });

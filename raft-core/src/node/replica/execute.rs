@@ -44,6 +44,7 @@ impl Replica {
             Effect::Apply(entries) => self.give_to_machine(entries),
             Effect::Restore(meta) => {
                 self.restores += 1;
+                self.raft.forget_findings();
                 self.installed = meta.id().index;
                 self.output(Output::Apply(Job::Restore(meta)));
             }
@@ -119,7 +120,7 @@ impl Replica {
 
     fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) {
         let to = self.peers.with(to, Clone::clone);
-        self.output(Output::SendSnapshot(Delivery { to, term, reaches }));
+        self.deliver(Delivery { to, term, reaches });
     }
 
     fn give_to_machine(&mut self, entries: Entries) {
@@ -144,6 +145,7 @@ impl Replica {
             // While it caught up, an outdated address may have replaced its own, and no other member may be left to report it.
             self.state_own_address();
         }
+        self.schedule_verification(self.raft.config().verify_interval);
         let before = self.leadership.replace(leadership);
         let Leadership {
             role,

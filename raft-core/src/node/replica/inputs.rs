@@ -11,6 +11,7 @@ use crate::id::{LogId, NodeId, Term};
 use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
+use crate::node::verification::message::DigestMessage;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::Progress;
 use crate::transport::Inbound;
@@ -92,6 +93,11 @@ impl Replica {
                 self.publish(NodeEvent::PeerResumed(from));
             }
         }
+        if let Body::Responses { responses } = &message.body
+            && let Some(content) = DigestMessage::decode(responses)
+        {
+            return self.on_digest_message(&message, content);
+        }
         self.push_event(Event::Received(message));
     }
 
@@ -128,6 +134,7 @@ impl Replica {
             Completion::SnapshotWritten(result) => {
                 self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
             }
+            Completion::Digested(digested) => self.on_digested(digested),
             Completion::StateWanted(delivery) => self.member_needs_state(delivery),
             Completion::SnapshotUnreadable { to, term, detail } => {
                 tracing::error!(group = %self.identity.group, %to, detail, "failed to read the snapshot to send");
@@ -196,6 +203,9 @@ impl Replica {
         }
         for (to, responses) in self.pending.owed.take_ready() {
             self.push_event(Event::Responded { to, responses });
+        }
+        if let Some(applied) = progress.verification {
+            self.on_verification_applied(*applied);
         }
         if progress.restored > 0 {
             self.queues

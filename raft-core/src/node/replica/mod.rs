@@ -38,6 +38,7 @@ mod silence;
 mod snapshots;
 mod stated_addresses;
 mod subscribers;
+mod verifying;
 
 pub(crate) use bootstrap::check_initial_membership;
 
@@ -63,6 +64,7 @@ use super::requests::retention::Retention;
 use super::requests::waiting_parts::WaitingParts;
 use super::results::ReadPoint;
 use super::status::Counters;
+use super::verification::Verifying;
 use super::watched::Watched;
 use super::workers::log_reader::LogRead;
 use crate::consensus::{
@@ -92,6 +94,8 @@ pub struct Replica {
     /// The number of times that entries were to be removed from the log.
     removals: u64,
     snapshotting: Snapshotting,
+    /// `None` until the first verification.
+    verifying: Option<Box<Verifying>>,
     /// The number of snapshots that the machine still has to restore.
     restores: usize,
     applied: LogIndex,
@@ -172,6 +176,7 @@ impl Replica {
             restore_end: LogIndex::ZERO,
             removals: 0,
             snapshotting: Snapshotting::new(newest_snapshot),
+            verifying: None,
             restores: 0,
             applied: status.applied,
             published: Arc::new(Published::new()),
@@ -221,7 +226,11 @@ impl Replica {
             self.callers_deadline(),
             self.addresses_deadline(),
         ];
-        deadlines.into_iter().flatten().min()
+        let first = deadlines.into_iter().flatten().min();
+        match &self.verifying {
+            Some(verifying) => first.into_iter().chain(verifying.deadline()).min(),
+            None => first,
+        }
     }
 
     /// The time at which the next caller stops waiting.
@@ -296,7 +305,9 @@ impl Replica {
 
     /// Begins work that has waited for the other inputs of the turn. Returns whether there was any.
     pub(crate) fn settle(&mut self) -> bool {
-        self.propose_part() || self.serve_subscribers()
+        self.propose_part()
+            || self.serve_subscribers()
+            || (self.verifying.is_some() && self.continue_verification())
     }
 
     /// Answers the callers whose deadline has passed, and those that wait for the status.
@@ -340,6 +351,8 @@ impl Replica {
         self.pending.fail_all(reason);
         self.restoring.fail_all(reason);
         self.snapshotting.fail_all(reason);
+        // Its callers get the reason from their handles.
+        self.verifying = None;
     }
 
     fn output(&mut self, output: Output) {

@@ -8,6 +8,7 @@ use crate::membership::Peer;
 use crate::message::Message;
 use crate::node::events::NodeEvent;
 use crate::node::status::Status;
+use crate::node::verification::digesting::DigestJob;
 use crate::node::workers::jobs::{Delivery, Frozen, Job};
 use crate::node::workers::log_reader::{Fetch, LogRead};
 
@@ -31,6 +32,8 @@ pub enum Output {
     Apply(Job),
     /// Store a view of the state as a snapshot.
     WriteSnapshot(Box<Frozen>),
+    /// Compute the digest of a frozen state.
+    Digest(Box<DigestJob>),
     /// Send the newest snapshot to a member.
     SendSnapshot(Delivery),
     /// Remove old snapshots.

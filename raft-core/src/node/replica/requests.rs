@@ -162,6 +162,8 @@ impl Replica {
             proposals_waiting: self.pending.proposals(),
             peer_connections: None,
             sessions: None,
+            diverged: self.suspects(true),
+            disputed: self.suspects(false),
             disk_free: None,
         }
     }
@@ -231,6 +233,9 @@ impl Replica {
         self.restoring.set_room(&config);
         self.stated_addresses.set_pause(config.election_timeout);
         self.silence.set_election_timeout(config.election_timeout);
+        if config.verify_interval != self.raft.config().verify_interval {
+            self.schedule_verification(config.verify_interval);
+        }
         self.push_event(Event::ConfigChanged(Box::new(config)));
     }
 }

@@ -16,7 +16,10 @@ use crate::snapshot::SnapshotMeta;
 impl Replica {
     /// Takes a snapshot of everything that is applied, and answers when it is durable.
     pub fn snapshot(&mut self, reply: oneshot::Sender<SnapshotResult>) {
-        if self.snapshotting.caller_asks(self.applied, reply) {
+        if self.raft.has_diverged() {
+            // Fails if the caller has gone.
+            let _ = reply.send(Err(SnapshotError::Diverged));
+        } else if self.snapshotting.caller_asks(self.applied, reply) {
             self.begin_snapshot(Job::TakeSnapshot);
         }
     }
@@ -43,6 +46,21 @@ impl Replica {
         }
     }
 
+    /// Sends the newest snapshot to a member, unless that would spread a diverged state.
+    pub(super) fn deliver(&mut self, delivery: Delivery) {
+        match self.raft.has_diverged() {
+            true => self.fail_delivery(&delivery, &SnapshotError::Diverged),
+            false => self.output(Output::SendSnapshot(delivery)),
+        }
+    }
+
+    fn fail_delivery(&mut self, delivery: &Delivery, error: &SnapshotError) {
+        let newest = self.snapshotting.newest();
+        let last = newest.map_or(LogId::ORIGIN, SnapshotMeta::id);
+        let failed = Err(error.to_string());
+        self.on_snapshot_sent(delivery.to.id, delivery.term, last, failed);
+    }
+
     fn begin_snapshot(&mut self, job: Job) {
         self.latency.snapshot_begun(self.now);
         self.output(Output::Apply(job));
@@ -61,13 +79,8 @@ impl Replica {
         self.latency.snapshot_ended(result.is_ok(), self.now);
         for delivery in ended.deliveries {
             match result {
-                Ok(_) => self.output(Output::SendSnapshot(delivery)),
-                Err(error) => {
-                    let newest = self.snapshotting.newest();
-                    let last = newest.map_or(LogId::ORIGIN, SnapshotMeta::id);
-                    let failed = Err(error.to_string());
-                    self.on_snapshot_sent(delivery.to.id, delivery.term, last, failed);
-                }
+                Ok(_) => self.deliver(delivery),
+                Err(error) => self.fail_delivery(&delivery, error),
             }
         }
         match result {
@@ -104,6 +117,7 @@ impl Replica {
         log!(self, info, %meta, "snapshot taken");
         self.retention.snapshot_stored(meta.id().index, meta.size);
         self.retain_snapshots();
+        self.keep_findings_after(meta.id().index);
         self.publish(NodeEvent::SnapshotTaken(meta.clone()));
         self.push_event(Event::SnapshotTaken(meta));
     }

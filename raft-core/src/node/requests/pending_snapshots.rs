@@ -151,7 +151,7 @@ impl Snapshotting {
         self.refuse_all(&SnapshotError::Stopped(reason.clone()));
     }
 
-    fn refuse_all(&mut self, error: &SnapshotError) {
+    pub(crate) fn refuse_all(&mut self, error: &SnapshotError) {
         let next = self.waiting_for_next.drain(..);
         for reply in self.waiting.drain(..).chain(next) {
             // Fails if the caller has gone.

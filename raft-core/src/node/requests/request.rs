@@ -23,9 +23,11 @@ use crate::node::error::{
 };
 use crate::node::results::{ReadMode, ReadResult};
 use crate::node::status::Status;
+use crate::node::verification::round::VerifyResult;
 use crate::node::workers::log_reader::LogRead;
 use crate::node::workers::replay_start::ReplayStart;
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::StateMachineError;
 use crate::time::Timestamp;
 
 /// Names one start of one replica in its host. So a late request or report never reaches a later start.
@@ -48,6 +50,8 @@ pub(crate) enum Request {
     /// Asks for the status after more than this number of steps, or after this time.
     StatusAfter(u64, Duration, oneshot::Sender<Box<Status>>),
     Snapshot(oneshot::Sender<Result<SnapshotMeta, SnapshotError>>),
+    Verify(Duration, oneshot::Sender<VerifyResult>),
+    ReportCorruption(StateMachineError),
     Change(MembershipChange, oneshot::Sender<ChangeResult>),
     Transfer(TransferTarget, oneshot::Sender<TransferResult>),
     SetConfig(
@@ -159,6 +163,8 @@ impl Request {
             // These callers wait for the stop itself.
             Self::StatusAfter(..)
             | Self::Hold(_)
+            | Self::Verify(..)
+            | Self::ReportCorruption(_)
             | Self::ReadLog(_)
             | Self::StartReplay(_)
             | Self::Bootstrap(..)

@@ -266,7 +266,10 @@ impl Applier {
                     self.pass(entry, "", progress)?;
                     self.spool(entry, progress)?;
                 }
-                Gathered::Incomplete(reason) => self.pass(entry, reason, progress)?,
+                Gathered::Incomplete(reason) => {
+                    self.pass(entry, reason, progress)?;
+                    self.take_verification(entry, entries, progress)?;
+                }
                 Gathered::Whole(_) if self.has_kept(entry)? => self.pass(entry, "", progress)?,
                 Gathered::Whole(backup) => {
                     self.flush(progress)?;
@@ -469,7 +472,7 @@ impl Applier {
     }
 
     /// Whether the machine's state is later than the position.
-    fn is_ahead(&self) -> bool {
+    pub(super) fn is_ahead(&self) -> bool {
         let position = self.position.last.id.index;
         self.kept.is_some_and(|kept| position < kept.index)
     }

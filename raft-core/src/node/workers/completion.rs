@@ -1,5 +1,6 @@
 //! The reports of the workers to the replica.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::jobs::{Delivery, Progress};
@@ -8,7 +9,9 @@ use crate::consensus::Reader;
 use crate::entry::Entry;
 use crate::id::{LogIndex, NodeId, Term};
 use crate::node::error::StopReason;
+use crate::node::verification::digesting::Digested;
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::StateMachineError;
 use crate::store::StoreError;
 
 /// A worker has completed something for the replica.
@@ -27,6 +30,8 @@ pub enum Completion {
     Applied(Progress),
     /// This node's own snapshot is durable, or could not be written.
     SnapshotWritten(Result<SnapshotMeta, String>),
+    /// The digest of a frozen state is computed, or has failed.
+    Digested(Box<Digested>),
     /// The snapshot that was to be sent is a placeholder, so a whole one has to be taken first.
     StateWanted(Delivery),
     /// A snapshot that was to be sent cannot be read, or does not exist.
@@ -54,4 +59,16 @@ pub enum Completion {
     },
     /// The node cannot continue.
     Failed(StopReason),
+}
+
+impl Completion {
+    /// The end of an attempt to store a view. Only a corrupt state stops the node.
+    pub fn of_snapshot(taken: Result<SnapshotMeta, StateMachineError>) -> Self {
+        match taken {
+            Err(error) if error.is_corruption() => {
+                Self::Failed(StopReason::StateMachine(Arc::new(error)))
+            }
+            taken => Self::SnapshotWritten(taken.map_err(|error| error.to_string())),
+        }
+    }
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::entry::{Entries, Entry};
 use crate::id::{LogId, LogIndex, Term};
 use crate::membership::Peer;
+use crate::node::verification::digesting::AppliedEntries;
 use crate::restoration::Restoration;
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::SnapshotView;
@@ -44,6 +45,8 @@ pub struct Progress {
     pub is_delayed: bool,
     /// The disk space that an unfinished restore still needs on this node, in bytes.
     pub restore_needs: u64,
+    /// Set if entries of a verification were applied.
+    pub verification: Option<Box<AppliedEntries>>,
 }
 
 impl Job {

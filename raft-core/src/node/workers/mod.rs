@@ -11,3 +11,4 @@ mod replacing;
 pub(crate) mod replay_start;
 pub(crate) mod snapshot_worker;
 mod spooling;
+mod verifying;

@@ -1,6 +1,5 @@
 //! Stores and opens the snapshots of a replica.
 
-use std::fmt;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,7 +7,7 @@ use super::jobs::Frozen;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::Body;
+use crate::state_machine::{Body, StateMachineError};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
 
 type Opened = (SnapshotMeta, Box<dyn SnapshotRead>);
@@ -38,14 +37,19 @@ impl<'a> SnapshotKeeper<'a> {
         &self,
         frozen: Frozen,
         corrupt: impl FnOnce(String),
-    ) -> Result<SnapshotMeta, String> {
+    ) -> Result<SnapshotMeta, StateMachineError> {
         let is_placeholder = frozen.1.is_placeholder();
         match self.verify(frozen.0.last.id, is_placeholder) {
             Ok(Some(intact)) => return Ok(intact),
             Ok(None) => {}
             Err(detail) => corrupt(detail),
         }
+        let last = frozen.0.last.id;
         self.write(frozen)
+            .map_err(|error| match error.is_corruption() {
+                true => error,
+                false => StateMachineError::new(format!("snapshot {last}: {error}")),
+            })
     }
 
     /// Reads the snapshot of the entry `last` to its end. `None` if there is none, if it is a placeholder and
@@ -72,8 +76,7 @@ impl<'a> SnapshotKeeper<'a> {
     }
 
     /// Writes a snapshot. If that fails, no data is lost, and the node tries again later.
-    fn write(&self, (header, view): Frozen) -> Result<SnapshotMeta, String> {
-        let text = |error: &dyn fmt::Display| format!("snapshot {}: {error}", header.last.id);
+    fn write(&self, (header, view): Frozen) -> Result<SnapshotMeta, StateMachineError> {
         let is_stub = match view.body() {
             Body::Checkpoint(checkpoint) => self.snapshots.can_keep(checkpoint),
             Body::Placeholder(_) => true,
@@ -81,22 +84,27 @@ impl<'a> SnapshotKeeper<'a> {
         };
         if is_stub {
             let snapshots = self.snapshots;
-            return match view.into_parts().map_err(|e| text(&e))? {
+            return match view.into_parts()? {
                 (head, Body::Checkpoint(checkpoint)) => snapshots
                     .store_checkpoint(&header, &head, checkpoint)
-                    .map_err(|e| text(&e)),
+                    .map_err(StateMachineError::new),
                 (head, Body::Placeholder(spooled)) => snapshots
                     .store_placeholder(&header, &head, spooled)
-                    .map_err(|e| text(&e)),
-                (_, Body::Stream(_) | Body::Declined(_)) => Err(text(&"it is no stub")),
+                    .map_err(StateMachineError::new),
+                (_, Body::Stream(_) | Body::Declined(_)) => {
+                    Err(StateMachineError::new("it is no stub"))
+                }
             };
         }
-        let sink = self.snapshots.create(&header).map_err(|e| text(&e))?;
+        let sink = self
+            .snapshots
+            .create(&header)
+            .map_err(StateMachineError::new)?;
         let stopping = self.stopping;
         let mut out = Interruptible { sink, stopping };
-        view.write(&mut out).map_err(|e| text(&e))?;
-        out.flush().map_err(|e| text(&e))?;
-        out.sink.finish().map_err(|e| text(&e))
+        view.write(&mut out)?;
+        out.flush()?;
+        out.sink.finish().map_err(StateMachineError::new)
     }
 
     /// Opens the newest snapshot. `None` if it is a placeholder.

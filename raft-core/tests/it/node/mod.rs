@@ -39,6 +39,7 @@ mod start;
 mod subscriptions;
 mod threads;
 mod typed;
+mod verification;
 mod versions;
 mod waits;
 mod wrappers;

@@ -4,7 +4,9 @@ use std::io::Read;
 
 use bytes::Bytes;
 use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_core::state_machine::{
+    Committed, DigestView, SnapshotView, StateMachine, StateMachineError,
+};
 use tokio::sync::watch;
 
 use crate::waits::{patiently, soon};
@@ -88,6 +90,13 @@ impl StateMachine for Book {
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
         Ok(SnapshotView::of_bytes(self.lines().join("\n")))
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let lines = self.lines().join("\n");
+        Ok(Some(DigestView::new(move |hasher| {
+            hasher.add(&[lines.as_bytes()])
+        })))
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {

@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_core::state_machine::{
+    Committed, DigestView, SnapshotView, StateMachine, StateMachineError,
+};
 
 /// A machine whose state is its last command. A clone shares the state.
 #[derive(Clone, Default)]
@@ -23,6 +25,11 @@ impl Last {
         Self { kind, state }
     }
 
+    /// Changes the state without a command.
+    pub fn set_state(&self, state: &[u8]) {
+        *self.state.lock().unwrap() = state.to_vec();
+    }
+
     pub fn state(&self) -> Bytes {
         self.state.lock().unwrap().clone().into()
     }
@@ -38,6 +45,11 @@ impl StateMachine for Last {
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
         Ok(SnapshotView::of_bytes(self.state()))
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let state = self.state();
+        Ok(Some(DigestView::new(move |hasher| hasher.add(&[&state]))))
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {

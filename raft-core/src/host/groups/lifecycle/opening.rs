@@ -155,8 +155,8 @@ fn may_pass(error: &StartError) -> bool {
     match error {
         StartError::MachineNotOpened(_)
         | StartError::StateMachine(_)
-        | StartError::Store(StoreError::Io { .. }) => true,
-        StartError::Restore { reason, .. } => !reason.is_damage(),
+        | StartError::Store(StoreError::Io { .. })
+        | StartError::Restore { .. } => !error.is_damage(),
         _ => false,
     }
 }

@@ -8,7 +8,7 @@ use raft_core::sessions::{SessionLimits, execute_named};
 use raft_core::time::ClusterTime;
 use raft_core::{Node, StateMachine, StateMachineError};
 use raft_test_support::{
-    POLL, Shelf, assert_matches, assert_says, fails, group, members, soon, succeeds,
+    Book, POLL, Shelf, assert_matches, assert_says, fails, group, members, soon, succeeds,
 };
 use tokio::time::sleep;
 
@@ -122,4 +122,21 @@ async fn a_state_that_the_log_no_longer_leads_to_is_kept_in_a_file() {
     let (copy, _) = ReplicaCopy::open(&site.path("1-1")).unwrap();
     assert_says(copy.problem.unwrap(), &format!("state at index {last}"));
     assert_says(&fails(host.bring_back(group(1), 1)).await, "too little");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_files_of_a_corrupt_machine_are_copied_as_they_are() {
+    let (site, host, _) = start().await;
+    succeeds(host.shutdown()).await;
+    let place = tempfile::tempdir().unwrap();
+    let file = place.path().join("state.db");
+    std::fs::write(&file, "pages").unwrap();
+    let corrupt =
+        move |_: &GroupInfo| Err::<Book, _>(StateMachineError::corrupt("page 7 is empty", [&file]));
+    let host = site.start(1, corrupt).await;
+    let error = fails(host.restart(group(1))).await;
+    assert_matches!(error, GroupError::NotStarted { ref source, .. } if source.is_damage());
+    succeeds(host.discard(group(1))).await;
+    let copy = site.path(&site.names()[0]).join("files/state.db");
+    assert_eq!(std::fs::read(copy).unwrap(), b"pages");
 }

@@ -1,10 +1,10 @@
 //! The methods for work that only the leader may do.
 
-use super::error::{ReadError, StopReason};
-use super::handle::Node;
-use super::results::ReadMode;
 use crate::consensus::{Leadership, RoleName};
 use crate::id::{LogIndex, Term};
+use crate::node::error::{ReadError, StopReason};
+use crate::node::handle::Node;
+use crate::node::results::ReadMode;
 
 impl Node {
     /// Runs a task only while this node leads, and returns its output if it completes.
@@ -14,7 +14,7 @@ impl Node {
     ///
     /// A leader that is paused or cut off learns late that it was replaced, so for a moment two tasks may run. The term
     /// is the fencing token against that: every later leader has a greater one. Pass it to
-    /// [`ProposeOptions::expected_term`](super::ProposeOptions::expected_term), and let other systems reject a
+    /// [`ProposeOptions::expected_term`](crate::node::ProposeOptions::expected_term), and let other systems reject a
     /// lower term than the greatest that they have seen.
     ///
     /// # Errors

@@ -27,7 +27,7 @@ impl StateMachineError {
     /// use it for an invalid command or backup, which every member would report.
     ///
     /// The node stops with a reason that [is corruption](crate::node::StopReason::is_damage), also if the error comes
-    /// from a [`SnapshotView`](super::SnapshotView). A host then replaces the replica. A lone service renames `paths`,
+    /// from a [`SnapshotView`](crate::SnapshotView). A host then replaces the replica. A lone service renames `paths`,
     /// in this order, and starts again. So name the files or directories without which the machine opens empty, and
     /// none that contains the node's log. They need not all exist.
     pub fn corrupt(
@@ -47,17 +47,22 @@ impl StateMachineError {
 
     /// The paths that were given to [`StateMachineError::corrupt`]. `None` for any other error.
     pub fn corrupt_paths(&self) -> Option<&[PathBuf]> {
-        let mut error: &(dyn Error + 'static) = self;
-        loop {
-            if let Some(corruption) = error.downcast_ref::<Corruption>() {
-                return Some(&corruption.paths);
-            }
-            error = match error.downcast_ref::<io::Error>() {
-                // Its `source` skips the error that it wraps.
-                Some(wrapper) => wrapper.get_ref()?,
-                None => error.source()?,
-            };
+        corrupt_paths(self)
+    }
+}
+
+/// As [`StateMachineError::corrupt_paths`], for an error that may have such a one among its causes.
+pub fn corrupt_paths(error: &dyn Error) -> Option<&[PathBuf]> {
+    let mut error = error.source()?;
+    loop {
+        if let Some(corruption) = error.downcast_ref::<Corruption>() {
+            return Some(&corruption.paths);
         }
+        error = match error.downcast_ref::<io::Error>() {
+            // Its `source` skips the error that it wraps.
+            Some(wrapper) => wrapper.get_ref()?,
+            None => error.source()?,
+        };
     }
 }
 

@@ -2,16 +2,16 @@
 
 use tokio::sync::oneshot;
 
-use super::error::{ChangeMembershipError, FoundError, ReadError};
-use super::handle::Node;
-use super::requests::request::Request;
 use crate::change::{MembershipChange, Remaining};
 use crate::consensus::{ChangeRefusal, RoleName};
 use crate::id::LogId;
 use crate::membership::Membership;
+use crate::node::error::{ChangeMembershipError, FoundError, ReadError};
+use crate::node::handle::Node;
+use crate::node::requests::request::Request;
 
 impl Node {
-    /// Gives a node that runs on empty stores its [initial membership](super::NodeBuilder::initial_membership), for a
+    /// Gives a node that runs on empty stores its [initial membership](crate::node::NodeBuilder::initial_membership), for a
     /// program that discovers its peers after the start. Returns when the membership is durable.
     ///
     /// Call it on one or more of the initial members, always with the same membership. The group bootstraps when all

@@ -1,0 +1,39 @@
+//! The calls by which a program finds and reports a diverged or corrupt state.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::node::error::{Outcome, ProposeError};
+use crate::node::handle::Node;
+use crate::node::requests::request::Request;
+use crate::node::verification::report::Verification;
+use crate::state_machine::StateMachineError;
+
+impl Node {
+    /// Lets all members [digest](crate::StateMachine::digest_view) their state at one log index, and compares the digests.
+    /// Only the leader does this. Commands continue meanwhile, and no state is changed.
+    ///
+    /// Returns when the findings are committed. [`Status::diverged`](crate::node::Status::diverged) then shows them. A member
+    /// is not compared if it takes longer than `within`, or is silent for ten election timeouts. If a verification is in
+    /// progress, this one begins after it.
+    ///
+    /// # Errors
+    /// The [`ProposeError`] of one of the two entries that a verification appends. It is always safe to try again.
+    /// A mismatch is not an error.
+    #[doc(alias("HashKV", "corrupt_check", "consistency_check"))]
+    pub async fn verify(&self, within: Duration) -> Result<Verification, ProposeError> {
+        let (reply, answer) = oneshot::channel();
+        let outcome = Outcome::Unknown;
+        self.ask(Request::Verify(within, reply), answer)
+            .await
+            .unwrap_or_else(|reason| Err(ProposeError::Stopped { reason, outcome }))
+    }
+
+    /// Stops the node as if its state machine had returned `error`. Use it if a query finds the state
+    /// [corrupt](StateMachineError::corrupt), so that the node is repaired. Returns at once.
+    pub fn report_corruption(&self, error: StateMachineError) {
+        // A node that has stopped serves nothing.
+        self.send(Request::ReportCorruption(error));
+    }
+}

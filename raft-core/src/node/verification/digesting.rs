@@ -1,0 +1,116 @@
+//! A member's part in a verification: it computes one digest at a time, and keeps the latest answer.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::AtomicBool;
+
+use super::message::{Answer, Digest, DigestMessage};
+use crate::consensus::Findings;
+use crate::id::{LogId, LogIndex};
+use crate::node::error::panic_message;
+use crate::state_machine::{DigestView, StateMachineError};
+
+/// The effects of the entries of verifications, among those that were applied together.
+#[derive(Debug, Default)]
+pub struct AppliedEntries {
+    pub(crate) job: Option<Box<DigestJob>>,
+    pub(crate) findings: Option<Box<Findings>>,
+    /// The last entry with findings.
+    pub(crate) recorded: LogIndex,
+}
+
+/// A state that is frozen for its digest.
+#[derive(Debug)]
+pub struct DigestJob {
+    pub(crate) at: LogId,
+    pub(crate) command_version: u16,
+    pub(crate) view: Result<Option<DigestView>, StateMachineError>,
+}
+
+/// The result of a [`DigestJob`].
+#[derive(Debug)]
+pub struct Digested {
+    pub(crate) at: LogId,
+    result: Result<Digest, StateMachineError>,
+}
+
+/// The digests of one member.
+#[derive(Debug, Default)]
+pub(crate) struct Digesting {
+    running: Option<LogId>,
+    /// Only the latest job waits, because the leader has given the earlier ones up.
+    waiting: Option<Box<DigestJob>>,
+    done: Option<Box<Digested>>,
+}
+
+/// Keeps an answer within the size of the messages that travel with heartbeats.
+const DETAIL_CHARS_MAX: usize = 500;
+const UNSUPPORTED: &str = "its state machine does not implement digest_view";
+const SKIPPED: &str = "it has restarted or installed a snapshot meanwhile";
+
+impl DigestJob {
+    /// Computes the digest, unless `stopping` is set. Blocks.
+    pub fn perform(self, stopping: &AtomicBool) -> Box<Digested> {
+        let compute = || {
+            let view = self
+                .view?
+                .ok_or_else(|| StateMachineError::new(UNSUPPORTED))?;
+            Ok(Digest {
+                command_version: self.command_version,
+                version: view.version,
+                sum: view.compute_until(stopping)?,
+            })
+        };
+        // All members run this at once, so a panic must not stop them. The view is not used again.
+        let result = catch_unwind(AssertUnwindSafe(compute)).unwrap_or_else(|panic| {
+            let text = format!("its digest panicked: {}", panic_message(panic.as_ref()));
+            Err(StateMachineError::new(text))
+        });
+        Box::new(Digested {
+            at: self.at,
+            result,
+        })
+    }
+}
+
+impl Digesting {
+    pub(crate) fn push(&mut self, job: Box<DigestJob>) {
+        self.waiting = Some(job);
+    }
+
+    /// The job to begin now, if any.
+    pub(crate) fn next_job(&mut self) -> Option<Box<DigestJob>> {
+        let job = self.waiting.take_if(|_| self.running.is_none())?;
+        self.running = Some(job.at);
+        Some(job)
+    }
+
+    pub(crate) fn finish(&mut self, digested: Box<Digested>) {
+        self.running = None;
+        self.done = Some(digested);
+    }
+
+    /// The reply to the question for the digest at the entry `at`.
+    pub(crate) fn reply(&self, at: LogId, applied: LogIndex) -> DigestMessage {
+        let is_queued = self.waiting.as_ref().is_some_and(|it| it.at == at);
+        if applied < at.index || is_queued || self.running == Some(at) {
+            return DigestMessage::Working(at);
+        }
+        let text =
+            |error: &StateMachineError| error.to_string().chars().take(DETAIL_CHARS_MAX).collect();
+        let done = self.done.as_ref().filter(|it| it.at == at);
+        let answer = match done.map(|it| &it.result) {
+            Some(Ok(digest)) => Answer::Digest(*digest),
+            Some(Err(error)) if error.is_corruption() => Answer::Corrupt(text(error)),
+            Some(Err(error)) => Answer::Missing(text(error)),
+            None => Answer::Missing(SKIPPED.to_owned()),
+        };
+        DigestMessage::Answer(at, answer)
+    }
+
+    /// The verification at this index is over. Returns the corruption that its digest has found, if any.
+    pub(crate) fn end(&mut self, index: LogIndex) -> Option<StateMachineError> {
+        self.waiting.take_if(|it| it.at.index <= index);
+        let done = self.done.take_if(|it| it.at.index == index)?;
+        done.result.err().filter(StateMachineError::is_corruption)
+    }
+}

@@ -1,0 +1,59 @@
+//! The messages of a verification. Each travels as the response to the entry zero, for which no release waits.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+use crate::id::LogId;
+
+/// A message about the digest at an entry. Add variants only at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DigestMessage {
+    Question(LogId),
+    /// The sender has not reached the entry, or still computes the digest.
+    Working(LogId),
+    Answer(LogId, Answer),
+}
+
+/// A member's last word on its state at an entry. Add variants only at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Digest(Digest),
+    Corrupt(String),
+    /// It has no digest, for this reason.
+    Missing(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    /// The latest command version of the program. A program with new commands usually has new parts of the state.
+    pub(crate) command_version: u16,
+    /// The version of the view.
+    pub(crate) version: u32,
+    pub(crate) sum: u128,
+}
+
+const MAGIC: &[u8] = b"\xffverify";
+
+impl DigestMessage {
+    pub(crate) fn encode(&self) -> Vec<(LogId, Bytes)> {
+        let encoded = codec::encode("digest", self).expect("its texts are short");
+        vec![(LogId::ORIGIN, [MAGIC, &encoded].concat().into())]
+    }
+
+    /// `None` for any other responses, and for a message of a later release.
+    pub(crate) fn decode(responses: &[(LogId, Bytes)]) -> Option<Self> {
+        let [(LogId::ORIGIN, bytes)] = responses else {
+            return None;
+        };
+        codec::decode("digest", bytes.strip_prefix(MAGIC)?).ok()
+    }
+}
+
+impl Digest {
+    pub(super) fn contradicts(self, other: Self) -> bool {
+        self.command_version == other.command_version
+            && self.version == other.version
+            && self.sum != other.sum
+    }
+}

@@ -1,0 +1,52 @@
+//! Compares the states of a group's members, without threads, timers or I/O.
+//!
+//! ```text
+//!  leader                                    each member
+//!    | -- entry: digest ---------------------> |  freezes its state there, and digests it on a different thread
+//!    | -- question, each election timeout ---> |
+//!    | <------------------ working, or answer  |
+//!    | -- entry: findings -------------------> |  knows who has diverged, also after a restart
+//! ```
+//!
+//! `round` is the leader's part, `digesting` that of a member, and `compare` has the rule. `replica/verifying.rs`
+//! connects them with the core. A member of an earlier release ignores all of it, and so gives no answer.
+
+mod compare;
+pub(crate) mod digesting;
+pub(crate) mod message;
+pub(crate) mod report;
+pub(crate) mod round;
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use self::digesting::Digesting;
+use self::round::{Round, VerifyResult};
+use crate::id::LogIndex;
+use crate::state_machine::StateMachineError;
+use crate::time::Timestamp;
+
+/// The verifications of one replica.
+#[derive(Debug, Default)]
+pub(crate) struct Verifying {
+    pub(crate) round: Option<Box<Round>>,
+    /// The callers of the next round, each with the time that it gives the members.
+    pub(crate) waiting: Vec<(Duration, oneshot::Sender<VerifyResult>)>,
+    /// The time of the next scheduled round. `None` unless this node leads.
+    pub(crate) scheduled: Option<Timestamp>,
+    pub(crate) digesting: Digesting,
+    /// Stops the replica, after the callers have got the result.
+    pub(crate) corruption: Option<StateMachineError>,
+    /// The last applied entry with findings.
+    pub(crate) recorded: LogIndex,
+    /// Whether the findings are to be appended again.
+    pub(crate) must_repeat: bool,
+}
+
+impl Verifying {
+    /// The time at which there is something to do, unless input comes earlier.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        self.round.as_ref().map_or(self.scheduled, |it| it.due())
+    }
+}

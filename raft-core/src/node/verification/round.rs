@@ -1,0 +1,165 @@
+//! The leader's part in one verification.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::oneshot;
+
+use super::compare::{Answers, compare, findings};
+use super::message::DigestMessage;
+use super::report::Verification;
+use crate::consensus::{Raft, RoleName, VerificationEntry};
+use crate::id::{Incarnation, LogId, NodeId};
+use crate::node::error::ProposeError;
+use crate::node::results::ProposeResult;
+use crate::time::Timestamp;
+
+/// The result of a request for a verification.
+pub type VerifyResult = Result<Verification, ProposeError>;
+
+/// One verification, from its first entry until its findings are applied.
+#[derive(Debug)]
+pub(crate) struct Round {
+    pub(crate) callers: Vec<oneshot::Sender<VerifyResult>>,
+    /// The time after which no answer is awaited.
+    deadline: Timestamp,
+    /// The time of the next proposal or question.
+    due: Timestamp,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Appending {
+        entry: VerificationEntry,
+        /// `None` until the entry is proposed.
+        outcome: Option<oneshot::Receiver<ProposeResult>>,
+        /// `None` for the first entry.
+        result: Option<Verification>,
+    },
+    Asking {
+        at: LogId,
+        answers: Answers,
+        /// For each member that is awaited, the number of questions since it has last replied.
+        awaited: BTreeMap<NodeId, u32>,
+    },
+}
+
+/// Work for the replica.
+pub(crate) enum Action {
+    Propose(VerificationEntry, oneshot::Sender<ProposeResult>),
+    Ask(LogId, Vec<NodeId>),
+    End(VerifyResult),
+}
+
+/// A member that ignores this many questions in a row is down, or does not know them.
+const QUESTIONS_MAX: u32 = 10;
+
+impl Round {
+    pub(crate) fn new(callers: Vec<oneshot::Sender<VerifyResult>>, deadline: Timestamp) -> Self {
+        let stage = Stage::Appending {
+            entry: VerificationEntry::Digest,
+            outcome: None,
+            result: None,
+        };
+        Self {
+            callers,
+            deadline,
+            due: Timestamp::ZERO,
+            stage,
+        }
+    }
+
+    /// The time at which there is a next action, unless input comes earlier.
+    pub(crate) fn due(&self) -> Option<Timestamp> {
+        match &self.stage {
+            Stage::Appending { outcome, .. } => outcome.is_none().then_some(self.due),
+            Stage::Asking { .. } => Some(self.due.min(self.deadline)),
+        }
+    }
+
+    /// Takes a member's reply. One that comes before the first question is asked for again.
+    pub(crate) fn hear(&mut self, from: NodeId, incarnation: Incarnation, reply: DigestMessage) {
+        let Stage::Asking {
+            at,
+            answers,
+            awaited,
+        } = &mut self.stage
+        else {
+            return;
+        };
+        match reply {
+            DigestMessage::Working(entry) if entry == *at => {
+                awaited.entry(from).and_modify(|questions| *questions = 0);
+            }
+            DigestMessage::Answer(entry, answer) if entry == *at && awaited.contains_key(&from) => {
+                awaited.remove(&from);
+                answers.insert(from, (incarnation, answer));
+            }
+            // It is repeated, or belongs to an earlier verification.
+            DigestMessage::Question(_) | DigestMessage::Working(_) | DigestMessage::Answer(..) => {}
+        }
+    }
+
+    pub(crate) fn next_action(&mut self, raft: &Raft, now: Timestamp) -> Option<Action> {
+        let membership = raft.membership_in_force().1;
+        let leads = raft.leadership().role == RoleName::Leader;
+        self.stage = match &mut self.stage {
+            Stage::Appending {
+                entry,
+                outcome: outcome @ None,
+                ..
+            } if self.due <= now => {
+                let (reply, receiver) = oneshot::channel();
+                *outcome = Some(receiver);
+                return Some(Action::Propose(entry.clone(), reply));
+            }
+            Stage::Appending {
+                outcome, result, ..
+            } => {
+                let at = match outcome.as_mut()?.try_recv().ok()? {
+                    Ok(applied) => applied.id,
+                    Err(ProposeError::Overloaded) if now < self.deadline => {
+                        *outcome = None;
+                        self.due = now + raft.config().heartbeat_interval;
+                        return None;
+                    }
+                    Err(error) => return Some(Action::End(Err(error))),
+                };
+                if let Some(verification) = result.take() {
+                    return Some(Action::End(Ok(verification)));
+                }
+                let awaited = membership.members().keys().map(|id| (*id, 0)).collect();
+                Stage::Asking {
+                    at,
+                    answers: Answers::new(),
+                    awaited,
+                }
+            }
+            Stage::Asking { at, awaited, .. }
+                if leads && now < self.deadline && !awaited.is_empty() =>
+            {
+                if now < self.due {
+                    return None;
+                }
+                self.due = now + raft.config().election_timeout;
+                awaited.retain(|_, questions| *questions < QUESTIONS_MAX);
+                for questions in awaited.values_mut() {
+                    *questions += 1;
+                }
+                return Some(Action::Ask(*at, awaited.keys().copied().collect()));
+            }
+            // If this node no longer leads, the rejection of the entry tells the callers who does.
+            Stage::Asking { at, answers, .. } => {
+                let verification = compare(at.index, membership, answers);
+                let former = raft.findings().map(|it| it.suspects).unwrap_or_default();
+                Stage::Appending {
+                    entry: VerificationEntry::Findings(findings(&verification, answers, &former)),
+                    outcome: None,
+                    result: Some(verification),
+                }
+            }
+        };
+        self.due = now;
+        self.next_action(raft, now)
+    }
+}

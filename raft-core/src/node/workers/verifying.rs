@@ -1,0 +1,50 @@
+//! Applies the entries of a verification.
+
+use super::applier::Applier;
+use super::jobs::Progress;
+use crate::consensus::VerificationEntry;
+use crate::entry::Entry;
+use crate::node::error::StopReason;
+use crate::node::verification::digesting::DigestJob;
+
+impl Applier {
+    /// Handles `entry`, which is one of `batch`, if it belongs to a verification. The machine has every command before it.
+    #[cold]
+    pub(super) fn take_verification(
+        &mut self,
+        entry: &Entry,
+        batch: &[Entry],
+        progress: &mut Progress,
+    ) -> Result<(), StopReason> {
+        match VerificationEntry::of(entry) {
+            Some(VerificationEntry::Digest) if !self.is_ahead() && !is_over(entry, batch) => {
+                let job = DigestJob {
+                    at: entry.id(),
+                    command_version: self.command_version,
+                    view: self.call(|machine| Ok(machine.digest_view()))?,
+                };
+                progress.verification.get_or_insert_default().job = Some(Box::new(job));
+            }
+            Some(VerificationEntry::Findings(findings)) => {
+                let applied = progress.verification.get_or_insert_default();
+                findings.update(&mut applied.findings);
+                applied.recorded = entry.index();
+            }
+            Some(VerificationEntry::Digest) | None => {}
+        }
+        Ok(())
+    }
+}
+
+/// Whether `batch` shows that no leader waits for the digest at `entry`. So a replay does not repeat old digests.
+fn is_over(entry: &Entry, batch: &[Entry]) -> bool {
+    let first = batch.partition_point(|it| it.index() <= entry.index());
+    batch
+        .iter()
+        .skip(first)
+        .any(|later| match VerificationEntry::of(later) {
+            Some(VerificationEntry::Findings(findings)) => findings.at >= entry.index(),
+            Some(VerificationEntry::Digest) => true,
+            None => later.term() > entry.term(),
+        })
+}
