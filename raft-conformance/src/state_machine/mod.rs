@@ -3,7 +3,7 @@
 //! Implement [`TestedMachine`] in a test file, and call
 //! [`state_machine_conformance!`](crate::state_machine_conformance). One instance of your machine applies a fixed
 //! log of your commands, one at a time. The others are compared with it while they apply batches, restore its
-//! snapshots, restart and are killed.
+//! snapshots, restart and are killed. If the machine has a [digest](StateMachine::digest_view), that is compared too.
 //!
 //! ```
 //! use std::io::Read;
@@ -85,6 +85,8 @@ macro_rules! state_machine_conformance {
             a_restored_machine_continues_like_the_original,
             a_restored_machine_has_the_position_of_the_snapshot,
             a_view_stays_frozen_while_the_machine_continues,
+            a_digest_changes_with_the_state,
+            a_digest_stays_frozen_while_the_machine_continues,
         ] }
         $crate::state_machine_conformance!(@kill $tested, last_applied_matches_the_state_after_a_kill);
     };
@@ -162,6 +164,48 @@ pub fn a_view_stays_frozen_while_the_machine_continues(tested: &impl TestedMachi
     let mut other = tested.open(other_place.path());
     restore(&mut other, reference.script.id(frozen_at), &snapshot);
     reference.check(&mut other, frozen_at, "a view that was written late");
+}
+
+/// A digest that misses a part of the state would hide a divergence. A machine without a digest passes.
+pub fn a_digest_changes_with_the_state(tested: &impl TestedMachine) {
+    let reference = Reference::new(tested, Script::plain(tested));
+    for position in (1..=ENTRIES).filter(|position| reference.has_changed(*position)) {
+        let digest = reference.digest(position);
+        assert!(
+            digest.is_none() || digest != reference.digest(position - 1),
+            "entry {} changes the state, and not the digest",
+            position - 1
+        );
+    }
+}
+
+/// A node computes a digest on a different thread, while the machine applies commands, takes a snapshot or restores
+/// one. A second view may wait meanwhile. A machine without a digest passes.
+pub fn a_digest_stays_frozen_while_the_machine_continues(tested: &impl TestedMachine) {
+    let reference = Reference::new(tested, Script::plain(tested));
+    let place = directory();
+    let mut machine = tested.open(place.path());
+    let mut views = Vec::new();
+    for position in (0..ENTRIES).step_by(ENTRIES / 2) {
+        let view = machine.digest_view().expect("digest_view");
+        views.extend(view.map(|view| (position, view)));
+        reference.apply(
+            &mut machine,
+            position..position + ENTRIES / 2,
+            "a machine with a view",
+        );
+    }
+    written(machine.snapshot().expect("snapshot"));
+    reference.restore(&mut machine, SNAPSHOT_EVERY);
+    for (position, view) in views {
+        let digest = std::thread::scope(|scope| scope.spawn(|| view.compute()).join());
+        let digest = digest.expect("no panic").expect("the digest is computed");
+        assert_eq!(
+            Some(digest),
+            reference.digest(position),
+            "a digest that was computed late is not that of its view"
+        );
+    }
 }
 
 /// A retry gets the first response and is not applied again, and a session that has ended stays so, wherever a

@@ -22,6 +22,8 @@ pub(super) struct Reference<'a, T> {
     replies: Vec<Bytes>,
     /// The state at each position.
     states: Vec<Vec<u8>>,
+    /// The digest at each position, if the machine has digests.
+    digests: Vec<Option<u128>>,
     snapshots: Vec<Vec<u8>>,
 }
 
@@ -34,11 +36,13 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
         let mut machine = tested.open(place.path());
         let (mut replies, mut snapshots) = (Vec::new(), Vec::new());
         let mut states = vec![tested.state(&mut machine)];
+        let mut digests = vec![digest(&mut machine)];
         for position in 1..=ENTRIES {
             let entry = script.entries(position - 1..position);
             replies.extend(machine.apply(entry).expect("apply"));
             assert_eq!(replies.len(), position, "one response for each command");
             states.push(tested.state(&mut machine));
+            digests.push(digest(&mut machine));
             if position.is_multiple_of(SNAPSHOT_EVERY) {
                 snapshots.push(written(machine.snapshot().expect("snapshot")));
             }
@@ -53,6 +57,7 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
             script,
             replies,
             states,
+            digests,
             snapshots,
         }
     }
@@ -81,6 +86,23 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
             shown(&state),
             shown(expected)
         );
+        assert_eq!(
+            digest(machine),
+            self.digest(position),
+            "{who} has the state after {position} entries, and a different digest"
+        );
+    }
+
+    pub(super) fn digest(&self, position: usize) -> Option<u128> {
+        *self
+            .digests
+            .get(position)
+            .expect("a digest at each position")
+    }
+
+    /// Whether the entry before `position` has changed the state.
+    pub(super) fn has_changed(&self, position: usize) -> bool {
+        self.states.get(position - 1) != self.states.get(position)
     }
 
     /// Applies one batch, and checks the responses.
@@ -127,6 +149,11 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
         );
         (machine, position)
     }
+}
+
+fn digest(machine: &mut impl StateMachine) -> Option<u128> {
+    let view = machine.digest_view().expect("digest_view")?;
+    Some(view.compute().expect("the digest is computed"))
 }
 
 pub(super) fn written(view: SnapshotView) -> Vec<u8> {

@@ -12,6 +12,7 @@ use raft_conformance::TestedMachine;
 use raft_conformance::state_machine::*;
 use raft_core::sessions::Sessions;
 use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::DigestView;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
 use raft_core::{
     EntryMeta, SnapshotView, StateMachineError, TypedAdapter, TypedStateMachine, codec,
@@ -29,6 +30,9 @@ enum Bug {
     RestoreKeepsLaterNumbers,
     RestoreKeepsTheSnapshotsRecords,
     ViewIsNotFrozen,
+    DigestIsNotFrozen,
+    DigestHasTheFileName,
+    DigestForgetsNumbers,
     KeepsEndedSessions,
     WritesRecordsWhenClosed,
     WritesSessionsWhenClosed,
@@ -113,6 +117,22 @@ impl DurableStateMachine for List {
             }
             Ok(out.write_all(&codec::encode("list", &frozen).unwrap())?)
         }))
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, DurableError> {
+        let bug = self.bug;
+        let mut numbers = self.contents().0;
+        let live = Arc::clone(&self.contents);
+        let file = self.file.display().to_string();
+        Ok(Some(DigestView::new(move |hasher| {
+            match bug {
+                Bug::DigestIsNotFrozen => numbers.clone_from(&live.lock().unwrap().0),
+                Bug::DigestHasTheFileName => hasher.add(&[file.as_bytes()])?,
+                Bug::DigestForgetsNumbers => numbers.truncate(9),
+                _ => {}
+            }
+            hasher.add(&[&codec::encode("list", &numbers).unwrap()])
+        })))
     }
 
     fn restore(
@@ -258,6 +278,22 @@ fn a_view_that_changes_is_caught() {
     catches(
         || property(&Bug::ViewIsNotFrozen),
         "a view that was written late",
+    );
+}
+
+#[test]
+fn a_digest_that_is_not_that_of_the_state_is_caught() {
+    catches(
+        || equal_commands_have_equal_effects_in_any_batches(&Bug::DigestHasTheFileName),
+        "a different digest",
+    );
+    catches(
+        || a_digest_changes_with_the_state(&Bug::DigestForgetsNumbers),
+        "entry 9 changes the state",
+    );
+    catches(
+        || a_digest_stays_frozen_while_the_machine_continues(&Bug::DigestIsNotFrozen),
+        "computed late",
     );
 }
 
