@@ -51,6 +51,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Node {{ $labels.member }} is {{ $value }} entries behind.
+      - alert: RaftStatesDiffer
+        expr: >-
+          raft_member_fault{fault=~"diverged|disputed"} == 1
+          or raft_host_member_faults{fault=~"diverged|disputed"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The state of node {{ $labels.member }} of {{ $labels.job }} is {{ $labels.fault }}. Run raftctl status.
       - alert: RaftDiskIsFull
         expr: raft_disk_is_full == 1
         labels: { severity: critical }
@@ -155,7 +162,7 @@ groups:
         annotations:
           summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups that lose their quorum if one more voter fails.
       - alert: RaftHostIsUnreliable
-        expr: sum by (job, member, fault) (raft_host_member_faults > 0)
+        expr: sum by (job, member, fault) (raft_host_member_faults{fault!~"diverged|disputed"} > 0)
         for: 10m
         labels: { severity: warning }
         annotations:

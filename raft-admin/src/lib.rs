@@ -23,7 +23,7 @@
 //! ```
 //!
 //! A service that has a command line of its own gets the commands for stopped nodes by [`OfflineCommand`], which is
-//! a [`clap::Subcommand`], and the others by `OnlineCommand`, `HostCommand`, `CanStop`, `Wait` and `DebugBundle`:
+//! a [`clap::Subcommand`], and the others by `OnlineCommand`, `HostCommand`, `CanStop`, `Wait`, `Verify` and `DebugBundle`:
 //!
 //! ```
 //! use clap::Parser;

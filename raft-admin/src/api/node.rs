@@ -104,7 +104,8 @@ pub struct MemberReport {
 pub struct ProgressReport {
     /// The last entry through which the member's durable log equals the leader's.
     pub matched: u64,
-    /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`.
+    /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. While a verification has a finding
+    /// against its state, `diverged` or `disputed` instead.
     pub state: String,
     /// The time since the leader last heard it.
     pub last_contact: u64,
@@ -164,11 +165,25 @@ impl NodeReport {
 
     /// Makes the report of a node with this status.
     pub fn of(status: &Status) -> Self {
-        Self {
+        let mut report = Self {
             disk_free: status.disk_free,
             latencies: status.latencies.clone(),
             ..Self::of_core(status.identity, &status.raft)
+        };
+        // The released types have no room for a field.
+        for member in &mut report.members {
+            let id = NodeId::new(member.id);
+            match &mut member.progress {
+                Some(progress) if status.diverged.contains(&id) => {
+                    progress.state = "diverged".into();
+                }
+                Some(progress) if status.disputed.contains(&id) => {
+                    progress.state = "disputed".into();
+                }
+                Some(_) | None => {}
+            }
         }
+        report
     }
 
     /// The part of the report that the consensus core knows.

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 use raft_admin::OfflineCommand;
-use raft_admin::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Wait};
+use raft_admin::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Verify, Wait};
 use raft_admin::terminal::complain;
 
 /// Tools for the nodes of a service that is built on raft-core.
@@ -29,10 +29,11 @@ Commands for running nodes ask the admin API of any of them, and find the leader
   raftctl drain 3                     before you stop the machine of node 3
   raftctl can-stop 3                  succeeds if the group keeps its quorum without node 3
   raftctl wait --within 5m            succeeds as soon as the group is healthy
+  raftctl verify                      succeeds if all members have the same state
   raftctl debug bundle.json           everything for a bug report, without secrets
   raftctl events --follow             elections, changes and faults, as they happen
 
-On hosts with many groups, status, drain, can-stop, wait and replace apply to whole hosts:
+On hosts with many groups, status, drain, can-stop, wait, verify and replace apply to whole hosts:
 
   raftctl groups --state leaderless   list groups
   raftctl status --group 7            any command for one group
@@ -51,6 +52,7 @@ enum Command {
     Host(HostCommand),
     CanStop(CanStop),
     Wait(Wait),
+    Verify(Verify),
     Debug(DebugBundle),
     #[command(flatten)]
     Offline(OfflineCommand),
@@ -67,6 +69,7 @@ fn main() -> ExitCode {
         Command::Host(command) => command.run(),
         Command::CanStop(command) => command.run(),
         Command::Wait(command) => command.run(),
+        Command::Verify(command) => command.run(),
         Command::Debug(command) => command.run(),
         Command::Offline(command) => command.run(|_| None),
         Command::Completions { shell } => {

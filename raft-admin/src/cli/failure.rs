@@ -2,7 +2,10 @@
 
 use std::error::Error;
 use std::fmt::{self, Write as _};
+use std::path::PathBuf;
 use std::process::ExitCode;
+
+use raft_core::internal::corrupt_paths;
 
 /// The reason why a program failed, with the remedy.
 #[derive(thiserror::Error)]
@@ -10,6 +13,7 @@ use std::process::ExitCode;
 pub struct Failure {
     text: String,
     code: u8,
+    corrupt_paths: Option<Vec<PathBuf>>,
 }
 
 /// Turns an error into a [`Failure`] that names the attempted action.
@@ -25,13 +29,20 @@ impl Failure {
     /// A failure with this text.
     pub fn new(text: impl Into<String>) -> Self {
         let text = text.into();
-        Self { text, code: 1 }
+        Self {
+            text,
+            code: 1,
+            corrupt_paths: None,
+        }
     }
 
     /// A mistake in the command line that its parser cannot find.
     #[cfg(feature = "client")]
     pub(crate) fn of_usage(text: String) -> Self {
-        Self { text, code: 2 }
+        Self {
+            code: 2,
+            ..Self::new(text)
+        }
     }
 
     /// The exit code for a program that ends with this failure: 2 for an invalid command line, otherwise 1.
@@ -51,12 +62,25 @@ impl Failure {
             }
             cause = error.source();
         }
-        Self::new(text)
+        Self {
+            corrupt_paths: corrupt_paths(error).map(<[_]>::to_vec),
+            ..Self::new(text)
+        }
+    }
+
+    /// The files of a state machine, if this failure was made from its report of a
+    /// [corrupt state](raft_core::StateMachineError::corrupt).
+    pub fn corrupt_paths(&self) -> Option<&[PathBuf]> {
+        self.corrupt_paths.as_deref()
     }
 
     /// The part of [`OrFail::or_fail`] that need not be compiled for each call.
     fn of_attempt(attempt: &str, error: &dyn Error) -> Self {
-        Self::new(format!("{attempt}: {}", Self::of(error)))
+        let cause = Self::of(error);
+        Self {
+            text: format!("{attempt}: {cause}"),
+            ..cause
+        }
     }
 }
 
@@ -76,6 +100,16 @@ impl<T, E: Error> OrFail<T> for Result<T, E> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_keeps_the_paths_of_a_corrupt_state() {
+        let cause = raft_core::StateMachineError::corrupt("page 7 is empty", ["state.db"]);
+        let failure = Err::<(), _>(cause).or_fail(String::new).unwrap_err();
+        assert_eq!(
+            failure.corrupt_paths().unwrap(),
+            [PathBuf::from("state.db")]
+        );
+    }
 
     #[test]
     fn a_failure_names_the_attempt_and_every_cause_once() {

@@ -102,6 +102,13 @@ fn trouble_of(
             &format!("start it, or replace it (raftctl replace {id} NEW ADDRESS{group_flag})")
         }
         Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id}{group_flag})"),
+        Fault::Diverged => {
+            let remedy = start_afresh(view?, "stop it, move its data aside, and start it");
+            return Some(format!("node {id} {fault}: {remedy}"));
+        }
+        Fault::Disputed => &format!(
+            "make the state machine deterministic, restore a backup of the best member, and run `raftctl verify{group_flag}`"
+        ),
         // The group needs a learner only as a spare.
         _ if !member.voter => return None,
         Fault::GivenUp | Fault::DiskFull | Fault::DiskStalled | Fault::Repairing => return None,

@@ -118,6 +118,8 @@ fn evidence_of(
     evidence.is_identified = progress.incarnation.is_some();
     evidence.lag = leader.last.saturating_sub(progress.matched);
     evidence.must_catch_up = progress.state == "snapshot";
+    evidence.has_diverged = progress.state == "diverged";
+    evidence.is_disputed = progress.state == "disputed";
     evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
     let heard = progress.incarnation.zip(report);
     evidence.has_new_disk = heard.is_some_and(|(heard, report)| heard != report.incarnation);

@@ -191,6 +191,8 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         Obstructed(obstacle) => ("obstructed", obstacle.to_string()),
         SnapshotTaken(meta) => ("snapshot_taken", meta.to_string()),
         BackupRestored { at } => ("backup_restored", format!("by entry {at}")),
+        NodeEvent::Verified(found) if found.has_mismatch() => ("states_differ", found.to_string()),
+        NodeEvent::Verified(found) => ("verified", found.to_string()),
         SnapshotFailed { detail } => ("snapshot_failed", detail.clone()),
         SnapshotReceived { from, meta } => {
             ("snapshot_received", format!("{meta} from node {from}"))

@@ -18,6 +18,7 @@
 //! | `POST /found` | bootstraps a group of which this node is the only member | operate |
 //! | `POST /transfer` | transfers the leadership by a [`TransferRequest`] | operate |
 //! | `POST /snapshot` | takes a snapshot | operate |
+//! | `POST /verify` | compares the members' states: [`Verification`](raft_core::node::Verification) | operate |
 //! | `GET /backup` | a backup of the state, to be stored in a file | operate |
 //! | `POST /restore` | replaces the state of the group with such a backup | operate |
 //! | `GET /settings` | [`SettingsReport`]: the settings of this node, and which of them may change while it runs | read |

@@ -31,4 +31,5 @@ mod raftctl;
 mod salvage;
 mod scheduled_backups;
 mod usage;
+mod verification;
 mod watching;

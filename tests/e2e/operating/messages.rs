@@ -92,6 +92,10 @@ fn troubles() -> Vec<String> {
         progress(it, 2).state = "probe".into();
         progress(it, 3).last_contact = 9_000;
     });
+    let differing = node(1, |it| {
+        progress(it, 1).state = "diverged".into();
+        progress(it, 2).state = "disputed".into();
+    });
     let silent = NodeView {
         id: 3,
         url: Some("http://127.0.0.1:8003/raft".into()),
@@ -108,6 +112,7 @@ fn troubles() -> Vec<String> {
         vec![rejects_files],
         vec![sick],
         vec![ahead],
+        vec![differing],
         vec![leader(), node(2, |it| it.incarnation = 8), silent],
         vec![leader(), node(2, |it| it.superseded_by = Some(9))],
         vec![leader(), node(8, |_| {})],

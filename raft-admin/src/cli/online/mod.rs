@@ -10,6 +10,7 @@ mod flags;
 mod hosts;
 mod settings;
 mod status;
+mod verify;
 mod wait;
 
 pub use client::{AdminClient, ClientProof};
@@ -17,4 +18,5 @@ pub use commands::OnlineCommand;
 pub use debug::DebugBundle;
 pub use hosts::HostCommand;
 pub use settings::NewSetting;
+pub use verify::Verify;
 pub use wait::{CanStop, Wait};

@@ -13,6 +13,7 @@ mod parameters;
 mod probes;
 mod reports;
 mod to_replica;
+mod verify;
 
 use std::sync::Arc;
 
@@ -94,6 +95,7 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
     let retried = Router::new()
         .route("/members", post(changes::members))
         .route("/transfer", post(changes::transfer))
+        .route("/verify", post(verify::verify))
         .route_layer(to_leader())
         .route("/backup", get(backup::backup))
         .route_layer(from_fn(forward::retry));

@@ -9,7 +9,7 @@ use raft_core::node::{ReadError, ReadMode};
 use tokio::time::timeout;
 
 use crate::api::{NodeReport, Problem};
-use crate::health::{has_vote, readiness};
+use crate::health::{Fault, has_vote, readiness};
 use crate::server::state::{Addressed, Shared};
 
 pub(super) type Answer = (StatusCode, String);
@@ -52,6 +52,9 @@ fn without_reason(mut problem: Problem) -> Problem {
 async fn check(api: &Shared) -> Result<(), String> {
     let status = api.node.status().await;
     let status = status.map_err(|_| HAS_STOPPED)?;
+    if status.diverged.contains(&api.node.id()) {
+        return Err(format!("this node {}", Fault::Diverged));
+    }
     let report = NodeReport::of(&status);
     let epoch = api.epochs.newest(&report);
     readiness(&report, has_vote(&status.raft), epoch)

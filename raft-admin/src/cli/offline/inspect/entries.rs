@@ -5,6 +5,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::LogIndex;
+use raft_core::internal::is_of_verification;
 use raft_core::sessions::machine_command;
 use raft_core::store::ReadOnlyStores;
 use serde::Serialize;
@@ -103,6 +104,7 @@ fn line(entry: &Entry, describe: DescribeCommand) -> Line {
         Payload::Blank => ("blank", String::new()),
         Payload::Membership { membership, .. } => ("membership", membership.to_string()),
         Payload::Command(bytes) => ("command", told(bytes, describe)),
+        _ if is_of_verification(entry) => ("verification", "a comparison of the states".to_owned()),
         Payload::Restoration { .. } => ("restoration", "a part of a backup".to_owned()),
         _ => ("unknown", "of a later version".to_owned()),
     };

@@ -1,0 +1,55 @@
+//! Compares the states of the members of one group, or of every group on hosts.
+
+use clap::Args;
+use raft_core::node::Verification;
+
+use super::client::{AdminClient, block_on};
+use super::flags::ExtraFlags;
+use super::hosts;
+use crate::cli::failure::Failure;
+
+/// Compare the states of all members at one log index. Fails unless all are known to be equal. On hosts, without
+/// --group: in every group.
+///
+/// Each member reads its whole state. One that differs from the majority then gives no backups or snapshots, and hands
+/// the leadership over.
+#[derive(Clone, Debug, Args)]
+#[command(arg = ExtraFlags::of_group())]
+pub struct Verify {
+    /// The nodes to ask.
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+impl Verify {
+    /// Carries out the command.
+    ///
+    /// # Errors
+    /// [`Failure`] if a member differs or was not compared, with its id.
+    pub fn run(&self) -> Result<(), Failure> {
+        block_on(|| self.verify())?
+    }
+
+    async fn verify(&self) -> Result<(), Failure> {
+        let session = self.client.open().await?;
+        let route = match session.within() {
+            // The result has to arrive before this command gives up.
+            Some(within) => format!("/verify?within={}ms", within.as_millis() * 9 / 10),
+            None => "/verify".to_owned(),
+        };
+        if session.is_for_hosts().await {
+            return hosts::verify(&session, &route).await;
+        }
+        let found: Verification = session.command(&route, &()).await?;
+        if found.is_unanimous() || session.is_for_program() {
+            session.tell(&found, &found)?;
+        }
+        if found.is_unanimous() {
+            return Ok(());
+        }
+        Err(Failure::new(match found.has_mismatch() {
+            true => format!("the states differ: {found}. `status` shows the remedy"),
+            false => format!("the verification is incomplete: {found}"),
+        }))
+    }
+}

@@ -1,0 +1,27 @@
+//! Compares the states of the members.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::http::Uri;
+use raft_core::node::{ProposeError, Verification};
+use raft_core::units::HumanDuration;
+
+use super::parameters::value;
+use crate::api::Problem;
+use crate::server::state::Api;
+
+/// The time that the members have for their digests, unless the request names one.
+const WITHIN: Duration = Duration::from_secs(10 * 60);
+
+pub(super) async fn verify(api: Api, uri: Uri) -> Result<Json<Verification>, Problem> {
+    let within = value(&uri, "within", "a duration, such as 30s")?;
+    let within = within.map_or(WITHIN, |HumanDuration(within)| within);
+    let verified = api.node.verify(within).await;
+    verified.map(Json).map_err(|error| match error {
+        ProposeError::NotLeader { leader } => Problem::not_leader(leader, &error),
+        ProposeError::Stopped { reason, .. } => reason.into(),
+        // A verification changes no state, so it can be repeated whatever its outcome.
+        _ => Problem::unavailable(&error),
+    })
+}

@@ -1,0 +1,74 @@
+//! `raftctl verify`, and its findings in the health verdict.
+
+use raft_admin::http::HttpClient;
+use raft_admin::server::Access;
+use raft_test_support::{cluster_test, is_hosted, succeeds};
+
+use crate::common::{fetch, output_of, raftctl, said, says, until};
+use crate::group::{Group, route};
+
+const EQUAL: &str = "all members have the same state";
+
+async fn serves(url: String, words: &str) {
+    let client = HttpClient::new();
+    until(
+        async || fetch(&client, &url).await,
+        |(_, text)| text.contains(words),
+    )
+    .await;
+}
+
+/// Waits for the metric on which the alert relies.
+async fn has_fault(group: &Group, member: u64, fault: &str) {
+    let series = format!("member=\"{member}\",fault=\"{fault}\"}} 1");
+    serves(format!("{}/metrics", group.urls[0]), &series).await;
+}
+
+async fn verified() -> Group {
+    let group = Group::start(3, 0, &Access::Loopback).await;
+    until(
+        async || group.raftctl("verify --within 5s").await,
+        |it| said(it).contains(EQUAL),
+    )
+    .await;
+    group
+}
+
+#[cluster_test]
+async fn a_diverged_member_is_named_everywhere_until_it_agrees_again() {
+    let group = verified().await;
+    group.machines[&3].set_state(b"different");
+    group.fails("verify", "node 3 has diverged").await;
+    group
+        .fails("verify --json", r#""agreement": "diverged""#)
+        .await;
+    group
+        .done("status", "node 3 has a state that has diverged")
+        .await;
+    group.fails("can-stop 2", "diverged").await;
+    has_fault(&group, 3, "diverged").await;
+    serves(route(&group.urls[2], "/readyz"), "diverged").await;
+    serves(route(&group.urls[2], "/backup"), "gives no backups").await;
+    if is_hosted() {
+        let mut of_all_groups = raftctl("verify");
+        of_all_groups.env("RAFT_NODES", &group.urls[1]);
+        says(&output_of(of_all_groups).await, 1, "node 3 has diverged");
+    }
+
+    succeeds(group.node(1).propose("the same")).await;
+    group.done("verify", EQUAL).await;
+    group.done("wait", "healthy").await;
+}
+
+#[cluster_test]
+async fn disputed_members_are_faults_and_stay_ready() {
+    let group = verified().await;
+    group.machines[&2].set_state(b"two");
+    group.machines[&3].set_state(b"three");
+    group.fails("verify", "the states differ").await;
+    group.done("status", "no majority confirms").await;
+    for (member, url) in (1..).zip(&group.urls) {
+        has_fault(&group, member, "disputed").await;
+        serves(route(url, "/readyz"), "ready").await;
+    }
+}
