@@ -54,6 +54,7 @@
 mod app;
 mod cli;
 pub mod config;
+mod digest;
 mod durable;
 mod host;
 pub mod logging;

@@ -7,18 +7,19 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Wea
 use raft_admin::server::Problem;
 use raft_core::node::{Outcome, ProposeError, ReadMode, ReadPoint};
 use raft_core::sessions::SessionError;
-use raft_core::state_machine::RestoreCheck;
+use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::digest::digest_of;
 use crate::replica::{Replica, decode, encode, unless_too_new};
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
 ///
 /// Snapshots and backups hold the state as MessagePack with the names of fields, so a field that you add later needs
 /// `#[serde(default)]`. The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types. Commands
-/// wait while a snapshot is encoded.
+/// wait while a snapshot is encoded, and while the state is hashed for a [verification](raft_core::Node::verify).
 ///
 /// For a large state, or one on disk, implement [`DurableStateMachine`](raft_core::DurableStateMachine) and use
 /// [`App::durable`](crate::App::durable).
@@ -49,6 +50,15 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
     /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly.
     const JSON_SNAPSHOTS: bool = false;
+
+    /// The [version](DigestView::version) of the state's digest. Raise it if a new program serializes the same state
+    /// differently, and has no new command version. A new field of a struct that is zero, empty or `None` needs neither,
+    /// unless the struct uses `#[serde(flatten)]`.
+    const DIGEST_VERSION: u32 = 0;
+
+    /// Whether the digest ignores the order in every `Vec`, `VecDeque` and slice, as it does in maps and sets. Set it if
+    /// equal states can differ in that order, for instance because `#[serde(into)]` fills a `Vec` from a `HashMap`.
+    const DIGEST_IGNORES_ORDER: bool = false;
 
     /// Applies one command. The result may depend only on the state and the arguments: use `at.time` instead of a
     /// clock, and do not iterate over a `HashMap`. If the command makes no sense, say so in the response.
@@ -144,6 +154,14 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
             rmp_serde::encode::write_named(&mut bytes, &*state).map_err(StateMachineError::new)?;
         }
         Ok(SnapshotView::of_bytes(bytes))
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        // The state cannot be cloned, so it is hashed here, on the machine's own thread.
+        let digest =
+            digest_of(&*self.read(), S::DIGEST_IGNORES_ORDER).map_err(StateMachineError::new)?;
+        let view = DigestView::new(move |hasher| hasher.add(&[&digest.to_le_bytes()]));
+        Ok(Some(view.version(S::DIGEST_VERSION)))
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
@@ -315,6 +333,16 @@ mod tests {
         let (mut machine, mut bytes) = (InMemory::new(State { value, added: None }), Vec::new());
         machine.snapshot().unwrap().write(&mut bytes).unwrap();
         bytes
+    }
+
+    #[test]
+    fn the_digest_follows_the_state() {
+        let digest = |value| {
+            let mut machine = InMemory::new(State::<u8> { value, added: None });
+            machine.digest_view().unwrap().unwrap().compute().unwrap()
+        };
+        assert_eq!(digest(1), digest(1));
+        assert_ne!(digest(1), digest(2));
     }
 
     #[test]

@@ -5,7 +5,8 @@ use std::io::Read;
 use bytes::Bytes;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
-    CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+    CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
+    StateMachineError,
 };
 
 use super::command::{Done, Effect};
@@ -50,6 +51,12 @@ impl StateMachine for KvMachine {
         Ok(SnapshotView::new(move |out| Ok(frozen.write(out)?)))
     }
 
+    /// Includes the version of each key, on which conditions depend.
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let frozen: KvState = self.state.read().clone();
+        Ok(Some(DigestView::new(move |hasher| frozen.add_to(hasher))))
+    }
+
     /// The leader rejects commands of a later program. Give each new command a new version.
     fn command_versions(&self) -> CommandVersions {
         CommandVersions::new(VERSION, |command| version_of(command))
@@ -74,5 +81,33 @@ impl StateMachine for KvMachine {
         let restored = KvState::read(meta.id(), from)?;
         self.state.restore(restored);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::id::{LogId, LogIndex, Term};
+
+    use super::*;
+
+    /// The digest of one key with this version, restored from a snapshot at the entry `applied`.
+    fn digest(applied: u64, version: u64) -> u128 {
+        let numbers = [1, version].map(u64::to_le_bytes);
+        let snapshot = [
+            SNAPSHOT_MAGIC,
+            numbers.as_flattened(),
+            b"\x01\0\0\0k\x01\0\0\0v",
+        ]
+        .concat();
+        let applied = LogId::new(Term::new(1), LogIndex::new(applied));
+        let (mut machine, state) = KvMachine::new();
+        state.restore(KvState::read(applied, &mut &*snapshot).unwrap());
+        machine.digest_view().unwrap().unwrap().compute().unwrap()
+    }
+
+    #[test]
+    fn the_digest_has_the_versions_of_keys_and_not_the_position() {
+        assert_eq!(digest(8, 5), digest(9, 5));
+        assert_ne!(digest(8, 5), digest(8, 6));
     }
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGua
 
 use bytes::Bytes;
 use raft_core::id::LogId;
+use raft_core::state_machine::{StateHasher, StateMachineError};
 use tokio::sync::watch;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -129,6 +130,13 @@ impl KvState {
             hash.update(value);
         }
         hash.digest128()
+    }
+
+    pub(super) fn add_to(&self, hasher: &mut StateHasher<'_>) -> Result<(), StateMachineError> {
+        for (key, Stored { value, changed_by }) in &self.entries {
+            hasher.add(&[key.as_bytes(), value, &changed_by.to_le_bytes()])?;
+        }
+        Ok(())
     }
 
     /// Writes the content: magic, number of keys (8 bytes), then for each key the index of its last change (8),

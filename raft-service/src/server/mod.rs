@@ -1,5 +1,6 @@
 //! Runs one node of a service, and serves its clients.
 
+mod corrupt_state;
 mod first_start;
 mod guard;
 mod host;

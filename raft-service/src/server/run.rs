@@ -1,6 +1,6 @@
 //! Starts a node from its configuration, and runs it until it is told to stop.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use raft_core::store::StoreError;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
+use super::corrupt_state::move_aside;
 use super::first_start::UnusedDirectory;
 use super::host;
 use super::known_addresses::difference;
@@ -95,6 +96,9 @@ impl<A: DeserializeOwned> Service<A> {
             match Box::pin(live).await? {
                 End::AsTold => return Ok(()),
                 End::Damage(reason) => rebuild(config, &reason).await?,
+                End::CorruptState { paths, reason } => {
+                    replace_state(&self.parts, config, &paths, &reason).await?;
+                }
                 End::LaterEpoch(later) => {
                     tracing::info!(
                         "node {} starts again, to join recovery epoch {later}",
@@ -148,7 +152,7 @@ impl<A: DeserializeOwned> Service<A> {
         let (credentials, listener) = bind(config).await?;
         let (replica, routes) = match self.start(open, file, epoch).await? {
             Ok(started) => started,
-            Err(damage) => return Ok(End::Damage(damage)),
+            Err(end) => return Ok(end),
         };
         let node = replica.node();
         // The configuration counts until the cluster has begun.
@@ -179,7 +183,10 @@ impl<A: DeserializeOwned> Service<A> {
         api.serve(listener, stop).await;
         if let Some(Err(reason)) = &ended {
             let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
-            return damage_or(parts, config, reason.is_damage(), stopped).map(End::Damage);
+            return match reason.corrupt_paths() {
+                Some(paths) => corrupt_state_or(config, paths, stopped),
+                None => damage_or(parts, config, reason.is_damage(), stopped),
+            };
         }
         tracing::info!("node {} stops", config.id);
         node.shutdown()
@@ -197,7 +204,7 @@ impl<A: DeserializeOwned> Service<A> {
         open: &OpenApp<A, App>,
         (config, settings): &(ServiceConfig, A),
         epoch: RecoveryEpoch,
-    ) -> Result<Result<(Replica, Router), String>, Failure> {
+    ) -> Result<Result<(Replica, Router), End>, Failure> {
         let parts = &self.parts;
         let founders = config.membership()?;
         config.backup.check().map_err(|error| Failure::of(&error))?;
@@ -216,7 +223,15 @@ impl<A: DeserializeOwned> Service<A> {
             },
         };
         let started = async {
-            let app = open(config, settings)?;
+            let app = match open(config, settings) {
+                Ok(app) => app,
+                Err(failure) => {
+                    return match failure.corrupt_paths().map(<[_]>::to_vec) {
+                        Some(paths) => corrupt_state_or(config, &paths, failure).map(Err),
+                        None => Err(failure),
+                    };
+                }
+            };
             let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
                 .session_meter(app.meter)
                 .cluster(ClusterId::from_name(&config.cluster))
@@ -234,7 +249,10 @@ impl<A: DeserializeOwned> Service<A> {
                     let failure = Failure::of(&error);
                     let failure =
                         Failure::new(format!("node {} cannot start: {failure}", config.id));
-                    damage_or(parts, config, error.is_damage(), failure).map(Err)
+                    match error.corrupt_paths() {
+                        Some(paths) => corrupt_state_or(config, paths, failure).map(Err),
+                        None => damage_or(parts, config, error.is_damage(), failure).map(Err),
+                    }
                 }
             }
         };
@@ -249,6 +267,11 @@ enum End {
     AsTold,
     /// Data was damaged, and the node is to repair itself.
     Damage(String),
+    /// The state machine's files are corrupt, and the node is to start without them.
+    CorruptState {
+        paths: Vec<PathBuf>,
+        reason: String,
+    },
     /// The node has no data, and its cluster has this recovery epoch.
     LaterEpoch(RecoveryEpoch),
 }
@@ -259,11 +282,44 @@ fn damage_or(
     config: &ServiceConfig,
     is_damage: bool,
     failure: Failure,
-) -> Result<String, Failure> {
+) -> Result<End, Failure> {
     match is_damage && parts.stores.is_none() && config.repairs_itself() {
-        true => Ok(failure.to_string()),
+        true => Ok(End::Damage(failure.to_string())),
         false => Err(failure),
     }
+}
+
+/// As [`damage_or`], if the corruption is in these files of the state machine.
+fn corrupt_state_or(
+    config: &ServiceConfig,
+    paths: &[PathBuf],
+    failure: Failure,
+) -> Result<End, Failure> {
+    match config.repairs_itself() {
+        true => Ok(End::CorruptState {
+            paths: paths.to_vec(),
+            reason: failure.to_string(),
+        }),
+        false => Err(failure),
+    }
+}
+
+async fn replace_state(
+    parts: &Parts,
+    config: &ServiceConfig,
+    paths: &[PathBuf],
+    reason: &str,
+) -> Result<(), Failure> {
+    tracing::warn!(
+        "node {} is being repaired, and moves its state aside: {reason}",
+        config.id
+    );
+    if parts.stores.is_none() {
+        // The next start reports any error.
+        drop(when_closed(|| config.raft.open_stores()).await);
+    }
+    move_aside(paths, &config.raft.directory)
+        .or_fail(|| format!("{reason}; node {} cannot be repaired", config.id))
 }
 
 async fn rebuild(config: &ServiceConfig, reason: &str) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! Whole servers in this process, with their files and their HTTP APIs.
 
+mod corrupt_state;
 mod like_a_lone_service;
 
 use std::fmt::Write as _;
