@@ -130,12 +130,13 @@ pub trait StateMachine: Send + 'static {
     /// checksum are checked. A check also protects against a backup without a kind, and against a state in a
     /// format that this program cannot read.
     ///
-    /// The check is used in two places. A backup that is restored into a running group is checked before
-    /// the log holds all of it; if the check fails, the restore is cancelled and the group continues. The
+    /// The check is used in two places. Every member of a running group checks its own copy of a backup, beside
+    /// [`StateMachine::apply`]; if one check fails, the restore is cancelled and the group continues. The
     /// initial state of a new group is checked before it is stored; if the check fails, the group is not
-    /// bootstrapped. Bytes that pass and still cannot be restored stop every member, or fail every start.
+    /// bootstrapped. Bytes that pass and still cannot be restored stop every member, or fail every start. So load them
+    /// as `restore` does, and drop the result.
     ///
-    /// Called when the node starts, and by the default of [`StateMachine::upgrade_first_format`].
+    /// Called when the node starts, for each restore, and by the default of [`StateMachine::upgrade_first_format`].
     fn restore_check(&self) -> Option<RestoreCheck> {
         None
     }
@@ -212,6 +213,8 @@ pub struct RestoreCheck {
     check: Arc<Check>,
     /// Reads the first bytes of a backup from a different log, and returns those that take their place.
     rewrite_head: RewriteHead,
+    /// Whether the machine is known to keep its state on disk, even while it has applied nothing.
+    pub(crate) is_on_disk: bool,
     /// Set if the machine has sessions. It travels here because every wrapper passes this check on.
     pub(crate) replay: Option<BeginReplay>,
     /// The machine's [`StateMachine::upgrade_first_format`], for a wrapper that is older than that method.
@@ -257,6 +260,7 @@ impl RestoreCheck {
         Self {
             check: Arc::new(check),
             rewrite_head: |_| Ok(Vec::new()),
+            is_on_disk: false,
             replay: None,
             upgrade_first_format: |command| command,
         }

@@ -6,13 +6,14 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::directory::StateDirectory;
 use super::files::{SYNC_BYTES, at, corrupt, sync_file};
 use super::manifest::{Listed, Manifest};
-use super::reader::Hold;
+use super::reader::{CheckpointReader, Hold};
 use crate::snapshot::ContentDigest;
 
 const HEAD: &str = "head";
@@ -122,6 +123,22 @@ impl Spool {
         self.unsynced_bytes = 0;
         let unsynced = std::mem::take(&mut self.unsynced);
         unsynced.iter().try_for_each(|path| sync_file(path))
+    }
+
+    /// Reads a complete spool as the stream of its backup, and verifies each file.
+    pub(crate) fn reader(&self) -> io::Result<Box<dyn Read + Send>> {
+        let (manifest, files, hold) = self.home.load(*self.hold)?;
+        // A spool shares no file with the state, so its corruption raises no doubt about that.
+        let doubt = Arc::default();
+        let reader = CheckpointReader::new(&self.head, manifest, files, hold, doubt);
+        Ok(Box::new(reader))
+    }
+
+    /// The size of the files that a database cannot share with the spool, in bytes.
+    pub(crate) fn mutable_bytes(&self) -> u64 {
+        let files = self.files.iter().map(|(listed, _)| listed);
+        let mutable = files.filter(|it| !self.home.is_immutable(&it.name));
+        mutable.map(|it| it.digest.content.size).sum()
     }
 
     /// The number of the checkpoint. It is not swept while a clone exists.

@@ -127,6 +127,17 @@ impl Raft {
         full.find(|node| leader.peers.get(node).is_some_and(has_heard))
     }
 
+    /// The index through which a snapshot of the last entry would let the log be purged.
+    pub(crate) fn purgeable_through(&self) -> LogIndex {
+        let config = &self.state.config;
+        let log = &self.state.log;
+        log.purge_end(
+            log.last().id.index,
+            config.trailing_entries,
+            config.trailing_bytes,
+        )
+    }
+
     /// The state of the core.
     pub fn status(&self) -> RaftStatus {
         let state = &self.state;

@@ -89,6 +89,17 @@ pub enum BackupRejection {
         /// The voter.
         member: NodeId,
     },
+    /// A member has failed to store its copy of the backup or to read it back, or has stopped during its trial.
+    #[error(
+        "node {member} failed to stage the backup: {reason}; check its log and its disk, and restore again"
+    )]
+    #[non_exhaustive]
+    NotStaged {
+        /// The member.
+        member: NodeId,
+        /// The cause, as human-readable text.
+        reason: String,
+    },
 }
 
 /// The part of a [`BackupDescription`] without kind, name and date. Keep it together with the backup's bytes,

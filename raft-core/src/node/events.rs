@@ -81,7 +81,8 @@ pub enum NodeEvent {
     Obstructed(Obstacle),
     /// A snapshot of this node's state machine is durable.
     SnapshotTaken(SnapshotMeta),
-    /// A [restored](crate::node::Node::restore_backup) backup has become the state.
+    /// A [restored](crate::node::Node::restore_backup) backup has become the state. A member does not report a restore
+    /// that was committed before it started, although it may replay it.
     BackupRestored {
         /// The entry that ended the restore.
         at: LogId,

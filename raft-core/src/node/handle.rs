@@ -74,8 +74,6 @@ pub(crate) struct Shared {
     pub(crate) command_versions: CommandVersions,
     /// Reads the size of the state machine's session tables.
     pub(crate) session_meter: Option<SessionMeter>,
-    /// Whether a backup is being restored through one of the handles.
-    pub(crate) restores: AtomicBool,
     /// Whether a backup of a checkpoint leaves the log while it is restored.
     pub(crate) spools_backups: bool,
     pub(crate) loan: Loan,

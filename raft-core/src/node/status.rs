@@ -38,6 +38,48 @@ pub struct Status {
     pub diverged: Vec<NodeId>,
     /// As [`Status::diverged`], for the members whose state is [disputed](super::Agreement::Disputed).
     pub disputed: Vec<NodeId>,
+    /// The [restore](super::Node::restore_backup) in which this node takes part. `None` if there is none.
+    pub restore: Option<RestoreStatus>,
+}
+
+/// The progress of a restore on one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreStatus {
+    /// The current step.
+    pub phase: RestorePhase,
+    /// The part of the backup that this node has, in bytes.
+    pub staged_bytes: u64,
+    /// The size of the backup, in bytes.
+    pub total_bytes: u64,
+    /// On the leader: the members whose trial it waits for.
+    pub awaited: Vec<NodeId>,
+}
+
+/// A step of a restore. A failure before the last one leaves the old state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RestorePhase {
+    /// The leader brings its log to the backup's index, or waits for a voter.
+    Preparing,
+    /// The members store the backup.
+    Staging,
+    /// The members show that it loads, and that their disks have room for it.
+    Trying,
+    /// The entry that replaces the state is in the log.
+    Switching,
+}
+
+impl RestorePhase {
+    /// The name in lower case, as in the admin API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Preparing => "preparing",
+            Self::Staging => "staging",
+            Self::Trying => "trying",
+            Self::Switching => "switching",
+        }
+    }
 }
 
 /// Counters since the node started.

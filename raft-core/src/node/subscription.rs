@@ -242,7 +242,7 @@ impl Drop for Cursor {
     /// Lets the node do the removals that have waited for this subscription.
     fn drop(&mut self) {
         self.hold.give_up();
-        self.node.send(Request::CallerLeft);
+        self.node.send(Request::Turn);
     }
 }
 

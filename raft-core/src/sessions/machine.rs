@@ -38,6 +38,7 @@ pub struct Sessions<M> {
 
 /// The way in which a machine keeps the table.
 struct Keeping<M> {
+    is_on_disk: bool,
     apply: Apply<M>,
     restore: Restore<M>,
     advance_to: fn(&mut M, LogId) -> Result<(), StateMachineError>,
@@ -54,6 +55,7 @@ impl<M: StateMachine> Sessions<M> {
             table: Table::default(),
             meter: SessionMeter::default(),
             keeping: Keeping {
+                is_on_disk: false,
                 apply: apply_in_memory,
                 restore: |machine, meta, from, _| machine.restore(meta, from),
                 advance_to: M::advance_to,
@@ -106,6 +108,7 @@ impl<M: DurableSessions> Sessions<M> {
             meter,
             machine,
             keeping: Keeping {
+                is_on_disk: true,
                 apply: apply_durably,
                 restore: restore_durably,
                 advance_to: advance_durably,
@@ -177,6 +180,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
                 None => Ok(()),
             }
         });
+        check.is_on_disk = self.keeping.is_on_disk;
         check.replay = Some(super::replay::begin);
         check.upgrade_first_format = upgrade_first_format;
         Some(check.rewriting_head(saved::without_client_sessions))

@@ -10,7 +10,7 @@ use raft_core::state_machine::{
 };
 
 use super::command::{Done, Effect};
-use super::state::{KvState, SNAPSHOT_MAGIC, SharedState};
+use super::state::{KvState, SharedState};
 use super::transaction::{VERSION, version_of};
 
 /// Applies commands to a [`SharedState`]. Wrap it in [`Sessions`](raft_core::sessions::Sessions), as the
@@ -62,13 +62,10 @@ impl StateMachine for KvMachine {
         CommandVersions::new(VERSION, |command| version_of(command))
     }
 
-    /// Older backups have no kind. Only the magic and the format are checked, as the beginning of a state
-    /// without keys, because a second copy of all keys may not fit into memory.
+    /// Loads the whole backup. Like a restore, that needs the memory for both states.
     fn restore_check(&self) -> Option<RestoreCheck> {
         Some(RestoreCheck::new(|meta, from| {
-            let no_keys = 0_u64.to_le_bytes();
-            let magic = from.take(SNAPSHOT_MAGIC.len() as u64);
-            KvState::read(meta.id(), &mut magic.chain(no_keys.as_slice()))?;
+            KvState::read(meta.id(), from)?;
             Ok(())
         }))
     }

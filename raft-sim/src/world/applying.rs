@@ -77,7 +77,7 @@ impl Cluster {
             (None, _) => self.judge_commands(id)?,
         }
         for replaced in &progress.replaced {
-            self.announce(Occasion::RestoredBackup(id, &replaced.meta, applied))?;
+            self.announce(Occasion::RestoredBackup(id, &replaced.meta))?;
         }
         Ok(())
     }
@@ -172,7 +172,7 @@ impl Todo {
                 Job::Apply(entries) => todo.entries.extend_from_slice(entries),
                 Job::End(entry) => todo.entries.push(entry.clone()),
                 Job::Restore(meta) => todo.restored = Some(meta.id()),
-                Job::TakeSnapshot | Job::SnapshotForPurge => {}
+                Job::PrepareTrial(_) | Job::TakeSnapshot | Job::SnapshotForPurge => {}
             }
         }
         todo

@@ -74,6 +74,9 @@ impl Cluster {
         let mut has_stepped = false;
         while let Some(replica) = self.replica_mut(id) {
             let event = replica.next_event();
+            if event.is_none() && replica.settle() {
+                continue;
+            }
             let outputs: Vec<Output> = iter::from_fn(|| replica.next_output()).collect();
             if event.is_none() {
                 replica.end_turn();
@@ -174,6 +177,14 @@ impl Cluster {
             }
             Output::Apply(job) => self.give_to_machine(id, job),
             Output::WriteSnapshot(frozen) => self.write_snapshot(id, process, *frozen)?,
+            Output::TryBackup(trial) => {
+                let after = 4 * self.latency();
+                let run = move |cluster: &mut Self| match cluster.is_running(id, process) {
+                    true => cluster.complete(id, Completion::Tried(trial.run())),
+                    false => Ok(()),
+                };
+                self.schedule(after, Happening::Action(Some(id), Box::new(run)));
+            }
             Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
             Output::RetainSnapshots { count, through } => {
                 if let Some(node) = self.nodes.get_mut(&id).filter(|it| it.raft().is_some()) {

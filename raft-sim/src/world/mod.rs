@@ -180,8 +180,8 @@ pub(crate) enum Occasion<'a> {
     Stored(NodeId, &'a Image),
     /// A node with a directory has given these bytes to a caller that has asked for a snapshot.
     BackupTaken(&'a Bytes),
-    /// A backup has become the node's state while it applied these entries.
-    RestoredBackup(NodeId, &'a SnapshotMeta, &'a [Entry]),
+    /// A backup has become the node's state.
+    RestoredBackup(NodeId, &'a SnapshotMeta),
     /// All nodes are down, and the group is about to be recovered or replaced by a new one.
     Disaster,
 }

@@ -61,7 +61,7 @@ impl Shell {
                     replica.propose(proposal, responder, conditions);
                 }
             }
-            Request::Restoration(part) => replica.restore_part(part),
+            Request::Restore(order) => replica.restore(*order),
             Request::Read(mode, reply) => replica.read(mode, reply),
             Request::StatusAfter(steps, within, reply) => {
                 replica.status_after(steps, within, reply);
@@ -88,7 +88,7 @@ impl Shell {
                 // Fails if the caller has gone.
                 let _ = reply.send(self.set_config(workers, replica, *config));
             }
-            Request::CallerLeft => {} // The rest of the turn does the work.
+            Request::Turn => {} // The rest of the turn does the work.
             // The core takes a request for an election as the permission to found a group of one.
             Request::Campaign if replica.raft().waits_to_be_founded() => {}
             Request::Campaign | Request::Found => replica.push_event(Event::CampaignRequested),

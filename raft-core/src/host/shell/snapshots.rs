@@ -12,6 +12,7 @@ use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::{Delivery, Frozen};
 use crate::node::workers::replay_start::ReplayStart;
 use crate::node::workers::snapshot_worker::SnapshotKeeper;
+use crate::node::workers::trial::Trial;
 use crate::node::{NodeEvent, StopReason};
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::state_machine::StateMachineError;
@@ -19,8 +20,10 @@ use crate::store::{SnapshotRead, SnapshotStore};
 use crate::transport::{Envelope, OutboundSnapshot, Transport};
 
 pub(super) enum SnapshotJob {
-    /// Write out a view, unless the store has an intact snapshot of the same entry.
-    Write(Box<Frozen>),
+    /// Write out a view, unless the store has an intact snapshot of the same entry. Leave `free_min` bytes of the disk.
+    Write { frozen: Box<Frozen>, free_min: u64 },
+    /// Show that a staged backup loads.
+    TryBackup(Box<Trial>),
     /// Compute the digest of a frozen state.
     Digest(Box<DigestJob>),
     /// Open the newest snapshot and give it to the transport.
@@ -45,12 +48,14 @@ impl Worker for SnapshotWorker {
         let snapshots = &self.snapshots;
         for job in jobs {
             match job {
-                SnapshotJob::Write(frozen) => {
-                    context.complete(Completion::of_snapshot(self.take(*frozen, context)));
+                SnapshotJob::Write { frozen, free_min } => {
+                    let taken = self.take(*frozen, free_min, context);
+                    context.complete(Completion::of_snapshot(taken));
                 }
                 SnapshotJob::Digest(job) => {
                     context.complete(Completion::Digested(job.perform(&shared.is_closed)));
                 }
+                SnapshotJob::TryBackup(trial) => context.complete(Completion::Tried(trial.run())),
                 SnapshotJob::Send(delivery) => self.send(delivery, context),
                 SnapshotJob::Retain { count, through } => {
                     if let Err(error) = snapshots.retain(count, through) {
@@ -71,8 +76,13 @@ impl SnapshotWorker {
         SnapshotKeeper::new(&self.snapshots, &context.shared.is_closed)
     }
 
-    fn take(&self, frozen: Frozen, context: &Context) -> Result<SnapshotMeta, StateMachineError> {
-        self.keeper(context).take(frozen, |detail| {
+    fn take(
+        &self,
+        frozen: Frozen,
+        free_min: u64,
+        context: &Context,
+    ) -> Result<SnapshotMeta, StateMachineError> {
+        self.keeper(context).leaving(free_min).take(frozen, |detail| {
         let (group, to) = (context.shared.identity.group, context.shared.identity.node);
         tracing::error!(
             %group,

@@ -126,7 +126,6 @@ impl Driver for Shell {
             published: Arc::clone(&replica.published),
             command_versions: parts.command_versions,
             session_meter: self.session_meter.clone(),
-            restores: AtomicBool::new(false),
             spools_backups: parts.applier.spools(),
             loan: Loan::new(Arc::clone(&parts.snapshots), parts.restore_check),
             proposals_failed: AtomicU64::new(0),
@@ -174,7 +173,11 @@ impl Driver for Shell {
                 workers.reads.push(ReadJob::Subscriber(read, through));
             }
             Output::Apply(job) => workers.jobs.push(job),
-            Output::WriteSnapshot(frozen) => self.post(workers, SnapshotJob::Write(frozen)),
+            Output::WriteSnapshot(frozen) => {
+                let free_min = replica.free_bytes_after_snapshot();
+                self.post(workers, SnapshotJob::Write { frozen, free_min });
+            }
+            Output::TryBackup(trial) => self.post(workers, SnapshotJob::TryBackup(trial)),
             Output::Digest(job) => self.post(workers, SnapshotJob::Digest(job)),
             Output::SendSnapshot(delivery) => self.post(workers, SnapshotJob::Send(delivery)),
             Output::RetainSnapshots { count, through } => {

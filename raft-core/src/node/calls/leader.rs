@@ -10,7 +10,8 @@ impl Node {
     /// Runs a task only while this node leads, and returns its output if it completes.
     ///
     /// Each time that this node becomes the leader, it first applies the entries of all earlier terms. Then `task` is
-    /// called with the term. Its future is dropped as soon as this node no longer leads that term, or stops.
+    /// called with the term. Its future is dropped as soon as this node no longer leads that term, or stops. It is also
+    /// dropped when a [backup](Node::restore_backup) has replaced the state, and `task` is called again, with the same term.
     ///
     /// A leader that is paused or cut off learns late that it was replaced, so for a moment two tasks may run. The term
     /// is the fencing token against that: every later leader has a greater one. Pass it to
@@ -33,7 +34,14 @@ impl Node {
                 self.status_after(steps).await?;
                 continue;
             };
-            if let Some(output) = self.during(term, task(term)).await {
+            let mut restored = self.shared.published.restored.subscribe();
+            restored.mark_unchanged();
+            let output = tokio::select! {
+                biased;
+                _ = restored.changed() => None,
+                output = self.during(term, task(term)) => output,
+            };
+            if let Some(output) = output {
                 return Ok(output);
             }
         }

@@ -62,10 +62,10 @@ impl Replica {
             }
             Effect::Refused { count, .. } => self.counters.proposals_refused += count as u64,
             Effect::Forwarded { count, .. } => self.counters.proposals_forwarded += count as u64,
+            Effect::ForwardResponded { responses } => self.hear_restore_notice(&responses),
             // These need only an answer to their callers.
             Effect::ForwardAnswered { .. }
             | Effect::ForwardLost { .. }
-            | Effect::ForwardResponded { .. }
             | Effect::ReadReady { .. }
             | Effect::ReadFailed { .. }
             | Effect::ChangeAnswered(_)
@@ -142,6 +142,8 @@ impl Replica {
     fn leadership_changed(&mut self, leadership: Leadership) {
         if leadership.role == RoleName::Leader {
             self.published.leader_heard.store(0, Ordering::Relaxed);
+            self.history_end
+                .get_or_insert(self.raft.term_and_commit().1);
             // While it caught up, an outdated address may have replaced its own, and no other member may be left to report it.
             self.state_own_address();
         }

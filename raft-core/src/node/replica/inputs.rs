@@ -1,12 +1,10 @@
 //! Turns the input from the transport and the workers into events of the core.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::Replica;
 use super::deferred::FollowUp;
-use super::output::Output;
-use crate::consensus::{Event, RoleName};
+use crate::consensus::Event;
 use crate::id::{LogId, NodeId, Term};
 use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
@@ -98,6 +96,13 @@ impl Replica {
         {
             return self.on_digest_message(&message, content);
         }
+        if self.history_end.is_none() {
+            self.history_end = match message.body {
+                Body::Append { commit, .. } => Some(commit),
+                Body::Heartbeat { commit, .. } => Some(commit.id.index),
+                _ => None,
+            };
+        }
         self.push_event(Event::Received(message));
     }
 
@@ -135,6 +140,7 @@ impl Replica {
                 self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
             }
             Completion::Digested(digested) => self.on_digested(digested),
+            Completion::Tried(tried) => self.on_tried(tried),
             Completion::StateWanted(delivery) => self.member_needs_state(delivery),
             Completion::SnapshotUnreadable { to, term, detail } => {
                 tracing::error!(group = %self.identity.group, %to, detail, "failed to read the snapshot to send");
@@ -174,19 +180,6 @@ impl Replica {
         self.push_event(Event::DiskSpaceChanged { is_full });
     }
 
-    /// Notes the disk space that an unfinished restore still needs. A leader checks its own before the end. If it
-    /// counted as full, it would give up the leadership, and the caller would not learn the reason. While the end is
-    /// applied, the space is really taken.
-    pub(super) fn claim_space(&mut self, bytes: u64) {
-        if bytes == 0 && self.published.restore_needs.load(Ordering::Relaxed) == 0 {
-            return;
-        }
-        self.published.restore_needs.store(bytes, Ordering::Relaxed);
-        let leads = self.raft.leadership().role == RoleName::Leader;
-        let is_counted = !leads && self.applied >= self.restore_end;
-        self.output(Output::ClaimSpace(if is_counted { bytes } else { 0 }));
-    }
-
     /// Handles the progress of the state machine: first answers callers, then tells the core, which may
     /// release reads.
     fn on_progress(&mut self, mut progress: Progress) {
@@ -195,7 +188,9 @@ impl Replica {
             (self.applied, self.pending.time) = (through.index, progress.time);
             self.publish_reads();
         }
-        self.claim_space(progress.restore_needs);
+        if progress.open_restore.is_some() || self.restoring.is_some() {
+            self.on_restore_progress(progress.open_restore.take());
+        }
         self.pending.progressed(&mut progress);
         if let Some(through) = progress.through {
             self.latency.applied(through.index, self.now);

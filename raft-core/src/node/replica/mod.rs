@@ -34,6 +34,8 @@ pub(crate) mod output;
 pub(crate) mod peers;
 pub(crate) mod published;
 mod requests;
+mod restore;
+mod restoring;
 mod silence;
 mod snapshots;
 mod stated_addresses;
@@ -53,6 +55,7 @@ use self::deferred::{FollowUp, Proposals, Reads, StatusWaiter};
 use self::output::Output;
 use self::peers::{Peers, peers_of};
 use self::published::{DELEGATED, Published, ReadView};
+use self::restore::Restoring;
 use self::silence::Silence;
 use self::stated_addresses::StatedAddresses;
 use super::error::{FoundError, StopReason};
@@ -61,7 +64,6 @@ use super::latency::LatencyMeter;
 use super::requests::PendingRequests;
 use super::requests::pending_snapshots::Snapshotting;
 use super::requests::retention::Retention;
-use super::requests::waiting_parts::WaitingParts;
 use super::results::ReadPoint;
 use super::status::Counters;
 use super::verification::Verifying;
@@ -88,7 +90,9 @@ pub struct Replica {
     proposals: Proposals,
     reads: Option<Box<Reads>>,
     pending: PendingRequests,
-    restoring: WaitingParts,
+    restoring: Option<Box<Restoring>>,
+    /// The commit index of the first leader that this replica has known since its start. Earlier entries are no news.
+    history_end: Option<LogIndex>,
     /// The last end of a restore that the machine was given, or zero.
     restore_end: LogIndex,
     /// The number of times that entries were to be removed from the log.
@@ -172,7 +176,8 @@ impl Replica {
             proposals: Proposals::default(),
             reads: None,
             pending,
-            restoring: WaitingParts::new(config),
+            restoring: None,
+            history_end: None,
             restore_end: LogIndex::ZERO,
             removals: 0,
             snapshotting: Snapshotting::new(newest_snapshot),
@@ -237,7 +242,7 @@ impl Replica {
     pub fn callers_deadline(&self) -> Option<Timestamp> {
         let deadlines = [
             self.pending.deadline(),
-            self.restoring.deadline(),
+            self.restoring.as_ref().and_then(|it| it.deadline()),
             self.status_waiters.iter().map(|it| it.deadline).min(),
         ];
         deadlines.into_iter().flatten().min()
@@ -304,8 +309,8 @@ impl Replica {
     }
 
     /// Begins work that has waited for the other inputs of the turn. Returns whether there was any.
-    pub(crate) fn settle(&mut self) -> bool {
-        self.propose_part()
+    pub fn settle(&mut self) -> bool {
+        (self.restoring.is_some() && self.advance_restore())
             || self.serve_subscribers()
             || (self.verifying.is_some() && self.continue_verification())
     }
@@ -349,7 +354,9 @@ impl Replica {
     pub fn finish(&mut self, reason: &StopReason) {
         self.stop_for(reason.clone());
         self.pending.fail_all(reason);
-        self.restoring.fail_all(reason);
+        if let Some(restoring) = self.restoring.take() {
+            restoring.fail(reason);
+        }
         self.snapshotting.fail_all(reason);
         // Its callers get the reason from their handles.
         self.verifying = None;

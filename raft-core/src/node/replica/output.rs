@@ -11,6 +11,7 @@ use crate::node::status::Status;
 use crate::node::verification::digesting::DigestJob;
 use crate::node::workers::jobs::{Delivery, Frozen, Job};
 use crate::node::workers::log_reader::{Fetch, LogRead};
+use crate::node::workers::trial::Trial;
 
 /// Each output may be performed at once. Those for the same worker must stay in order.
 #[derive(Debug)]
@@ -34,6 +35,8 @@ pub enum Output {
     WriteSnapshot(Box<Frozen>),
     /// Compute the digest of a frozen state.
     Digest(Box<DigestJob>),
+    /// Run the trial of a staged backup.
+    TryBackup(Box<Trial>),
     /// Send the newest snapshot to a member.
     SendSnapshot(Delivery),
     /// Remove old snapshots.

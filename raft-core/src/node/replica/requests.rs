@@ -16,10 +16,8 @@ use crate::node::error::{ChangeMembershipError, ProposeError, StopReason};
 use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
 use crate::node::requests::pending_proposals::Responder;
 use crate::node::requests::reply_queue::ReplySender;
-use crate::node::requests::request::RestorationPart;
 use crate::node::results::{ReadMode, ReadPoint, ReadResult};
 use crate::node::status::Status;
-use crate::restoration::Restoration;
 
 impl Replica {
     /// Adds a proposal to those that wait for [`Self::flush`].
@@ -89,34 +87,6 @@ impl Replica {
         }
     }
 
-    /// Keeps a part of a backup until there is room for it.
-    pub(crate) fn restore_part(&mut self, part: RestorationPart) {
-        self.restoring.push(part);
-    }
-
-    /// Proposes the next part of a backup that is being restored, if there is one and there is room for it.
-    /// Returns whether it did.
-    pub(super) fn propose_part(&mut self) -> bool {
-        let Some(part) = self.restoring.take_next(&self.raft, self.now) else {
-            return false;
-        };
-        let adds_state = matches!(
-            part.proposal.payload().as_restoration(),
-            Some(Restoration::Chunk { .. } | Restoration::End { .. })
-        );
-        if let Some(node) = self.raft.full_member().filter(|_| adds_state) {
-            part.responder.answer(Err(ProposeError::DiskFull { node }));
-            return true;
-        }
-        let conditions = Conditions {
-            expected_term: part.expected_term,
-            forward: false,
-        };
-        self.pending.proposals.propose(part.responder);
-        self.push_event(Event::Proposed(conditions, vec![part.proposal]));
-        true
-    }
-
     /// Answers at the end of the first turn by which the core has made more than this number of steps, or when
     /// `within` has passed. So the status shows all earlier proposals, on which a barrier relies.
     pub(crate) fn status_after(
@@ -165,6 +135,7 @@ impl Replica {
             diverged: self.suspects(true),
             disputed: self.suspects(false),
             disk_free: None,
+            restore: self.restore_status(),
         }
     }
 
@@ -230,7 +201,6 @@ impl Replica {
     /// Changes the settings. The caller has checked them.
     pub fn configure(&mut self, config: Config) {
         self.pending.set_patience(&config);
-        self.restoring.set_room(&config);
         self.stated_addresses.set_pause(config.election_timeout);
         self.silence.set_election_timeout(config.election_timeout);
         if config.verify_interval != self.raft.config().verify_interval {

@@ -34,6 +34,16 @@ impl Replica {
         self.restores > 0
     }
 
+    /// The disk space that the present snapshot must leave, in bytes. The reserve exists so that the log can still be purged
+    /// and a member be served. Such a snapshot leaves only a part of it, for the log.
+    pub(crate) fn free_bytes_after_snapshot(&self) -> u64 {
+        let reserve = self.raft.config().disk_reserve;
+        match self.snapshotting.is_needed_by_group() {
+            true => reserve / 8,
+            false => reserve,
+        }
+    }
+
     pub(super) fn core_asks_for_snapshot(&mut self) {
         if self.snapshotting.core_asks() {
             self.begin_snapshot(Job::SnapshotForPurge);
@@ -68,6 +78,11 @@ impl Replica {
 
     /// A view of the state was frozen, or there is no state yet.
     pub(super) fn on_frozen(&mut self, frozen: Option<Box<Frozen>>) {
+        if let Some(restoring) = &mut self.restoring
+            && frozen.as_ref().is_some_and(|it| it.1.is_placeholder())
+        {
+            restoring.note_placeholder();
+        }
         match frozen {
             Some(frozen) => self.output(Output::WriteSnapshot(frozen)),
             None => self.on_snapshot_ended(&Err(SnapshotError::NothingApplied)),
@@ -103,8 +118,11 @@ impl Replica {
     /// A backup has become the state, and a snapshot.
     pub(super) fn on_replaced(&mut self, replaced: Replaced) {
         let Replaced { meta, ends_delay } = replaced;
-        log!(self, info, %meta, "a backup has replaced the state");
-        self.publish(NodeEvent::BackupRestored { at: meta.id() });
+        self.published.restored.replace(());
+        if self.history_end.is_some_and(|end| end < meta.id().index) {
+            log!(self, info, %meta, "a backup has replaced the state");
+            self.publish(NodeEvent::BackupRestored { at: meta.id() });
+        }
         if ends_delay {
             self.on_snapshot_ended(&Ok(meta));
         } else {

@@ -9,8 +9,8 @@ pub(crate) mod pending_proposals;
 pub(crate) mod pending_snapshots;
 pub(crate) mod reply_queue;
 pub(crate) mod request;
+pub(crate) mod restore_order;
 pub(super) mod retention;
-pub(super) mod waiting_parts;
 
 use std::time::Duration;
 

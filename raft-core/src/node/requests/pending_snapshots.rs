@@ -59,6 +59,11 @@ impl Snapshotting {
         self.in_progress
     }
 
+    /// Whether the group needs the present snapshot: to purge the log, or for a member.
+    pub(crate) fn is_needed_by_group(&self) -> bool {
+        self.for_core || !self.deliveries.is_empty()
+    }
+
     /// A snapshot is in this node's store, taken here or received.
     pub(crate) fn stored(&mut self, meta: &SnapshotMeta) {
         let replaces = |newest: &SnapshotMeta| newest.id().index <= meta.id().index;

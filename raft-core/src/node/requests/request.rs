@@ -1,7 +1,7 @@
 //! The requests of handles to the event loop, and the limit on queued proposals.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -9,17 +9,17 @@ use tokio::sync::{mpsc, oneshot};
 use super::pending_changes::{ChangeResult, TransferResult};
 use super::pending_proposals::Responder;
 use super::reply_queue::ReplySender;
+use super::restore_order::RestoreOrder;
 use super::retention::Hold;
 use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Conditions, TransferTarget};
 use crate::entry::Proposal;
-use crate::id::Term;
 use crate::membership::Membership;
 use crate::node::check_config::SetConfigError;
 use crate::node::error::{
-    ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, SnapshotError, StopReason,
-    TransferLeadershipError,
+    ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
+    SnapshotError, StopReason, TransferLeadershipError,
 };
 use crate::node::results::{ReadMode, ReadResult};
 use crate::node::status::Status;
@@ -28,7 +28,6 @@ use crate::node::workers::log_reader::LogRead;
 use crate::node::workers::replay_start::ReplayStart;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachineError;
-use crate::time::Timestamp;
 
 /// Names one start of one replica in its host. So a late request or report never reaches a later start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,7 +44,7 @@ pub(crate) type Requests = mpsc::UnboundedSender<(ReplicaKey, Request)>;
 pub(crate) enum Request {
     Propose(Proposal, Responder, Conditions),
     ProposeMany(Vec<(Proposal, Responder)>, Conditions),
-    Restoration(RestorationPart),
+    Restore(Box<RestoreOrder>),
     Read(ReadMode, ReplySender<ReadResult>),
     /// Asks for the status after more than this number of steps, or after this time.
     StatusAfter(u64, Duration, oneshot::Sender<Box<Status>>),
@@ -62,47 +61,11 @@ pub(crate) enum Request {
     ReadLog(LogRead),
     StartReplay(ReplayStart),
     Bootstrap(Box<Membership>, oneshot::Sender<Result<(), FoundError>>),
-    /// Gives the replica a turn, in which it frees what it has kept for a caller. An idle replica of a host has no other.
-    CallerLeft,
+    /// Gives the replica a turn, in which it notices that a caller has left or answered. An idle replica of a host has no other.
+    Turn,
     Campaign,
     Found,
     Shutdown,
-}
-
-/// A part of a restoration that is to be appended.
-#[derive(Debug)]
-pub(crate) struct RestorationPart {
-    pub(crate) proposal: Proposal,
-    pub(crate) responder: Responder,
-    /// The term in which the restoration began.
-    pub(crate) expected_term: Option<Term>,
-    /// `None` for an abort, which outlasts the call.
-    pub(crate) cancellation: Option<Cancellation>,
-}
-
-/// Tells whether the call of a restore has ended. Clones share it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Cancellation(Arc<AtomicBool>);
-
-impl RestorationPart {
-    /// Whether the part must no longer be appended.
-    pub(super) fn is_expired(&self, now: Timestamp) -> bool {
-        self.responder.deadline.is_some_and(|due| due <= now)
-            || self
-                .cancellation
-                .as_ref()
-                .is_some_and(Cancellation::is_cancelled)
-    }
-}
-
-impl Cancellation {
-    pub(crate) fn cancel(&self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
-
-    pub(crate) fn is_cancelled(&self) -> bool {
-        self.0.load(Ordering::SeqCst)
-    }
 }
 
 impl ReplicaKey {
@@ -136,10 +99,11 @@ impl Request {
             Err(ProposeError::Stopped { reason, outcome })
         };
         match self {
-            Self::Propose(_, responder, _)
-            | Self::Restoration(RestorationPart { responder, .. }) => {
-                responder.answer(stopped());
-            }
+            Self::Propose(_, responder, _) => responder.answer(stopped()),
+            Self::Restore(order) => order.answer(Err(RestoreError::Stopped {
+                reason: reason.clone(),
+                outcome: Outcome::NeverApplied,
+            })),
             Self::ProposeMany(many, _) => {
                 for (_, responder) in many {
                     responder.answer(stopped());
@@ -168,7 +132,7 @@ impl Request {
             | Self::ReadLog(_)
             | Self::StartReplay(_)
             | Self::Bootstrap(..)
-            | Self::CallerLeft
+            | Self::Turn
             | Self::Campaign
             | Self::Found
             | Self::Shutdown => {}

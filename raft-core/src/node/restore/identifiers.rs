@@ -6,28 +6,13 @@
 //! enters the log, so members of every release apply it alike.
 
 use std::io::{self, Cursor, Read};
-use std::time::Duration;
 
-use tokio::sync::oneshot;
-
-use crate::consensus::Conditions;
-use crate::entry::{Payload, Proposal};
-use crate::id::{LogIndex, Term};
-use crate::node::handle::Node;
-use crate::node::requests::pending_proposals::Responder;
-use crate::node::requests::request::Request;
-use crate::node::results::ProposeResult;
-use crate::restoration::Restoration;
+use crate::id::LogIndex;
 use crate::snapshot::{Digesting, SnapshotMeta};
 use crate::state_machine::{RestoreCheck, StateMachineError};
-use crate::time::Timestamp;
 
 /// No log reaches this index, so the description of such a backup is corrupt.
 const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
-/// The time between two log lines about the progress of the padding.
-pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-/// The number of entries that are proposed together.
-const BATCH_MAX: u64 = 16_384;
 
 /// Rejects the last index of a backup if no log can have reached it.
 pub(super) fn check_index(index: LogIndex) -> Result<(), String> {
@@ -37,35 +22,6 @@ pub(super) fn check_index(index: LogIndex) -> Result<(), String> {
             "its description is corrupt: no log reaches index {index}"
         )),
     }
-}
-
-/// Proposes at most `count` entries that change nothing, and returns the receivers of their results.
-pub(super) fn pad(
-    node: &Node,
-    count: u64,
-    term: Term,
-    deadline: Option<Timestamp>,
-) -> Vec<oneshot::Receiver<ProposeResult>> {
-    // No restore begins at index zero. Unlike a blank entry, an abort has a response.
-    let begin = LogIndex::ZERO;
-    let filler = Proposal::new(Payload::restoration(&Restoration::Abort { begin }));
-    // Writes keep half of the room for unapplied entries.
-    let room = (node.config().unapplied_bytes_max / 2 / filler.len()).max(1) as u64;
-    let admitted =
-        (0..count.min(room).min(BATCH_MAX)).take_while(|_| node.shared.gate.enter(filler.len()));
-    let with_answer = |_| {
-        let (reply, answer) = oneshot::channel();
-        let reply = reply.into();
-        ((filler.clone(), Responder { reply, deadline }), answer)
-    };
-    let (batch, answers) = admitted.map(with_answer).unzip();
-    let conditions = Conditions {
-        expected_term: Some(term),
-        forward: false,
-    };
-    // If the node has stopped, the responders are dropped, which ends the wait for the answers.
-    node.send(Request::ProposeMany(batch, conditions));
-    answers
 }
 
 /// Replaces the first bytes of `data` as `check` requires, and adjusts size and checksum in `meta`. They fit the

@@ -11,7 +11,6 @@ use std::fmt;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use super::checking::{next_piece, take_all};
 use super::identifiers::check_index;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::hard_state::Identity;
@@ -19,12 +18,10 @@ use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::node::backup::BackupMeta;
 use crate::node::error::StartError;
+use crate::node::workers::checking::{PIECE_BYTES, next_piece, take_all};
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::state_machine::RestoreCheck;
 use crate::store::{LogStore, StoreError};
-
-/// The size of the pieces in which the data is read.
-const PIECE_BYTES: usize = 64 << 10;
 
 /// The bytes that a state machine has written, with their description.
 pub(crate) struct InitialState<'a> {

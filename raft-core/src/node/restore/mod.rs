@@ -2,47 +2,55 @@
 //!
 //! In a running group the backup is written to the log:
 //!
-//! 1. A thread pads the log beyond the backup's index (`identifiers.rs`). It reads the backup in pieces, and asks
-//!    the event loop to propose each (`restorer.rs`).
-//! 2. There the pieces wait until ordinary proposals leave enough room (`requests/waiting_parts.rs`).
-//! 3. When a member applies the end of the restoration, it turns the pieces in its own log into a snapshot,
-//!    and restores the state machine from it (`workers/replacing.rs`).
-//! 4. If the restore fails instead, or its caller leaves (`attempt.rs`), an entry aborts it (`abort.rs`).
+//! 1. The leader's replica pads the log beyond the backup's index (`identifiers.rs`), and proposes the backup in chunks
+//!    (`replica/restore/attempt.rs`). A thread reads them on demand (`reading.rs`).
+//! 2. The backup is then staged in each member's log. The leader asks the members (`replica/restore/poll.rs`) to show that
+//!    it loads and fits (`workers/trial.rs`).
+//! 3. The leader proposes the end. A member that applies it turns the chunks into a snapshot, and restores the state
+//!    machine from that (`workers/replacing.rs`).
+//! 4. If the restore fails before, or its caller leaves, an entry aborts it.
 //!
 //! The backup could also be sent as a snapshot, with one small entry that a member acknowledges only when it has
 //! the snapshot. But a member acknowledges entries in order, so every later write would wait until a majority has
 //! the whole backup. In pieces, it travels between the writes. The price is that the log holds the backup until
 //! the next snapshot, unless the state machine can take it out earlier (`workers/spooling.rs`).
 //!
-//! While the bytes are read, they are verified, and checked by the state machine if it has a check
-//! (`checking.rs`). The same is done with the initial state of a new group (`initial_state.rs`).
+//! The initial state of a new group passes the same check as a staged backup (`initial_state.rs`).
 
-mod abort;
-mod attempt;
-mod checking;
 mod identifiers;
 mod import;
 mod initial_state;
-mod restorer;
+mod reading;
 
 pub(crate) use initial_state::InitialState;
-
-pub use restorer::Restored;
 
 use std::io::Read;
 use std::thread;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
-use self::attempt::Attempt;
-use self::restorer::Restorer;
+use self::reading::BackupReader;
 use super::backup::{BackupDescription, BackupMeta, BackupRejection, check_space};
 use super::error::{Outcome, RestoreError};
 use super::handle::Node;
-use crate::consensus::RaftStatus;
+use super::requests::request::Request;
+use super::requests::restore_order::{RestoreOrder, RestoreResult, Restored};
 use crate::id::NodeId;
 use crate::time::Timestamp;
+
+/// A caller's wait for its restore. Dropping it cancels the restore.
+struct Call<'a> {
+    node: &'a Node,
+    answer: oneshot::Receiver<RestoreResult>,
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        self.answer.close();
+        self.node.send(Request::Turn);
+    }
+}
 
 impl Node {
     /// Replaces the state of the state machine, on every member, by a backup from [`Node::create_backup`].
@@ -54,11 +62,14 @@ impl Node {
     /// - its [kind](crate::state_machine::StateMachine::backup_kind), unless it is [for
     ///   any](BackupDescription::for_any_kind);
     /// - that every member knows its command version;
-    /// - the [free space](Node::check_restore_space) on this node's disk. The other members measure theirs when
-    ///   the restore has begun, and report a lack with their next heartbeats;
+    /// - the [free space](Node::check_restore_space) on this node's disk;
     /// - with placeholders, that [every voter](super::BackupRejection::VoterBehind) has the log;
-    /// - its size and checksum, and its bytes by the machine's
-    ///   [check](crate::state_machine::StateMachine::restore_check), if there is one.
+    /// - its size and checksum.
+    ///
+    /// Then each member checks its own disk space, reads its copy back, and passes it to the machine's
+    /// [check](crate::state_machine::StateMachine::restore_check), if there is one. If one of them objects, the old state
+    /// stays. The leader does not wait for a member that gives no answer for two election timeouts, because it is down or of a
+    /// release before 0.1.3. [`Status::restore`](super::Status::restore) shows the progress.
     ///
     /// The backup is written to the log like a command. So it is ordered with all commands, and takes
     /// effect at one entry, on every member or on none. Commands before that entry change the old state,
@@ -141,6 +152,7 @@ impl Node {
     /// the backup's size once if this node's machine has a
     /// [state directory](crate::state_machine::StateMachine::state_directory) and
     /// [may block](crate::state_machine::StateMachine::may_block), and otherwise twice: in the log and as a snapshot.
+    /// A machine on disk also needs room for its new state, which each member checks when it has the backup.
     ///
     /// # Errors
     /// [`BackupRejection::NoSpace`].
@@ -162,45 +174,32 @@ impl Node {
         data: Box<dyn Read + Send>,
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
-        let status = self.check_backup(&backup).await?;
-        let attempt = Attempt::begin(self)?;
-        let (reply, mut answer) = oneshot::channel();
-        let restorer = Restorer::new(self.clone(), attempt.clone(), backup, data, deadline);
-        // Fails if the caller has gone.
-        let run = move || drop(reply.send(restorer.run(&status)));
+        self.check_backup(&backup).await?;
+        let (source, demands) = mpsc::unbounded_channel();
+        let (reply, answer) = oneshot::channel();
+        let order = RestoreOrder::new(backup.snapshot.clone(), deadline, source, reply);
+        let node = self.clone();
+        let reader = BackupReader { node, backup, data };
         thread::Builder::new()
             .name(format!("raft-{}-restore", self.id()))
-            .spawn(run)
+            .spawn(move || reader.serve(demands))
             .map_err(|error| {
                 RestoreError::Data(format!("failed to start a thread to read it: {error}"))
             })?;
-        let gone = |_| {
-            Err(RestoreError::Data(
-                "the thread that read it has ended".into(),
-            ))
-        };
-        if let Some(deadline) = deadline {
-            let left = deadline.since(self.shared.clock.now());
-            let waited = tokio::select! {
-                biased;
-                outcome = &mut answer => return outcome.unwrap_or_else(gone),
-                // No core makes that many steps. The event loop is the timer, because the caller's executor may have none.
-                waited = self.status_within(u64::MAX, left) => waited,
-            };
-            if attempt.cancel_before_end() {
-                let outcome = Outcome::NeverApplied;
-                return Err(match waited {
-                    Ok(_) => RestoreError::TimedOut { end: None },
-                    Err(reason) => RestoreError::Stopped { reason, outcome },
-                });
-            }
+        let mut call = Call { node: self, answer };
+        self.send(Request::Restore(Box::new(order)));
+        match (&mut call.answer).await {
+            Ok(result) => result,
+            Err(_) => Err(RestoreError::Stopped {
+                reason: self.stopped().await,
+                outcome: Outcome::Unknown,
+            }),
         }
-        answer.await.unwrap_or_else(gone)
     }
 
     /// Checks cluster, kind and command version, before anything is written to the log. The core checks the
-    /// version again with the last entry, also for members that have not told theirs yet. Returns the node's status.
-    async fn check_backup(&self, backup: &BackupDescription) -> Result<RaftStatus, RestoreError> {
+    /// version again with the last entry, also for members that have not told theirs yet.
+    async fn check_backup(&self, backup: &BackupDescription) -> Result<(), RestoreError> {
         backup.meta().check(self.identity().cluster)?;
         let machine = &self.shared.command_versions;
         backup.check_machine(machine.kind(), machine.latest())?;
@@ -213,6 +212,6 @@ impl Node {
                 backup.check_version(Some(peer.id), known)?;
             }
         }
-        Ok(status.raft)
+        Ok(())
     }
 }

@@ -7,9 +7,10 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 
-use super::jobs::{Frozen, Job, Progress, Replaced};
+use super::jobs::{Frozen, Job, OpenRestore, Progress, Replaced};
 use super::replacing::make_snapshot;
 use super::spooling::Spooling;
+use super::trial::{SharedLog, Staged, Trial, TrialRequest};
 use crate::checkpoint::store::NodeSnapshots;
 use crate::checkpoint::stub::{Spooled, store_error};
 use crate::consensus::{Backup, Fault, Gathered, Gathering};
@@ -17,7 +18,7 @@ use crate::entry::{Entry, Payload};
 use crate::id::{ChainLink, LogId, LogIndex};
 use crate::membership::Membership;
 use crate::node::error::{StopReason, panic_message};
-use crate::restoration::Restoration;
+use crate::restoration::{Restoration, Unfinished};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::{
     CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
@@ -32,8 +33,12 @@ pub struct Applier {
     pub position: Position,
     pub(crate) snapshots: Arc<dyn SnapshotStore>,
     /// The log, from which the chunks of a backup are read.
-    pub(crate) log: Box<dyn LogReader>,
+    log: SharedLog,
     gathering: Gathering,
+    /// Whether the machine has a directory for checkpoints.
+    has_directory: bool,
+    /// The trial that one of the current jobs has requested.
+    trial: Option<Box<TrialRequest>>,
     /// Set if a backup that is a checkpoint is moved out of the log while it arrives.
     spools: Option<Arc<NodeSnapshots>>,
     spooling: Option<Box<Spooling>>,
@@ -111,8 +116,10 @@ impl Applier {
             machine,
             position,
             snapshots,
-            log,
+            log: SharedLog::new(log),
             gathering,
+            has_directory: false,
+            trial: None,
             spools: None,
             spooling: None,
             is_delayed: false,
@@ -137,7 +144,8 @@ impl Applier {
         snapshots: &Arc<NodeSnapshots>,
         resumed: Option<(Spooled, LogIndex)>,
     ) {
-        let spools = snapshots.has_directory() && self.may_block();
+        self.has_directory = snapshots.has_directory();
+        let spools = self.has_directory && self.may_block();
         self.spools = spools.then(|| Arc::clone(snapshots));
         let resume = |(it, last)| Box::new(Spooling::resume(Arc::clone(snapshots), &it, last));
         // If the machine is past the restore's end, the spool may have become a snapshot.
@@ -185,6 +193,7 @@ impl Applier {
                     progress.restored += 1;
                     self.freeze_delayed(&mut progress)?;
                 }
+                Job::PrepareTrial(request) => self.trial = Some(request),
                 Job::TakeSnapshot | Job::SnapshotForPurge => {
                     self.is_for_purge = matches!(job, Job::SnapshotForPurge);
                     self.is_delayed = true;
@@ -195,15 +204,49 @@ impl Applier {
         }
         self.flush(&mut progress)?;
         progress.time = self.position.time;
-        progress.restore_needs = self.restore_needs();
+        if let Some(restore) = self.gathering.open {
+            progress.open_restore = Some(Box::new(OpenRestore {
+                restore,
+                trial: self.prepare_trial(restore)?,
+                needed_bytes: self.restore_needs(restore),
+            }));
+        }
         Ok(progress)
     }
 
-    /// The rest of a checkpoint goes to its spool. Any other backup is completed in the log, and then copied.
-    fn restore_needs(&self) -> u64 {
-        let Some(restore) = self.gathering.open else {
-            return 0;
+    /// The trial of `restore`, if one was requested. Blocks only if the machine may.
+    fn prepare_trial(&mut self, restore: Unfinished) -> Result<Option<Box<Trial>>, StopReason> {
+        let Some(request) = self.trial.take().filter(|it| it.begin == restore.begin) else {
+            return Ok(None);
         };
+        let check = self.restore_check()?;
+        let is_on_disk = check.as_ref().is_some_and(|it| it.is_on_disk)
+            || self.call(|machine| Ok(machine.last_applied()))?.is_some();
+        // Besides the snapshot: a new database, which may pass through the journal of the old one.
+        let copies = match (self.has_directory, is_on_disk) {
+            (true, _) => 2,
+            (false, true) => 3,
+            (false, false) => 1,
+        };
+        let last = self.position.last.id.index;
+        let spooled = match &mut self.spooling {
+            Some(spooling) => spooling.staged(&mut self.log, last.next()),
+            None => Ok(None),
+        };
+        let in_log = || Staged {
+            data: self.log.chunks(restore, last),
+            switch_bytes: restore.expected.size.saturating_mul(copies),
+        };
+        Ok(Some(Box::new(Trial {
+            request: *request,
+            staged: spooled.map(|spooled| spooled.unwrap_or_else(in_log)),
+            check,
+            snapshots: Arc::clone(&self.snapshots),
+        })))
+    }
+
+    /// The rest of a checkpoint goes to its spool. Any other backup is completed in the log, and then copied.
+    fn restore_needs(&self, restore: Unfinished) -> u64 {
         let whole = restore.expected.size;
         let spooled = match &self.spooling {
             Some(spooling) => spooling.lacks(),
@@ -294,7 +337,7 @@ impl Applier {
         let Some(mut spooling) = self.spooling.take().or_else(|| spools.map(begin)) else {
             return Ok(());
         };
-        if let Err(error) = spooling.add(self.log.as_mut(), entry.index(), *offset, data) {
+        if let Err(error) = spooling.add(&mut self.log, entry.index(), *offset, data) {
             tracing::debug!(%error, "a chunk of the backup stays in the log for now");
         }
         if data.is_empty() && self.is_delayed && !spooling.has_no_placeholders {
@@ -350,7 +393,8 @@ impl Applier {
             let text = format!("entry {} comes before every membership", end.id());
             failed(StateMachineError::new(text))
         })?;
-        let (log, snapshots) = (self.log.as_mut(), self.snapshots.as_ref());
+        let log = &mut self.log;
+        let snapshots = self.snapshots.as_ref();
         let spooled = self.spooling.as_mut().map(|it| it.finish(log, &header));
         let made = spooled.and_then(Result::transpose);
         match made.unwrap_or_else(|| make_snapshot(log, snapshots, &header, backup, end.index())) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::jobs::{Delivery, Progress};
 use super::log_writer::Persisted;
+use super::trial::Tried;
 use crate::consensus::Reader;
 use crate::entry::Entry;
 use crate::id::{LogIndex, NodeId, Term};
@@ -32,6 +33,8 @@ pub enum Completion {
     SnapshotWritten(Result<SnapshotMeta, String>),
     /// The digest of a frozen state is computed, or has failed.
     Digested(Box<Digested>),
+    /// The trial of a staged backup has ended.
+    Tried(Tried),
     /// The snapshot that was to be sent is a placeholder, so a whole one has to be taken first.
     StateWanted(Delivery),
     /// A snapshot that was to be sent cannot be read, or does not exist.

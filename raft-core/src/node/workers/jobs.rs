@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 
+use super::trial::{Trial, TrialRequest};
 use crate::entry::{Entries, Entry};
 use crate::id::{LogId, LogIndex, Term};
 use crate::membership::Peer;
 use crate::node::verification::digesting::AppliedEntries;
-use crate::restoration::Restoration;
+use crate::restoration::{Restoration, Unfinished};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
 use crate::state_machine::SnapshotView;
 use crate::time::ClusterTime;
@@ -20,6 +21,8 @@ pub enum Job {
     End(Entry),
     /// Replace the machine's state by a snapshot.
     Restore(SnapshotMeta),
+    /// Prepare the trial of a backup whose chunks are all applied.
+    PrepareTrial(Box<TrialRequest>),
     /// Freeze the machine's state.
     TakeSnapshot,
     /// As `TakeSnapshot`, if a placeholder is enough.
@@ -43,10 +46,20 @@ pub struct Progress {
     pub replaced: Vec<Replaced>,
     /// Whether the requested snapshot has to wait for the end of a restoration.
     pub is_delayed: bool,
-    /// The disk space that an unfinished restore still needs on this node, in bytes.
-    pub restore_needs: u64,
     /// Set if entries of a verification were applied.
     pub verification: Option<Box<AppliedEntries>>,
+    /// The restore that has begun and not ended.
+    pub open_restore: Option<Box<OpenRestore>>,
+}
+
+/// A restore, as far as it is applied.
+#[derive(Debug)]
+pub struct OpenRestore {
+    pub(crate) restore: Unfinished,
+    /// The disk space that it still needs on this node, in bytes.
+    pub(crate) needed_bytes: u64,
+    /// Its trial, if one was requested.
+    pub(crate) trial: Option<Box<Trial>>,
 }
 
 impl Job {

@@ -2,6 +2,7 @@
 //! threads, and the simulator does it in simulated time.
 
 pub(crate) mod applier;
+pub(crate) mod checking;
 pub(crate) mod completion;
 pub(crate) mod jobs;
 pub(crate) mod loan;
@@ -11,4 +12,5 @@ mod replacing;
 pub(crate) mod replay_start;
 pub(crate) mod snapshot_worker;
 mod spooling;
+pub(crate) mod trial;
 mod verifying;

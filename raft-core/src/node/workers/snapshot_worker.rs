@@ -17,6 +17,7 @@ type Opened = (SnapshotMeta, Box<dyn SnapshotRead>);
 pub struct SnapshotKeeper<'a> {
     snapshots: &'a NodeSnapshots,
     stopping: &'a AtomicBool,
+    free_min: u64,
 }
 
 impl<'a> SnapshotKeeper<'a> {
@@ -25,7 +26,13 @@ impl<'a> SnapshotKeeper<'a> {
         Self {
             snapshots,
             stopping,
+            free_min: 0,
         }
+    }
+
+    /// A write is also given up before the disk has less than `free_min` bytes left.
+    pub(crate) fn leaving(self, free_min: u64) -> Self {
+        Self { free_min, ..self }
     }
 
     /// Makes sure that the store has an intact snapshot of the view's entry. A group without writes asks for
@@ -100,11 +107,17 @@ impl<'a> SnapshotKeeper<'a> {
             .snapshots
             .create(&header)
             .map_err(StateMachineError::new)?;
+        let sink = Sparing {
+            sink,
+            snapshots: self.snapshots,
+            free_min: self.free_min,
+            allowed: MEASURE_BYTES,
+        };
         let stopping = self.stopping;
         let mut out = Interruptible { sink, stopping };
         view.write(&mut out)?;
         out.flush()?;
-        out.sink.finish().map_err(StateMachineError::new)
+        out.sink.sink.finish().map_err(StateMachineError::new)
     }
 
     /// Opens the newest snapshot. `None` if it is a placeholder.
@@ -136,6 +149,44 @@ impl<'a> SnapshotKeeper<'a> {
                  directory emptied?"
             ),
         }
+    }
+}
+
+/// The free space is measured each time that this much is written. So a smaller snapshot is always taken.
+const MEASURE_BYTES: usize = 1 << 20;
+
+/// Writes as long as that leaves `free_min` bytes of the disk.
+struct Sparing<'a, W> {
+    sink: W,
+    snapshots: &'a NodeSnapshots,
+    free_min: u64,
+    /// The bytes until the next measurement.
+    allowed: usize,
+}
+
+impl<W: Write> Write for Sparing<'_, W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.allowed == 0 {
+            if let Ok(Some(free)) = self.snapshots.free_bytes()
+                && free.saturating_sub(MEASURE_BYTES as u64) < self.free_min
+            {
+                let text = format!(
+                    "it would take the disk_reserve, because only {} MiB are left: free some disk space",
+                    free >> 20
+                );
+                return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+            }
+            self.allowed = MEASURE_BYTES;
+        }
+        let count = self
+            .sink
+            .write(bytes.get(..self.allowed).unwrap_or(bytes))?;
+        self.allowed -= count;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.sink.flush()
     }
 }
 

@@ -11,13 +11,14 @@
 //! needs such a member for its quorum would never get there. So entries are purged only if every voter has them. The
 //! leader says so with an empty chunk, which covers all entries through the previous one.
 //!
-//! An error costs nothing until the end of the restore: the chunks stay in the log, and the next one tries again.
+//! An error costs nothing until the trial of the backup: the chunks stay in the log, and the next one tries again.
 
 use std::io;
 use std::sync::Arc;
 
 use super::jobs::Frozen;
 use super::replacing::for_each_chunk;
+use super::trial::Staged;
 use crate::checkpoint::search::{Found, Search};
 use crate::checkpoint::spool::Spool;
 use crate::checkpoint::store::NodeSnapshots;
@@ -141,8 +142,35 @@ impl Spooling {
         header: &SnapshotHeader,
     ) -> Result<Option<SnapshotMeta>, StoreError> {
         let whole = self.restore.expected;
+        let snapshots = Arc::clone(&self.snapshots);
+        let spool = self.complete(log, header.last.id.index)?;
+        let stored = spool.map(|spool| snapshots.store_spool(header, spool, whole));
+        stored.transpose()
+    }
+
+    /// The backup, whose chunks are all before the entry `end`. `None` if it is no checkpoint.
+    pub(super) fn staged(
+        &mut self,
+        log: &mut dyn LogReader,
+        end: LogIndex,
+    ) -> Result<Option<Staged>, StoreError> {
+        let Some(spool) = self.complete(log, end)? else {
+            return Ok(None);
+        };
+        let switch_bytes = spool.mutable_bytes();
+        let data = spool.reader().map_err(|error| self.failed(error))?;
+        Ok(Some(Staged { data, switch_bytes }))
+    }
+
+    /// Makes the spool durable, with all chunks before the entry `end`. `None` if the backup is no checkpoint.
+    fn complete(
+        &mut self,
+        log: &mut dyn LogReader,
+        end: LogIndex,
+    ) -> Result<Option<&Spool>, StoreError> {
+        let whole = self.restore.expected;
         if self.written.bytes != whole.size {
-            self.catch_up(log, header.last.id.index)?;
+            self.catch_up(log, end)?;
         }
         self.open().map_err(|error| self.failed(error))?;
         self.sync().map_err(|error| self.failed(error))?;
@@ -153,7 +181,7 @@ impl Spooling {
             let what = format!("restore {}", self.restore.begin);
             return Err(StoreError::damaged("log", what, &"a chunk is missing"));
         }
-        self.snapshots.store_spool(header, spool, whole).map(Some)
+        Ok(Some(spool))
     }
 
     /// Frees the space of a restore that will never take effect here.

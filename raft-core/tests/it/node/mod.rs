@@ -34,6 +34,7 @@ mod settings;
 mod shutdown;
 mod snapshots;
 mod spooled_backups;
+mod staged_backups;
 mod stalls;
 mod start;
 mod subscriptions;

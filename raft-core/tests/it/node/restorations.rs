@@ -10,6 +10,7 @@ use std::time::Duration;
 use raft_core::config::Config;
 use raft_core::consensus::TransferTarget;
 use raft_core::id::LogIndex;
+use raft_core::message::Body;
 use raft_core::node::{
     BackupMeta, Node, NodeEvent, Outcome, ReadMode, RestoreError, Restored, SnapshotError,
 };
@@ -184,10 +185,18 @@ async fn an_end_that_was_appended_and_not_committed_leaves_the_outcome_unknown()
     let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
     // With these writes all pieces are committed, and only the end is missing.
     cluster.write(leader, 0..3).await;
-    cluster.network.isolate(leader);
     let last = cluster.node(leader).status().await.unwrap().raft.last;
+    cluster
+        .network
+        .lose_when(move |message| match &message.body {
+            Body::Append { entries, .. } => {
+                message.from == id(leader) && entries.iter().any(|it| it.id() > last)
+            }
+            _ => false,
+        });
     halted.go_on.send(Ok(())).unwrap();
     succeeds(cluster.node(leader).wait_for(|it| it.raft.last != last)).await;
+    cluster.network.isolate(leader);
     let error = soon(halted.outcome).await.unwrap().unwrap_err();
     assert_matches!(error, RestoreError::LeadershipLost { end: Some(_) });
     assert_eq!(error.outcome(), Outcome::Unknown);
@@ -428,7 +437,7 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
         while !restoring.is_finished() {
             cluster.write(leader, written..written + 1).await;
             written += 1;
-            // On a real store the restore waits for the members to report their free space.
+            // The leader repeats its question to the members with each heartbeat.
             if written % 30 == 0 {
                 tokio::time::sleep(config.heartbeat_interval).await;
             }

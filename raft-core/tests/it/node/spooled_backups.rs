@@ -95,6 +95,11 @@ impl Group {
         let is_founded = |it: &Status| {
             it.raft.membership.unrecorded().next().is_none()
                 && it.raft.applied == it.raft.last.index
+                && it
+                    .raft
+                    .peers
+                    .iter()
+                    .all(|peer| peer.matched == it.raft.applied)
         };
         succeeds(group.node(0).wait_for(is_founded)).await;
         group
@@ -240,6 +245,20 @@ async fn behind_placeholders_no_restore_begins_while_a_voter_lags() {
     .await;
 }
 
+/// A different member may have purged its log behind one, and become the leader within the restore.
+#[cluster_test(start_paused = true)]
+async fn a_leader_that_has_no_placeholder_yet_begins_no_restore_while_a_voter_lags() {
+    let group = Group::start().await;
+    succeeds(group.node(2).shutdown()).await;
+    let missed = MembershipChange::new().add_learner(9, "memory:9");
+    succeeds(group.node(0).change_membership(missed)).await;
+    let error = group.begin_restore().await.finish().await.unwrap_err();
+    assert_matches!(
+        error,
+        RestoreError::Rejected(BackupRejection::VoterBehind { .. })
+    );
+}
+
 #[cluster_test(start_paused = true)]
 async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     let mut group = Group::start().await;
@@ -360,13 +379,10 @@ async fn a_member_without_room_for_the_rest_of_the_backup_ends_the_restore() {
     .await;
     assert_eq!(group.shelves.each_ref().map(Shelf::count), [0; 3]);
 
-    // Even the smallest restore leaves the members time to report.
     disk.set_free_bytes(1 << 40);
     tokio::time::sleep(config.election_timeout).await;
     let (description, bytes) = in_memory(succeeds(leader.create_backup()).await);
-    let began = tokio::time::Instant::now();
     succeeds(leader.restore_backup(description, Cursor::new(bytes))).await;
-    assert!(began.elapsed() >= 3 * config.heartbeat_interval);
 }
 
 #[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]

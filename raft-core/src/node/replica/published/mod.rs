@@ -34,8 +34,8 @@ pub(crate) struct Published {
     view: CacheLines,
     /// The time at which a leader was last heard, in nanoseconds plus one. Zero if none was, or if this node has led since.
     pub(crate) leader_heard: AtomicU64,
-    /// The disk space that an unfinished restore still needs on this node, in bytes.
-    pub(crate) restore_needs: AtomicU64,
+    /// Changes whenever a backup replaces the state.
+    pub(crate) restored: Watched<()>,
     /// The recovery epoch that this node could join.
     pub(crate) later_epoch: Watched<Option<RecoveryEpoch>>,
 }
@@ -83,7 +83,7 @@ impl Published {
         Self {
             view: CacheLines(SeqLock::new()),
             leader_heard: AtomicU64::new(0),
-            restore_needs: AtomicU64::new(0),
+            restored: Watched::new(()),
             later_epoch: Watched::new(None),
         }
     }

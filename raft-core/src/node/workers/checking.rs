@@ -1,6 +1,6 @@
 //! Passes the bytes of a backup through the state machine's check.
 //!
-//! The check reads the bytes, and everything that it reads is also stored. So the data is read once,
+//! The check reads the bytes, and everything that it reads is also verified. So the data is read once,
 //! however large it is.
 
 use std::fmt;
@@ -13,9 +13,12 @@ use crate::node::error::panic_message;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::state_machine::RestoreCheck;
 
+/// The size of the pieces in which a backup is checked.
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
+
 /// Takes every piece that `next` returns, through an empty one, and passes them to the check. `unreadable`
 /// turns the check's error into the caller's.
-pub(super) fn take_all<E: fmt::Display>(
+pub(crate) fn take_all<E: fmt::Display>(
     meta: &SnapshotMeta,
     check: Option<&RestoreCheck>,
     mut next: impl FnMut() -> Result<Bytes, E>,
@@ -48,7 +51,7 @@ pub(super) fn take_all<E: fmt::Display>(
 
 /// Reads the next piece. It is full unless the data ends with it, and empty if the data has ended as
 /// announced. `read` describes the data so far.
-pub(super) fn next_piece(
+pub(crate) fn next_piece(
     data: &mut dyn Read,
     meta: &SnapshotMeta,
     read: &mut ContentDigest,

@@ -1,0 +1,69 @@
+//! Reads a backup for the replica that restores it. Reading may block, so this runs on a thread. It decides nothing.
+
+use std::io::Read;
+
+use tokio::sync::mpsc;
+
+use super::identifiers::{check_index, without_sessions};
+use crate::node::backup::BackupDescription;
+use crate::node::error::RestoreError;
+use crate::node::handle::Node;
+use crate::node::requests::request::Request;
+use crate::node::requests::restore_order::{Demand, OpenedBackup};
+use crate::node::workers::checking::next_piece;
+use crate::snapshot::ContentDigest;
+use crate::store::SnapshotStore;
+
+/// The most bytes of a checkpoint between two chances to purge the log.
+const PURGE_STEP_BYTES_MAX: u64 = 16 << 20;
+
+pub(super) struct BackupReader {
+    pub(super) node: Node,
+    pub(super) backup: BackupDescription,
+    pub(super) data: Box<dyn Read + Send>,
+}
+
+impl BackupReader {
+    /// Answers the demands until the restore has ended.
+    pub(super) fn serve(mut self, mut demands: mpsc::UnboundedReceiver<Demand>) {
+        let mut read = ContentDigest::NOTHING;
+        while let Some(demand) = demands.blocking_recv() {
+            // An answer is lost only if the restore has ended.
+            match demand {
+                Demand::Open {
+                    is_of_this_log,
+                    reply,
+                } => drop(reply.send(self.open(is_of_this_log))),
+                Demand::Read { bytes_max, reply } => {
+                    let meta = &self.backup.snapshot;
+                    let piece = next_piece(self.data.as_mut(), meta, &mut read, bytes_max);
+                    drop(reply.send(piece.map_err(RestoreError::Data)));
+                }
+            }
+            self.node.send(Request::Turn);
+        }
+    }
+
+    fn open(&mut self, is_of_this_log: bool) -> Result<OpenedBackup, RestoreError> {
+        let node = &self.node;
+        let loan = &node.shared.loan;
+        check_index(self.backup.snapshot.id().index).map_err(RestoreError::Data)?;
+        if let Ok(Some(free)) = loan.with_snapshots(SnapshotStore::free_bytes) {
+            node.check_restore_space(&self.backup, node.id(), free, node.config().disk_reserve)?;
+        }
+        let check = loan.restore_check();
+        if let Some(check) = check.as_ref().filter(|_| !is_of_this_log) {
+            let rewritten = without_sessions(check, &mut self.backup.snapshot, &mut self.data);
+            rewritten.map_err(|error| RestoreError::Unreadable(error.to_string()))?;
+        }
+        let uses_placeholders = loan.with_snapshots(|it| Ok(it.uses_placeholders()));
+        let spools = node.shared.spools_backups;
+        let purge_step = (node.config().snapshot_bytes / 4).clamp(1, PURGE_STEP_BYTES_MAX);
+        Ok(OpenedBackup {
+            backup: self.backup.snapshot.clone(),
+            uses_placeholders: uses_placeholders.unwrap_or(false),
+            is_on_disk: spools || check.is_some_and(|it| it.is_on_disk),
+            purge_step_bytes: spools.then_some(purge_step),
+        })
+    }
+}
