@@ -53,7 +53,7 @@ pub use crate::remedy::without_remedy;
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};
 pub use crate::store::error::unreadable_as_invalid;
-pub use crate::store::file_snapshot::{open_inner_snapshots, remove_snapshot};
+pub use crate::store::file_snapshot::open_inner_snapshots;
 pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
 pub use crate::store::read_only_host::with_salvage;
 pub use crate::store::rebuild::{

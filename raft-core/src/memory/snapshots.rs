@@ -72,6 +72,14 @@ impl SnapshotStore for MemorySnapshots {
         Ok((meta.clone(), Box::new(Cursor::new(data.clone()))))
     }
 
+    fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
+        self.0
+            .write("remove a snapshot")?
+            .snapshots
+            .remove(&meta.id());
+        Ok(())
+    }
+
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
         let mut listed = self.list()?;
         listed.retain(|meta| meta.id().index <= through);

@@ -3,7 +3,7 @@
 use crate::codec::CodecError;
 use crate::consensus::RecoveryError;
 use crate::hard_state::Identity;
-use crate::id::{LogId, NodeId, RecoveryEpoch};
+use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch};
 use crate::remedy::ON_A_HOST;
 use crate::store::StoreError;
 
@@ -113,6 +113,15 @@ pub enum RecoverError {
          restore a backup"
     )]
     NoBeginning,
+    /// The stores cannot go back to the state before a restore.
+    #[error("no restore was undone at entry {end}: {reason}")]
+    #[non_exhaustive]
+    NotUndone {
+        /// The index that was given as the end of the restore.
+        end: LogIndex,
+        /// The obstacle and the remedy, as human-readable text.
+        reason: &'static str,
+    },
     /// A store failed, is in use, or is corrupt. The error names the place.
     #[error(transparent)]
     Store(#[from] StoreError),

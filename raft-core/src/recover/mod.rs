@@ -71,6 +71,7 @@ pub(crate) mod scan;
 mod snapshots;
 mod strays;
 mod survey;
+mod undo_restore;
 
 pub use error::RecoverError;
 pub use file::{FileMember, MembershipFile};
@@ -79,3 +80,4 @@ pub use joined::JoinedLog;
 pub use plan::{RecoveryPlan, plan, plan_read_only};
 pub use remains::Remains;
 pub use survey::{Found, Uncertain};
+pub use undo_restore::undo_restore;

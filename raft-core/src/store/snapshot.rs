@@ -95,6 +95,16 @@ pub trait SnapshotStore: Send + Sync + 'static {
     /// # Errors
     /// [`StoreError`] of the medium.
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError>;
+
+    /// Removes one listed snapshot durably, even the newest. A node never calls this: only
+    /// [`undo_restore`](crate::recover::undo_restore) does.
+    ///
+    /// # Errors
+    /// [`StoreError`] of the medium. The default fails with [`StoreError::Misuse`].
+    fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
+        let detail = "this store cannot remove it: implement SnapshotStore::remove_snapshot";
+        Err(StoreError::misuse(meta.to_string(), detail))
+    }
 }
 
 /// Receives the bytes of one snapshot. If it is dropped unfinished, nothing remains except the bytes that

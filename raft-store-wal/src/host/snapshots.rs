@@ -4,7 +4,6 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use raft_core::id::{GroupId, LogId, LogIndex};
-use raft_core::internal::remove_snapshot;
 use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, free_bytes};
 
@@ -63,7 +62,7 @@ impl Snapshots {
             return Ok(());
         };
         let found = files.list()?.into_iter().find(|meta| meta.id() == id);
-        found.map_or(Ok(()), |meta| remove_snapshot(&files, &meta))
+        found.map_or(Ok(()), |meta| files.remove_snapshot(&meta))
     }
 
     fn sink(
@@ -106,6 +105,11 @@ impl SnapshotStore for Snapshots {
 
     fn free_bytes(&self) -> Result<Option<u64>, StoreError> {
         free_bytes(&self.files.data)
+    }
+
+    fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
+        self.remove_small(meta.id())?;
+        self.remove_file(meta.id())
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

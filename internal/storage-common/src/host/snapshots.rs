@@ -103,6 +103,11 @@ impl SnapshotStore for GroupSnapshots {
         free_bytes(&self.root)
     }
 
+    fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
+        let store = self.existing()?;
+        store.map_or(Ok(()), |it| it.remove_snapshot(meta))
+    }
+
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
         let store = self.existing()?;
         store.map_or(Ok(()), |it| it.retain(keep, through))

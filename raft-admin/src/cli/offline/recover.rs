@@ -12,7 +12,7 @@ use raft_core::id::{GroupId, LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::recover::{
     JoinedLog, MembershipFile, RecoverError, RecoveryPlan, Remains, follow, force_membership, join,
-    plan, plan_read_only,
+    plan, plan_read_only, undo_restore,
 };
 use raft_core::store::{ProtectiveStop, ReadOnlyStores, StableRecord as _, Stores};
 use raft_core::{FormerIncarnations, Identity};
@@ -66,6 +66,11 @@ pub struct RecoverOptions {
     /// data.
     #[arg(long, conflicts_with_all = ["membership", "new_disks", "follow"])]
     resume: bool,
+    /// A restore has stopped every member, because the state machine cannot load the backup: go back to the state before
+    /// the entry with this index, which the members' errors name. Run it on every member, and then --resume on each.
+    #[arg(long, value_name = "INDEX")]
+    #[arg(conflicts_with_all = ["membership", "new_disks", "follow", "resume", "from", "accept_loss", "label", "json"])]
+    undo_restore: Option<u64>,
     /// Print the plan as JSON.
     #[arg(long)]
     json: bool,
@@ -105,6 +110,9 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
             "{directory} holds no store: there is nothing to recover"
         )));
     };
+    if let Some(end) = options.undo_restore {
+        return undo(options, end, || open(&store));
+    }
     if options.resume {
         return resume(options, || open(&store));
     }
@@ -160,6 +168,9 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
     let mut survivor = Survivor::find(store, group)?;
     if options.resume {
         return resume(options, || Ok(survivor.open()?.stores));
+    }
+    if let Some(end) = options.undo_restore {
+        return undo(options, end, || Ok(survivor.open()?.stores));
     }
     if let Some(plan) = &followed {
         survivor.record()?;
@@ -503,6 +514,30 @@ fn resume(
         ),
         None => format!("{own} had not stopped to protect its data: nothing was changed"),
     };
+    told(false, &words)
+}
+
+/// Takes a member back to the state before the restore that ended with the entry `end`.
+fn undo(
+    options: &RecoverOptions,
+    end: u64,
+    open: impl FnOnce() -> Result<Stores, Failure>,
+) -> Result<(), Failure> {
+    if !options.yes {
+        let words = format!(
+            "entry {end} and all later ones would be removed, if it ends a restore. That is safe only if no member has \
+             loaded the backup. Nothing was changed: repeat with --yes to do it"
+        );
+        return told(false, &words);
+    }
+    let mut stores = open()?;
+    let own = name(&stores);
+    let removed = undo_restore(&mut stores, LogIndex::new(end));
+    let removed = removed.or_fail(|| format!("cannot take {own} back"))?;
+    let words = format!(
+        "done: the log of {own} ends before entry {end} (entries removed: {removed}). Next: do the same on every other \
+         member. Only then run this command on each with --resume in place of --undo-restore, and start them"
+    );
     told(false, &words)
 }
 

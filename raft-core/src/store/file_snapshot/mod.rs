@@ -127,15 +127,6 @@ pub fn open_inner_snapshots(path: PathBuf) -> Result<FileSnapshotStore, StoreErr
     FileSnapshotStore::tidied(Files::new(path, DirectoryLock::inherited()))
 }
 
-/// Removes a finished snapshot durably, even if it is the only one.
-///
-/// # Errors
-/// [`StoreError::Io`].
-pub fn remove_snapshot(store: &FileSnapshotStore, meta: &SnapshotMeta) -> Result<(), StoreError> {
-    remove(&store.file_of(meta))?;
-    sync_directory(&store.directory.files.path)
-}
-
 impl SnapshotStore for FileSnapshotStore {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
         let mut found = Vec::new();
@@ -192,6 +183,11 @@ impl SnapshotStore for FileSnapshotStore {
 
     fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
         stored_bytes(&self.data).map(Some)
+    }
+
+    fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
+        remove(&self.file_of(meta))?;
+        sync_directory(&self.directory.files.path)
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {

@@ -9,10 +9,12 @@ use raft_core::node::{
     BackupDescription, BackupRejection, NodeEvent, Outcome, RestoreError, RestorePhase, Restored,
     SnapshotError, Status,
 };
+use raft_core::recover::{RecoverError, undo_restore};
 use raft_core::state_machine::{RestoreCheck, StateMachineError};
+use raft_core::store::ProtectiveStop;
 use raft_test_support::{
     Altered, Cluster, Shelf, assert_matches, assert_says, cluster_test, event, fails, id,
-    known_leader, lines, snapshot_of, soon, succeeds,
+    known_leader, lines, sampled, snapshot_of, soon, succeeds,
 };
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -208,6 +210,15 @@ async fn an_abort_that_a_transfer_rejects_is_repeated() {
     snapshot_of(cluster.node(leader)).await;
 }
 
+/// Stops a member that may have failed already.
+async fn shut_down(cluster: &mut Cluster, member: u64) {
+    match cluster.host_of(member) {
+        Some(host) => drop(soon(host.shutdown()).await),
+        None => drop(soon(cluster.node(member).shutdown()).await),
+    }
+    cluster.members.remove(&member);
+}
+
 /// Kills a member when the group sends its message number `step` of a restore. Returns whether there were that many.
 async fn kill_at(step: usize, rank: u64) -> bool {
     let (mut cluster, leader) = group().await;
@@ -253,12 +264,7 @@ async fn kill_at(step: usize, rank: u64) -> bool {
         "step {step}, rank {rank}: {result:?}, {state:?}"
     );
     cluster.disks[&victim].crash();
-    // It has stopped already if it has tried to write.
-    match cluster.host_of(victim) {
-        Some(host) => drop(soon(host.shutdown()).await),
-        None => drop(soon(cluster.node(victim).shutdown()).await),
-    }
-    cluster.members.remove(&victim);
+    shut_down(&mut cluster, victim).await;
     cluster.network.heal();
     cluster.start_node(victim).await;
     cluster.all_hold(&state).await;
@@ -272,9 +278,9 @@ async fn kill_at(step: usize, rank: u64) -> bool {
 )]
 async fn the_group_has_the_old_state_or_the_new_whichever_member_is_killed_at_any_step() {
     for rank in 0..3 {
-        let mut step = 0;
+        let mut step = sampled(usize::try_from(rank).unwrap(), 0);
         while kill_at(step, rank).await {
-            step += 1;
+            step += sampled(3, 1);
         }
         assert!(step >= 8, "rank {rank} took part in only {step} steps");
     }
@@ -330,4 +336,49 @@ async fn a_backup_ends_before_it_takes_the_disk_reserve() {
     assert_eq!(disk.snapshots().list().unwrap(), []);
     disk.set_free_bytes(1 << 40);
     succeeds(node.snapshot()).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_restore_that_has_stopped_the_members_is_undone_offline() {
+    let mut cluster = Cluster::unstarted(3);
+    for member in 1..=3 {
+        let build = |cluster: &Cluster, book| {
+            let mut machine = Altered::new(book);
+            machine.restore = Some(Box::new(|_, _| Err(StateMachineError::new("unreadable"))));
+            cluster.builder(member, machine)
+        };
+        cluster.start_by(member, build).await;
+    }
+    let leader = cluster.write_at_leader(0..2).await;
+    succeeds(cluster.node(leader).snapshot()).await;
+    cluster.write(leader, 2..3).await;
+    succeeds(begin_restore(&cluster, leader)).await.unwrap_err();
+    for member in 1..=3 {
+        shut_down(&mut cluster, member).await;
+    }
+    let mut stores = cluster.disks[&leader].open_replica();
+    let end = stores.snapshots.list().unwrap()[0].id().index;
+    for wrong in [LogIndex::ZERO, end.previous()] {
+        assert_matches!(
+            undo_restore(&mut stores, wrong),
+            Err(RecoverError::NotUndone { .. })
+        );
+    }
+    drop(stores);
+    for member in 1..=3 {
+        let mut stores = cluster.disks[&member].open_replica();
+        undo_restore(&mut stores, end).unwrap();
+        assert_eq!(undo_restore(&mut stores, end).unwrap(), 0);
+        assert_says(
+            undo_restore(&mut stores, end.minus(2)).unwrap_err(),
+            "ends no restore",
+        );
+        ProtectiveStop::settle(stores.stable.as_mut())
+            .unwrap()
+            .unwrap();
+    }
+    for member in 1..=3 {
+        cluster.start_node(member).await;
+    }
+    serves_old_state(&cluster).await;
 }

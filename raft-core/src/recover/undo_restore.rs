@@ -1,0 +1,55 @@
+//! Takes a stopped member back to the state before a restore that its state machine cannot load.
+
+use super::error::RecoverError;
+use crate::id::LogIndex;
+use crate::restoration::Restoration;
+use crate::store::walk::SCAN_BYTES;
+use crate::store::{MigrationMarker, ProtectiveStop, StableRecord as _, Stores};
+
+/// Removes the entry `end`, which has ended a restore, all later entries, and the snapshot that the backup has become.
+/// Returns the number of removed entries, which is zero if the member has not received that entry.
+///
+/// Use this only if the restore has stopped **every** member, so that none has applied or acknowledged a later command.
+/// Call it on all members before any starts again. To enforce that order it records a [`ProtectiveStop`]:
+/// [settle](ProtectiveStop::settle) those last. The changes are durable on return, and the call can be repeated after a crash.
+///
+/// # Errors
+/// [`RecoverError::NotUndone`], and nothing has changed; or [`RecoverError::Store`].
+pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverError> {
+    MigrationMarker::check(stores.stable.as_ref())?;
+    let reject = |reason| Err(RecoverError::NotUndone { end, reason });
+    let bounds = stores.log.bounds()?;
+    let purged = bounds.purged.id.index;
+    let snapshots = stores.snapshots.list()?;
+    let ends = || snapshots.iter().map(|meta| meta.id().index);
+    let has_base = purged == LogIndex::ZERO || ends().any(|it| (purged..end).contains(&it));
+    if !has_base || ends().any(|index| index > end) {
+        return reject("this member has continued after it, so restore an earlier backup instead");
+    }
+    let is_in_log = bounds.range().contains(&end);
+    let is_plausible = match is_in_log {
+        true => ends_restore(stores, end)?,
+        false => end > purged,
+    };
+    if !is_plausible {
+        return reject("that entry ends no restore, so give the index in the member's error");
+    }
+    let reason = format!("the restore of entry {end} was undone, which every member needs first");
+    ProtectiveStop::new(reason).save(stores.stable.as_mut())?;
+    // The snapshot goes first: without the entry, a start would discard the log in favour of it.
+    for meta in snapshots.iter().filter(|meta| meta.id().index == end) {
+        stores.snapshots.remove_snapshot(meta)?;
+    }
+    if !is_in_log {
+        return Ok(0);
+    }
+    stores.log.truncate_suffix(end)?;
+    stores.log.sync()?;
+    Ok(bounds.range().end.distance_from(end))
+}
+
+fn ends_restore(stores: &Stores, index: LogIndex) -> Result<bool, RecoverError> {
+    let entries = stores.log.reader()?.read(index..index.next(), SCAN_BYTES)?;
+    let part = entries.first().and_then(|it| it.payload().as_restoration());
+    Ok(matches!(part, Some(Restoration::End { .. })))
+}
