@@ -136,3 +136,9 @@ fn a_large_state_in_rocksdb_is_measured() {
     assert!(fact(&report, "largest state directory") >= 1.0, "{report}");
     assert!(fact(&report, "sent to a lagging member") >= 1.0, "{report}");
 }
+
+#[test]
+fn a_restore_is_measured() {
+    let report = report("--restore-from 1000 --only wal", &[]);
+    assert!(fact(&report, "time to restore") > 0.0, "{report}");
+}

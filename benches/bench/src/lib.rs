@@ -19,6 +19,7 @@ mod process;
 mod reads;
 mod report;
 mod restart;
+mod restore;
 mod setting;
 mod side_load;
 mod sink;
@@ -53,6 +54,7 @@ use self::process::run_node;
 use self::reads::reads;
 use self::report::{FLOOR, OURS, Report, Subject};
 use self::restart::restart;
+use self::restore::restore;
 use self::snapshot::snapshot;
 use self::usage::Usage;
 use self::writes::{measure_writes, subjects};
@@ -75,6 +77,17 @@ pub fn run_large_state<M: KeyValues>(
     let mut report = Report::begin(options);
     let measured = in_runtime(large_state((mib.into(), open), options, &mut report));
     report.note("large state", measured);
+    exit_code(publish(&report, options))
+}
+
+/// Measures the restore of a backup of 1 MB whose last log index is `index`, and prints the figures. A run fails after two
+/// minutes.
+pub fn run_restore(options: &BenchOptions, index: u64) -> ExitCode {
+    let mut report = Report::begin(options);
+    for setting in options.settings(Setting::is_durable) {
+        let measured = in_runtime(restore(setting, index, options, &mut report));
+        report.note("restore", measured);
+    }
     exit_code(publish(&report, options))
 }
 

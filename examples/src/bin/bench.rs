@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, value_parser};
-use raft_bench::{BenchOptions, GroupsOptions, run, run_groups};
+use raft_bench::{BenchOptions, GroupsOptions, run, run_groups, run_restore};
 
 #[derive(Parser)]
 #[command(
@@ -19,6 +19,9 @@ struct Arguments {
     /// `rocksdb`, and room for the state two and a half times.
     #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "only", "peers"], value_parser = value_parser!(u32).range(16..))]
     large_state: Option<u32>,
+    /// Instead of other work, measure the restore of a backup of 1 MB that ends at this log index.
+    #[arg(long, value_name = "INDEX", conflicts_with_all = ["work", "peers", "large_state"])]
+    restore_from: Option<u64>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -32,10 +35,14 @@ fn main() -> ExitCode {
     let Arguments {
         options,
         large_state,
+        restore_from,
         command,
     } = Arguments::parse();
     if let Some(Command::Groups(options)) = command {
         return run_groups(&options);
+    }
+    if let Some(index) = restore_from {
+        return run_restore(&options, index);
     }
     match large_state {
         None => run(&options),
