@@ -1,5 +1,6 @@
 //! The fields that the JSON of a report has in addition to its Rust type.
 
+use raft_core::node::Status;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -16,6 +17,39 @@ pub(crate) struct About {
     /// was found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) clock_ahead: Option<i64>,
+    /// Tells the node's group from others with the same names. `None` until the group has had a leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) bootstrap_id: Option<String>,
+    /// The restore in which the node takes part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) restore: Option<RestoreReport>,
+}
+
+/// The JSON of a [`RestoreStatus`](raft_core::node::RestoreStatus).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RestoreReport {
+    pub(crate) phase: String,
+    pub(crate) staged_bytes: u64,
+    pub(crate) total_bytes: u64,
+    pub(crate) awaited: Vec<u64>,
+}
+
+impl About {
+    /// Adds the parts of a replica's status for which its report has no fields.
+    pub(crate) fn with_status(self, status: &Status) -> Self {
+        let restore = status.restore.as_ref().map(|it| RestoreReport {
+            phase: it.phase.as_str().to_owned(),
+            staged_bytes: it.staged_bytes,
+            total_bytes: it.total_bytes,
+            awaited: it.awaited.iter().map(|id| id.get()).collect(),
+        });
+        Self {
+            bootstrap_id: status.raft.membership.founding().map(|it| it.to_string()),
+            restore,
+            ..self
+        }
+    }
 }
 
 /// The clock of a node at the time of its response.
@@ -77,6 +111,7 @@ mod tests {
             cluster_name: Some("orders".into()),
             version: Some("1.2.3".into()),
             clock_ahead: Some(-7),
+            ..About::default()
         };
         let report = Extended { base, more };
         let (old, new) = (to_string(&report.base), to_string(&report));

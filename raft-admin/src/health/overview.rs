@@ -64,8 +64,11 @@ impl Overview {
         let verdict = verdict.as_ref();
         let details = report.nodes.iter().map(|node| {
             let (condition, fault) = condition(node, verdict);
+            let mut about = about(node.id);
+            // Unlike its version, the last known restore of a silent node is soon outdated.
+            about.restore.take_if(|_| node.report.is_none());
             Details {
-                about: about(node.id),
+                about,
                 condition,
                 fault,
                 if_removed: verdict.map(|it| Effect::of_removal(it, node.id)),

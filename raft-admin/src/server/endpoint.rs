@@ -118,7 +118,7 @@ impl Endpoint {
         About {
             cluster_name: self.cluster_name.clone(),
             version: Some(self.version.clone()),
-            clock_ahead: None,
+            ..About::default()
         }
     }
 

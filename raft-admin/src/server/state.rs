@@ -154,10 +154,18 @@ impl Shared {
         Ok(self.report_of(&status))
     }
 
+    /// The description of this node, with the state of its replica if that runs.
+    pub(super) async fn about_replica(&self) -> About {
+        match self.node.status().await {
+            Ok(status) => self.about().with_status(&status),
+            Err(_) => self.about(),
+        }
+    }
+
     /// The last known description of each node, including this one.
-    pub(super) fn abouts(&self) -> BTreeMap<u64, About> {
+    pub(super) async fn abouts(&self) -> BTreeMap<u64, About> {
         let mut abouts = self.abouts.borrow().clone();
-        abouts.insert(self.node.id().get(), self.about());
+        abouts.insert(self.node.id().get(), self.about_replica().await);
         abouts
     }
 

@@ -7,8 +7,8 @@ use std::process::Stdio;
 use raft_admin::server::{Access, AdminOptions, ClusterReport};
 use raft_core::change::MembershipChange;
 use raft_core::id::ClusterId;
-use raft_core::node::NodeEvent;
-use raft_test_support::{Disk, cluster_test, found_if_new, succeeds};
+use raft_core::node::{NodeEvent, RestorePhase, RestoreStatus};
+use raft_test_support::{Disk, assert_says, cluster_test, found_if_new, succeeds};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
@@ -260,4 +260,48 @@ async fn a_backup_is_rejected_if_a_different_member_has_no_space_for_it() {
     // The leader learns of the room with the learner's next response.
     let restore = async || service.restore(&service.backup, "--yes").await;
     until(restore, Result::is_ok).await.unwrap();
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn a_snapshot_of_hashicorp_raft_is_verified_and_placed_by_its_description() {
+    let service = Service::start("prod", Last::of("orders", 9)).await;
+    let import = async |state: &str, meta: &str| {
+        let place = service.group.place.path();
+        fs::write(place.join("state.bin"), state).unwrap();
+        fs::write(place.join("meta.json"), meta).unwrap();
+        service
+            .raftctl("restore state.bin --raw --yes", Vec::new())
+            .await
+    };
+    // The check value of CRC-64/XZ is 995dc9bbdf1939fa.
+    let meta = r#"{"Version": 1, "Index": 300, "Term": 2, "Size": 9, "CRC": "mV3Ju98ZOfo="}"#;
+    assert_says(import("123456780", meta).await.unwrap_err(), "corrupt");
+    assert_says(import("123456789", "{").await.unwrap_err(), "meta.json");
+    import("123456789", meta).await.unwrap();
+    let status = succeeds(service.group.node(1).status()).await;
+    assert!(status.raft.last.index.get() > 300);
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn the_confirmation_warns_of_the_backup_of_a_namesake() {
+    let namesake = Service::start("prod", Last::of("orders", 9)).await;
+    let service = Service::start("prod", Last::of("orders", 9)).await;
+    let own = service.restore(&service.backup, "").await.unwrap();
+    assert!(!own.contains("warning"), "{own}");
+    let foreign = service.restore(&namesake.backup, "").await.unwrap();
+    assert_says(foreign, "warning: the backup is of a different group");
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn the_status_shows_a_restore_in_progress() {
+    let service = Service::start("prod", Last::of("orders", 9)).await;
+    let node = service.group.node(1).clone();
+    let (backup, _) = succeeds(node.create_backup()).await;
+    let (data, _writer) = std::io::pipe().unwrap();
+    tokio::spawn(async move { node.restore_backup(backup, data).await });
+    let is_staging = |it: &RestoreStatus| it.phase == RestorePhase::Staging;
+    let node = service.group.node(1);
+    succeeds(node.wait_for(|it| it.restore.as_ref().is_some_and(is_staging))).await;
+    let status = service.raftctl("status", Vec::new()).await.unwrap();
+    assert_says(status, "restore on node 1: staging, 0 of 9 bytes");
 }

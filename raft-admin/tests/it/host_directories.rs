@@ -289,6 +289,11 @@ async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative
     }
     assert!(place.files() == before && !place.path(4).exists());
     place.run("recover 1 --group 7 --resume --yes", 0, "had not stopped");
+    let undo = "recover 1 --group 7 --undo-restore";
+    place.run(&format!("{undo} 1"), 0, "Nothing was changed");
+    place.run(&format!("{undo} 1 --yes"), 1, "no restore was undone");
+    place.run(&format!("{undo} 900 --yes"), 0, "entries removed: 0");
+    place.run("recover 1 --group 7 --resume --yes", 0, "was undone");
 }
 
 async fn two_survivors_recover_one_group(kind: StoreKind) {

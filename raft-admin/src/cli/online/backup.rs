@@ -7,14 +7,16 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use indicatif::ProgressBar;
 use raft_core::store::publish;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::client::Session;
-use crate::api::Changed;
+use super::hashicorp;
+use crate::api::{Changed, Extended, NodeReport};
 use crate::backup::file::{Header, Verifier};
 use crate::backup::stream::{BackupStream, write_piece};
 use crate::cli::backup_input::{BackupInput, is_standard_stream};
@@ -24,6 +26,8 @@ use crate::cli::terminal::{complain, progress_of_bytes, say_text, show_text, tho
 use crate::health::ClusterReport;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A backup is described without a comparison if no node responds in this time.
+const COMPARE_WITHIN: Duration = Duration::from_secs(5);
 
 /// Writes the backup to another name, verifies and syncs it, and renames it. So a file with this name is always
 /// complete. Only its owner may read it.
@@ -98,14 +102,14 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let name = BackupInput::name(file);
     let cannot = || format!("cannot restore {name}, so the group is unchanged");
     let mut input = BackupInput::open(file).or_fail(cannot)?;
-    let raw_above = session.overrides().raw_above;
+    let raw_above = raw_index(session, file).or_fail(cannot)?;
     if !yes {
         let described = match raw_above {
             Some(above) => input.describe_raw(above).map(|header| {
                 let bytes = thousands(header.backup.snapshot.size);
                 format!("has {bytes} bytes, which only the state machine can verify")
             }),
-            None => describe(&mut input),
+            None => describe(session, &mut input).await,
         };
         let described = described.or_fail(cannot)?;
         say_text(&format_args!(
@@ -142,17 +146,61 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     )
 }
 
-/// Verifies a backup, and says what it is.
-fn describe(input: &mut BackupInput) -> io::Result<String> {
+/// The index above which the log continues after a raw snapshot. `None` if the file is a backup.
+fn raw_index(session: &Session<'_>, file: &Path) -> io::Result<Option<u64>> {
+    let flags = session.overrides();
+    if !flags.is_raw {
+        return Ok(None);
+    }
+    let index = hashicorp::verified_index(file)?.max(flags.raw_above);
+    let unknown = || io::Error::other("its last log index is not known: give it with --above");
+    index.map(Some).ok_or_else(unknown)
+}
+
+/// Verifies a backup, says what it is, and warns if it is not of the group that would get it.
+async fn describe(session: &Session<'_>, input: &mut BackupInput) -> io::Result<String> {
     let mut verifier = Verifier::default();
     input.read_into(&mut verifier)?;
     let hosted = verifier.hosted();
-    let group = hosted.map(|it| format!("\nit is of group {} (label {:?})", it.group, it.label));
     let backup = verifier.finish()?.backup;
-    Ok(format!(
-        "is an intact {backup}{}",
-        group.unwrap_or_default()
-    ))
+    let mut lines = vec![format!("is an intact {backup}")];
+    if let Some(hosted) = &hosted {
+        lines.push(format!(
+            "it is of group {} (label {:?})",
+            hosted.group, hosted.label
+        ));
+    }
+    let Ok(Some(target)) = timeout(COMPARE_WITHIN, any_status(session)).await else {
+        lines.push("no node has responded, so it was not compared with the group".into());
+        return Ok(lines.join("\n"));
+    };
+    let bootstrap_id = backup.snapshot.header.membership.founding();
+    let bootstrap_ids = bootstrap_id.zip(target.more.bootstrap_id);
+    let difference = if backup
+        .cluster
+        .is_some_and(|it| it.to_string() != target.base.cluster)
+    {
+        Some("the nodes belong to a different cluster".to_owned())
+    } else if hosted.is_some_and(|it| it.group != target.base.group) {
+        Some(format!("it would replace group {}", target.base.group))
+    } else if bootstrap_ids.is_some_and(|(own, other)| own.to_string() != other) {
+        Some("the names are equal, but this group was bootstrapped separately".to_owned())
+    } else {
+        None
+    };
+    lines.extend(difference.map(|it| format!("warning: the backup is of a different group: {it}")));
+    Ok(lines.join("\n"))
+}
+
+/// The status of the first node that gives it.
+async fn any_status(session: &Session<'_>) -> Option<Extended<NodeReport>> {
+    let asked = session.nodes().iter().map(|it| session.look(it, "/status"));
+    let mut answers: FuturesUnordered<_> = asked.collect();
+    loop {
+        if let Ok(status) = answers.next().await? {
+            return Some(status);
+        }
+    }
 }
 
 /// Shows at a terminal what the group does after it has got the whole backup, until it is dropped.
@@ -180,7 +228,7 @@ fn rest(cluster: &ClusterReport) -> String {
     let restoring = reports.filter(|report| report.applied < leader.committed);
     let restoring: Vec<String> = restoring.map(|report| report.id.to_string()).collect();
     match restoring.as_slice() {
-        [] => "the backup is the state of all nodes".into(),
+        [] => "the nodes check that the backup loads".into(),
         nodes => format!("the backup becomes the state of node {}", nodes.join(", ")),
     }
 }

@@ -11,7 +11,8 @@ pub(super) struct ExtraFlags {
     any_kind: bool,
     pub(super) accepts_loss: bool,
     erases: bool,
-    /// The index above which a raw snapshot continues. `None` for a backup.
+    pub(super) is_raw: bool,
+    /// The index above which a raw snapshot continues, if it was given.
     pub(super) raw_above: Option<u64>,
     pub(super) watch: bool,
     concurrency: Option<u16>,
@@ -39,7 +40,7 @@ impl ExtraFlags {
                 "Accept a backup of a different kind of state machine. Only for a machine that was renamed: \
                  a state that the machine cannot read can stop every node permanently",
             ),
-            flag(RAW).requires(ABOVE).help(
+            flag(RAW).help(
                 "The file has only the bytes that the state machine restores, such as a snapshot of hashicorp/raft or \
                  openraft. Only the machine's restore_check verifies them: without one, wrong bytes can stop every \
                  node permanently",
@@ -49,7 +50,8 @@ impl ExtraFlags {
                 .value_name("INDEX")
                 .value_parser(value_parser!(u64))
                 .requires(RAW)
-                .help("The last log index of the raw snapshot. The group's log continues above it"),
+                .help("The last log index of the raw snapshot. The group's log continues above it. \
+                     Not needed for a state.bin of hashicorp/raft with its meta.json beside it"),
         ]
     }
 
@@ -131,6 +133,7 @@ impl FromArgMatches for ExtraFlags {
             any_kind: is_set(ANY_KIND),
             accepts_loss: is_set(ACCEPT_LOSS),
             erases: is_set(ERASE),
+            is_raw: is_set(RAW),
             raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),
             concurrency: matches.try_get_one(CONCURRENCY).ok().flatten().copied(),

@@ -7,6 +7,7 @@ mod commands;
 mod debug;
 mod events;
 mod flags;
+mod hashicorp;
 mod hosts;
 mod settings;
 mod status;

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::client::{Session, Survey};
 use crate::api::{NodeReport, now};
 use crate::cli::failure::Failure;
-use crate::cli::terminal::{Table, redrawn_text};
+use crate::cli::terminal::{Table, redrawn_text, thousands};
 use crate::printable;
 
 const WATCH_EVERY: Duration = Duration::from_secs(1);
@@ -71,6 +71,24 @@ fn text(survey: &Survey<'_>) -> String {
     if let Some(report) = newest {
         let (members, at) = (members(report), report.membership_at);
         text += &format!("\n\n{members}\nmembership of entry {at}");
+    }
+    text + &restores(survey)
+}
+
+/// A line for each node that takes part in a restore.
+fn restores(survey: &Survey<'_>) -> String {
+    let mut text = String::new();
+    for (id, about) in &survey.abouts {
+        let Some(restore) = &about.restore else {
+            continue;
+        };
+        let phase = printable::line(&restore.phase);
+        let staged = thousands(restore.staged_bytes);
+        let total = thousands(restore.total_bytes);
+        text += &format!("\nrestore on node {id}: {phase}, {staged} of {total} bytes");
+        for member in &restore.awaited {
+            text += &format!(", waits for node {member}");
+        }
     }
     text
 }

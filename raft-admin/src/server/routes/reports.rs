@@ -22,7 +22,9 @@ use crate::server::state::Api;
 use crate::server::survey::{own_view, survey};
 
 pub(super) async fn status(api: Api) -> Result<Json<Extended<NodeReport>>, Problem> {
-    let (base, more) = (api.report().await?, api.about());
+    let status = api.node.status().await?;
+    let base = api.report_of(&status);
+    let more = api.about().with_status(&status);
     Ok(Json(Extended { base, more }))
 }
 
@@ -62,7 +64,7 @@ pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoRespon
 pub(super) async fn own(api: Api) -> Json<Extended<NodeView, Extended<About, Clock>>> {
     let base = own_view(&api).await;
     let more = Extended {
-        base: api.about(),
+        base: api.about_replica().await,
         more: Clock { now: Some(now()) },
     };
     Json(Extended { base, more })
@@ -70,7 +72,7 @@ pub(super) async fn own(api: Api) -> Json<Extended<NodeView, Extended<About, Clo
 
 pub(super) async fn cluster(api: Api) -> Json<Overview> {
     let report = survey(&api).await;
-    Json(Overview::new(report, &api.abouts()))
+    Json(Overview::new(report, &api.abouts().await))
 }
 
 /// Tells whether the node that the query names is safe to stop, or else this one.
