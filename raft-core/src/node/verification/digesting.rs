@@ -60,11 +60,7 @@ impl DigestJob {
                 sum: view.compute_until(stopping)?,
             })
         };
-        // All members run this at once, so a panic must not stop them. The view is not used again.
-        let result = catch_unwind(AssertUnwindSafe(compute)).unwrap_or_else(|panic| {
-            let text = format!("its digest panicked: {}", panic_message(panic.as_ref()));
-            Err(StateMachineError::new(text))
-        });
+        let result = catching_panic(compute);
         Box::new(Digested {
             at: self.at,
             result,
@@ -113,4 +109,15 @@ impl Digesting {
         let done = self.done.take_if(|it| it.at.index == index)?;
         done.result.err().filter(StateMachineError::is_corruption)
     }
+}
+
+/// Runs a part of a digest, which only reads the state. All members run it at one entry, and again in a replay, so a panic
+/// must not stop them.
+pub(crate) fn catching_panic<T>(
+    work: impl FnOnce() -> Result<T, StateMachineError>,
+) -> Result<T, StateMachineError> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = format!("its digest panicked: {}", panic_message(panic.as_ref()));
+        Err(StateMachineError::new(text))
+    })
 }

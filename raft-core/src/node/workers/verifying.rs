@@ -5,7 +5,7 @@ use super::jobs::Progress;
 use crate::consensus::VerificationEntry;
 use crate::entry::Entry;
 use crate::node::error::StopReason;
-use crate::node::verification::digesting::DigestJob;
+use crate::node::verification::digesting::{DigestJob, catching_panic};
 
 impl Applier {
     /// Handles `entry`, which is one of `batch`, if it belongs to a verification. The machine has every command before it.
@@ -21,7 +21,7 @@ impl Applier {
                 let job = DigestJob {
                     at: entry.id(),
                     command_version: self.command_version,
-                    view: self.call(|machine| Ok(machine.digest_view()))?,
+                    view: self.call(|machine| Ok(catching_panic(|| machine.digest_view())))?,
                 };
                 progress.verification.get_or_insert_default().job = Some(Box::new(job));
             }

@@ -28,6 +28,7 @@ enum Flaw {
     Records(u64),
     Corrupt,
     DigestPanics,
+    FreezingPanics,
 }
 
 struct Flawed(Book, Flaw);
@@ -36,7 +37,7 @@ impl Flaw {
     fn check(self) -> Result<(), StateMachineError> {
         match self {
             Self::Corrupt => Err(StateMachineError::corrupt("page 7 is empty", ["book"])),
-            Self::Records(_) | Self::DigestPanics => Ok(()),
+            Self::Records(_) | Self::DigestPanics | Self::FreezingPanics => Ok(()),
         }
     }
 }
@@ -67,6 +68,7 @@ impl StateMachine for Flawed {
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
         let flaw = self.1;
+        assert!(!matches!(flaw, Flaw::FreezingPanics), "told to panic");
         let view = self.0.digest_view()?.unwrap();
         Ok(Some(view.and(move |_| {
             assert!(!matches!(flaw, Flaw::DigestPanics), "told to panic");
@@ -278,6 +280,12 @@ async fn corruption_that_a_snapshot_or_a_query_finds_stops_the_node() {
         .node(2)
         .report_corruption(Flaw::Corrupt.check().unwrap_err());
     assert!(soon(cluster.node(2).stopped()).await.is_damage());
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_digest_that_panics_everywhere_stops_no_member() {
+    let cluster = with_flaws(&[Flaw::FreezingPanics; 3]).await;
+    assert_eq!(agreements(&verify(&cluster).await), [Agreement::Unknown; 3]);
 }
 
 #[cluster_test(start_paused = true)]
