@@ -40,7 +40,7 @@ impl Verify {
         if session.is_for_hosts().await {
             return hosts::verify(&session, &route).await;
         }
-        let found: Verification = session.command(&route, &()).await?;
+        let found: Verification = session.command(&route, &()).await.map_err(explain)?;
         if found.is_unanimous() || session.is_for_program() {
             session.tell(&found, &found)?;
         }
@@ -51,5 +51,15 @@ impl Verify {
             true => format!("the states differ: {found}. `status` shows the remedy"),
             false => format!("the verification is incomplete: {found}"),
         }))
+    }
+}
+
+/// A node of an earlier release lacks the route, and gives no reason.
+fn explain(failure: Failure) -> Failure {
+    match failure.to_string().contains("404 Not Found") {
+        true => Failure::new(format!(
+            "{failure}: check the URL, and that this node and the leader run 0.1.3 or later"
+        )),
+        false => failure,
     }
 }
