@@ -170,7 +170,6 @@ impl Restorer {
         match call.demands.try_recv() {
             Ok(Demand::Open { reply, .. }) => {
                 let mut opened = OpenedBackup::new(call.backup.clone());
-                opened.is_on_disk = self.is_for_user;
                 opened.purge_step_bytes = self.is_for_user.then_some(1);
                 drop(reply.send(Ok(opened)));
             }

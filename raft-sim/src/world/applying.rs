@@ -172,7 +172,10 @@ impl Todo {
                 Job::Apply(entries) => todo.entries.extend_from_slice(entries),
                 Job::End(entry) => todo.entries.push(entry.clone()),
                 Job::Restore(meta) => todo.restored = Some(meta.id()),
-                Job::PrepareTrial(_) | Job::TakeSnapshot | Job::SnapshotForPurge => {}
+                Job::LocateState
+                | Job::PrepareTrial(_)
+                | Job::TakeSnapshot
+                | Job::SnapshotForPurge => {}
             }
         }
         todo

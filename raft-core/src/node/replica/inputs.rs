@@ -189,7 +189,7 @@ impl Replica {
             self.publish_reads();
         }
         if progress.open_restore.is_some() || self.restoring.is_some() {
-            self.on_restore_progress(progress.open_restore.take());
+            self.on_restore_progress(&mut progress);
         }
         self.pending.progressed(&mut progress);
         if let Some(through) = progress.through {

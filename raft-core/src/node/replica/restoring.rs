@@ -17,7 +17,7 @@ use crate::node::error::RestoreError;
 use crate::node::requests::pending_proposals::Responder;
 use crate::node::requests::restore_order::RestoreOrder;
 use crate::node::status::{RestorePhase, RestoreStatus};
-use crate::node::workers::jobs::{Job, OpenRestore};
+use crate::node::workers::jobs::{Job, Progress};
 use crate::node::workers::trial::{TrialRequest, Tried};
 use crate::restoration::Restoration;
 use crate::snapshot::SnapshotHeader;
@@ -40,6 +40,7 @@ impl Replica {
             None => {}
         }
         restoring.attempt = Some(Attempt::new(order, leadership.term, is_of_this_log));
+        self.output(Output::Apply(Job::LocateState));
     }
 
     /// The restore in which this replica takes part.
@@ -149,10 +150,14 @@ impl Replica {
         self.push_event(Event::Proposed(conditions, batch));
     }
 
-    /// The state machine has done its jobs, and is within the restore `open`, or within none.
+    /// The state machine has done its jobs during a restore.
     #[cold]
-    pub(super) fn on_restore_progress(&mut self, open: Option<Box<OpenRestore>>) {
+    pub(super) fn on_restore_progress(&mut self, progress: &mut Progress) {
         let restoring = self.restoring.get_or_insert_default();
+        if let Some((attempt, is_on_disk)) = restoring.attempt.as_mut().zip(progress.is_on_disk) {
+            attempt.on_state_located(is_on_disk);
+        }
+        let open = progress.open_restore.take();
         restoring.open = open.as_ref().map(|it| it.restore);
         let begin = restoring.open.map(|it| it.begin);
         restoring.trial.take_if(|it| Some(it.begin) != begin);

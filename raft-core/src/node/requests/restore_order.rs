@@ -57,8 +57,6 @@ pub struct OpenedBackup {
     pub backup: SnapshotMeta,
     /// Whether the node has purged its log behind a placeholder.
     pub uses_placeholders: bool,
-    /// Whether the state machine is known to be on disk, so that other members may have done so.
-    pub is_on_disk: bool,
     /// The bytes between two chances to purge the log (`workers/spooling.rs`). `None` if the node has no spool.
     pub purge_step_bytes: Option<u64>,
 }
@@ -91,7 +89,6 @@ impl OpenedBackup {
         Self {
             backup,
             uses_placeholders: false,
-            is_on_disk: false,
             purge_step_bytes: None,
         }
     }

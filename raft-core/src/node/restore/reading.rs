@@ -62,7 +62,6 @@ impl BackupReader {
         Ok(OpenedBackup {
             backup: self.backup.snapshot.clone(),
             uses_placeholders: uses_placeholders.unwrap_or(false),
-            is_on_disk: spools || check.is_some_and(|it| it.is_on_disk),
             purge_step_bytes: spools.then_some(purge_step),
         })
     }

@@ -193,6 +193,7 @@ impl Applier {
                     progress.restored += 1;
                     self.freeze_delayed(&mut progress)?;
                 }
+                Job::LocateState => progress.is_on_disk = Some(self.is_on_disk()?),
                 Job::PrepareTrial(request) => self.trial = Some(request),
                 Job::TakeSnapshot | Job::SnapshotForPurge => {
                     self.is_for_purge = matches!(job, Job::SnapshotForPurge);
@@ -214,16 +215,21 @@ impl Applier {
         Ok(progress)
     }
 
+    #[cold]
+    fn is_on_disk(&mut self) -> Result<bool, StopReason> {
+        Ok(self.has_directory
+            || self.restore_check()?.is_some_and(|it| it.is_on_disk)
+            || self.call(|machine| Ok(machine.last_applied()))?.is_some())
+    }
+
     /// The trial of `restore`, if one was requested. Blocks only if the machine may.
     fn prepare_trial(&mut self, restore: Unfinished) -> Result<Option<Box<Trial>>, StopReason> {
         let Some(request) = self.trial.take().filter(|it| it.begin == restore.begin) else {
             return Ok(None);
         };
         let check = self.restore_check()?;
-        let is_on_disk = check.as_ref().is_some_and(|it| it.is_on_disk)
-            || self.call(|machine| Ok(machine.last_applied()))?.is_some();
         // Besides the snapshot: a new database, which may pass through the journal of the old one.
-        let copies = match (self.has_directory, is_on_disk) {
+        let copies = match (self.has_directory, self.is_on_disk()?) {
             (true, _) => 2,
             (false, true) => 3,
             (false, false) => 1,

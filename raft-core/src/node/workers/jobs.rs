@@ -21,6 +21,8 @@ pub enum Job {
     End(Entry),
     /// Replace the machine's state by a snapshot.
     Restore(SnapshotMeta),
+    /// Report whether the machine keeps its state on disk.
+    LocateState,
     /// Prepare the trial of a backup whose chunks are all applied.
     PrepareTrial(Box<TrialRequest>),
     /// Freeze the machine's state.
@@ -48,6 +50,8 @@ pub struct Progress {
     pub is_delayed: bool,
     /// Set if entries of a verification were applied.
     pub verification: Option<Box<AppliedEntries>>,
+    /// The answer to [`Job::LocateState`].
+    pub is_on_disk: Option<bool>,
     /// The restore that has begun and not ended.
     pub open_restore: Option<Box<OpenRestore>>,
 }

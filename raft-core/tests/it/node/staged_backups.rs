@@ -3,14 +3,18 @@
 use std::io::{self, Cursor, Read};
 use std::sync::{Mutex, mpsc};
 
-use raft_core::id::LogIndex;
+use bytes::Bytes;
+use raft_core::id::{LogId, LogIndex};
 use raft_core::message::Body;
 use raft_core::node::{
     BackupDescription, BackupRejection, NodeEvent, Outcome, RestoreError, RestorePhase, Restored,
     SnapshotError, Status,
 };
 use raft_core::recover::{RecoverError, undo_restore};
-use raft_core::state_machine::{RestoreCheck, StateMachineError};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{
+    Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
+};
 use raft_core::store::ProtectiveStop;
 use raft_test_support::{
     Altered, Cluster, Shelf, assert_matches, assert_says, cluster_test, event, fails, id,
@@ -381,4 +385,54 @@ async fn a_restore_that_has_stopped_the_members_is_undone_offline() {
         cluster.start_node(member).await;
     }
     serves_old_state(&cluster).await;
+}
+
+/// Has placeholders, and shows only by its position that it is on disk.
+struct Bookmark(Option<LogId>);
+
+impl StateMachine for Bookmark {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        self.0 = batch.last().map(|it| it.id);
+        Ok(vec![Bytes::new(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(""))
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::placeholder())
+    }
+
+    fn restore(&mut self, meta: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        self.advance_to(meta.id())
+    }
+
+    fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
+        self.0 = Some(through);
+        Ok(())
+    }
+
+    fn last_applied(&self) -> Option<LogId> {
+        self.0
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn placeholders_without_a_directory_or_sessions_also_need_every_voter() {
+    let mut cluster = Cluster::unstarted(3);
+    for member in 1..=3 {
+        cluster
+            .start_by(member, |it, _| it.builder(member, Bookmark(None)))
+            .await;
+    }
+    let leader = cluster.leader().await;
+    succeeds(cluster.node(leader).propose("first")).await;
+    cluster.stop_node(cluster.other_than(leader)).await;
+    succeeds(cluster.node(leader).propose("missed")).await;
+    let error = succeeds(begin_restore(&cluster, leader)).await.unwrap_err();
+    assert_matches!(
+        error,
+        RestoreError::Rejected(BackupRejection::VoterBehind { .. })
+    );
 }

@@ -89,6 +89,8 @@ pub(crate) struct Busy {
 /// Whether the members' state machines purge their logs behind placeholders.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Placeholders {
+    /// The leader's machine has not told yet whether it is on disk, which placeholders need.
+    Unasked,
     Unused,
     /// The leader's machine has returned none so far.
     Unknown,
@@ -121,7 +123,7 @@ impl Attempt {
             phase: Phase::Opening(opened),
             begin: None,
             unapplied: VecDeque::new(),
-            placeholders: Placeholders::Unused,
+            placeholders: Placeholders::Unasked,
             sent: 0,
             purge_step_at: 0,
             purge_step_bytes: None,
@@ -134,6 +136,15 @@ impl Attempt {
         match self.phase {
             Phase::Ending(end, _) => Some(end),
             _ => None,
+        }
+    }
+
+    pub(crate) fn on_state_located(&mut self, is_on_disk: bool) {
+        if self.placeholders == Placeholders::Unasked {
+            self.placeholders = match is_on_disk {
+                true => Placeholders::Unknown,
+                false => Placeholders::Unused,
+            };
         }
     }
 
@@ -265,8 +276,6 @@ impl Attempt {
         self.order.backup = opened.backup;
         if opened.uses_placeholders {
             self.placeholders = Placeholders::Used;
-        } else if opened.is_on_disk && self.placeholders == Placeholders::Unused {
-            self.placeholders = Placeholders::Unknown;
         }
         self.purge_step_bytes = opened.purge_step_bytes;
         self.enter(Phase::Padding {
@@ -287,7 +296,7 @@ impl Attempt {
         let voters = self.voters(raft, wanted.max(raft.purgeable_through()), now);
         match (voters, self.placeholders) {
             (Voters::HaveAll, _) | (_, Placeholders::Unused) => {}
-            (Voters::CatchUp, _) => return Ok(Step::Wait),
+            (Voters::CatchUp, _) | (_, Placeholders::Unasked) => return Ok(Step::Wait),
             (Voters::Stuck(member), Placeholders::Used) => {
                 return Err(BackupRejection::VoterBehind { member }.into());
             }
