@@ -115,6 +115,11 @@ impl Replica {
         Ok(latest >= version)
     }
 
+    /// The node, as a proposer that obeys [`unless_too_new`].
+    pub(crate) fn proposer(&self) -> &impl Proposer {
+        self.session.proposer()
+    }
+
     /// Applies a command at least once, without a session.
     pub(crate) async fn execute_idempotent(&self, command: Bytes) -> Result<Bytes, SessionError> {
         let (node, command) = (self.session.proposer(), plain(command));
