@@ -1,16 +1,16 @@
 //! A key-value state machine on RocksDB, whose snapshots are [checkpoints](raft_core::checkpoint).
-//! `docs/large-state.md` explains it.
+//! `docs/state-on-disk.md` explains it.
 
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use raft_core::SnapshotView;
-use raft_core::checkpoint::StateDirectory;
+use raft_core::checkpoint::{Checkpoint, StateDirectory};
 use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
-use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{DB, Direction, IteratorMode, WriteBatch};
+use raft_core::{SnapshotView, StateMachineError};
+use rocksdb::{DB, Direction, ErrorKind, IteratorMode, Options, WriteBatch};
 
 /// The first byte of a key in the database: one of the application's, or of the library's records.
 const DATA: u8 = b'd';
@@ -22,6 +22,14 @@ pub struct Rocks {
     /// A restore replaces the database, while readers may still use the former one.
     database: Arc<RwLock<Arc<DB>>>,
     directory: StateDirectory,
+    health: Health,
+}
+
+/// Reports RocksDB's corruption to the node, which is then repaired from the other members.
+#[derive(Clone, Debug)]
+struct Health {
+    /// The directory with the whole state.
+    path: PathBuf,
 }
 
 impl Rocks {
@@ -31,19 +39,36 @@ impl Rocks {
     /// Those of the disk and of RocksDB.
     pub fn open(path: &Path) -> Result<Self, DurableError> {
         let directory = StateDirectory::open(path, |name| name.strip_suffix(".sst").is_some())?;
-        let database = Arc::new(DB::open_default(directory.current())?);
+        let health = Health {
+            path: path.to_owned(),
+        };
+        let database = Arc::new(health.check(DB::open_default(directory.current()))?);
         Ok(Self {
             database: Arc::new(RwLock::new(database)),
             directory,
+            health,
         })
     }
 
     /// The value of `key` on this node. Await `Node::read_barrier` first for a linearizable read.
     ///
     /// # Errors
-    /// Those of RocksDB.
+    /// Those of RocksDB. Pass corruption to `Node::report_corruption`, so that the node is repaired.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DurableError> {
-        Ok(self.database().get([&[DATA], key].concat())?)
+        let value = self.database().get([&[DATA], key].concat());
+        Ok(self.health.check(value)?)
+    }
+
+    /// Freezes the state. The path is that of the checkpoint's files.
+    fn checkpoint(&self) -> Result<(Checkpoint, PathBuf), DurableError> {
+        let database = self.database();
+        let maker = rocksdb::checkpoint::Checkpoint::new(&*database)?;
+        let mut files = PathBuf::new();
+        let checkpoint = self.directory.checkpoint(|path| {
+            files = path.to_owned();
+            self.health.check(maker.create_checkpoint(path))
+        })?;
+        Ok((checkpoint, files))
     }
 
     fn database(&self) -> Arc<DB> {
@@ -67,11 +92,11 @@ impl DurableStateMachine for Rocks {
         })?;
         set_records(&mut writes, records);
         // No fsync: the Raft log has every command that a power loss can take.
-        Ok(self.database().write(writes)?)
+        Ok(self.health.check(self.database().write(writes))?)
     }
 
     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
-        read_records(&self.database())
+        Ok(self.health.check(read_records(&self.database()))?)
     }
 
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, DurableError> {
@@ -80,9 +105,31 @@ impl DurableStateMachine for Rocks {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
-        let database = self.database();
-        let create = |path: &Path| Checkpoint::new(&*database)?.create_checkpoint(path);
-        Ok(self.directory.checkpoint(create)?.into())
+        let (checkpoint, files) = self.checkpoint()?;
+        let health = self.health.clone();
+        let check = move || health.check(scan(&files, |_, _| Ok(())));
+        Ok(SnapshotView::from(checkpoint).checked(check))
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, DurableError> {
+        let (checkpoint, files) = self.checkpoint()?;
+        let health = self.health.clone();
+        Ok(Some(DigestView::new(move |hasher| {
+            let scanned = scan(&files, |key, value| hasher.add(&[key, value]));
+            drop(checkpoint); // This removes the files.
+            health.check(scanned)
+        })))
+    }
+
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        let directory = self.directory.clone();
+        Some(RestoreCheck::new(move |_, from| {
+            let trial = directory.restore(from)?;
+            scan(trial.path(), |_, _| Ok(())).map_err(StateMachineError::new)?;
+            // Only a writer notices some problems, such as further column families.
+            DB::open_default(trial.path()).map_err(StateMachineError::new)?;
+            Ok(())
+        }))
     }
 
     fn state_directory(&self) -> Option<StateDirectory> {
@@ -108,6 +155,39 @@ impl DurableStateMachine for Rocks {
         *shared.unwrap_or_else(PoisonError::into_inner) = Arc::new(database);
         Ok(new.commit()?)
     }
+}
+
+impl Health {
+    /// Passes on the result of an access to this node's own state.
+    fn check<T>(&self, result: Result<T, impl Into<DurableError>>) -> Result<T, StateMachineError> {
+        result.map_err(|error| {
+            let error: DurableError = error.into();
+            match error.downcast_ref::<rocksdb::Error>() {
+                Some(found) if found.kind() == ErrorKind::Corruption => {
+                    StateMachineError::corrupt(error, [&self.path])
+                }
+                _ => StateMachineError::new(error),
+            }
+        })
+    }
+}
+
+/// Calls `visit` with each of the application's keys and values in the database at `path`, and changes no file. RocksDB
+/// verifies the checksum of each block that it reads.
+fn scan(
+    path: &Path,
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), StateMachineError>,
+) -> Result<(), DurableError> {
+    let database = DB::open_for_read_only(&Options::default(), path, false)?;
+    for item in database.iterator(IteratorMode::Start) {
+        let (key, value) = item?;
+        match &*key {
+            [DATA, key @ ..] => visit(key, &value)?,
+            [RECORD, number @ ..] if number.len() == size_of::<u64>() => {}
+            _ => return Err("the database has keys of a different application".into()),
+        }
+    }
+    Ok(())
 }
 
 fn set(writes: &mut WriteBatch, prefix: u8, key: &[u8], value: Option<&[u8]>) {

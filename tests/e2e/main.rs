@@ -50,6 +50,8 @@ mod released_data;
 mod reload;
 #[cfg(all(feature = "rocksdb", unix))]
 mod rocksdb_machine;
+#[cfg(feature = "rocksdb")]
+mod rocksdb_state;
 mod rolling;
 #[cfg(all(feature = "wal", feature = "tcp"))]
 mod service;
