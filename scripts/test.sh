@@ -34,10 +34,15 @@ for argument in "$@"; do
   esac
   previous="$argument"
 done
-[ "${#packages[@]}" != 0 ] || packages=(raft-examples raft-admin)
+options=(--locked)
+if [ "${#packages[@]}" = 0 ]; then
+  packages=(raft-examples raft-admin)
+  # The default members lack raft-sqlite.
+  [[ " $* " == *" --workspace "* ]] || options+=(--workspace --exclude '*rocksdb*')
+fi
 features=""
 for package in "${packages[@]}"; do features+="$(features_of "$package")"; done
-options=(--locked --features "$features")
+options+=(--features "$features")
 
 left_out="Left out: RocksDB, which .ci/run tests, and the long checks of scripts/long.sh."
 skipped=()

@@ -5,7 +5,7 @@
 //! | `src/bin/hello.rs` | three nodes in one process |
 //! | `src/bin/counter.rs` | the template for a service on [`raft_service`], with a configuration file, mTLS and the admin API |
 //! | `src/bin/locks/` | a lock service with leases and fencing tokens, and a rolling upgrade of its commands |
-//! | `src/bin/sqlite.rs` | a replicated SQLite database, with its state on disk; needs the feature `sqlite` |
+//! | `src/bin/sqlite/` | a replicated SQLite database on `raft-sqlite`; needs the feature `sqlite` |
 //! | `src/bin/shards/` | a range-sharded key-value store, with many groups on a [`raft_core::Host`] |
 //! | `src/rocks.rs` | a state machine on RocksDB, with checkpoints; needs the feature `rocksdb` |
 //! | [`own`] | a store and a transport of your own |

@@ -24,6 +24,10 @@ mod simulation {}
 #[doc = include_str!("../../docs/snapshots.md")]
 mod snapshots {}
 
+#[cfg(feature = "sqlite")]
+#[doc = include_str!("../../docs/sqlite.md")]
+mod sqlite {}
+
 #[doc = include_str!("../../docs/state-machines.md")]
 mod state_machines {}
 

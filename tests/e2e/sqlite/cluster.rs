@@ -1,11 +1,13 @@
 //! Clusters of `sqlite` processes.
 
+use std::fs;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use raft_conformance::directory;
+use raft_sqlite::rusqlite::Connection;
 use raft_test_support::sampled;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -17,7 +19,7 @@ use tokio::time::{interval, timeout};
 use crate::common::{PATIENCE, free_decades, texts};
 use crate::processes::Processes;
 
-const SQLITE: &str = env!("CARGO_BIN_EXE_sqlite");
+pub(super) const SQLITE: &str = env!("CARGO_BIN_EXE_sqlite");
 
 /// A process that gets this signal when it is dropped.
 struct Process(Child, Signal);
@@ -30,8 +32,14 @@ impl Drop for Process {
     }
 }
 
-/// Nodes 1 to 3 are the initial members, and node 4 joins.
-fn start(cluster: &Processes, ids: impl IntoIterator<Item = u64>) {
+/// Starts nodes that purge their logs often.
+pub(super) fn start(cluster: &Processes, ids: impl IntoIterator<Item = u64>) {
+    start_with(cluster, ids, "snapshot_entries = 20\ntrailing_entries = 0");
+}
+
+/// Nodes 1 to 3 are the initial members, and node 4 joins. The long election timeout lets a leader outlast a restore on a
+/// loaded machine.
+pub(super) fn start_with(cluster: &Processes, ids: impl IntoIterator<Item = u64>, tuning: &str) {
     let http = |id| format!("127.0.0.1:{}", cluster.http_ports[&id]);
     let peer = |id| {
         let raft = cluster.raft_address(id);
@@ -50,7 +58,7 @@ fn start(cluster: &Processes, ids: impl IntoIterator<Item = u64>) {
         let config = format!(
             "cluster = 'test'\nid = {id}\nhttp = '{http}'\n{members}\n\
              [raft]\ndirectory = '{id}'\ntransport = 'tcp'\nlisten = '{raft}'\n\
-             tuning = {{ snapshot_entries = 20, trailing_entries = 0, disk_reserve = '1MiB' }}"
+             [raft.tuning]\ndisk_reserve = '1MiB'\nelection_timeout = '1500ms'\n{tuning}"
         );
         cluster.spawn(id, Command::new(SQLITE), &config);
     }
@@ -91,7 +99,7 @@ async fn until<T>(what: &str, mut attempt: impl AsyncFnMut(usize) -> Option<T>) 
 }
 
 /// Sends a request to one node after the other, until the status is not 503.
-async fn ask(ports: &[u16], request: &str, key: &str, body: &Value) -> (u16, Value) {
+pub(super) async fn ask(ports: &[u16], request: &str, key: &str, body: &Value) -> (u16, Value) {
     until(request, async |number| {
         let sent = send(
             ports[number % ports.len()],
@@ -107,7 +115,7 @@ async fn ask(ports: &[u16], request: &str, key: &str, body: &Value) -> (u16, Val
 }
 
 /// Sends a request to one node after the other, until it succeeds.
-async fn succeed(ports: &[u16], request: &str, body: &[u8]) -> Vec<u8> {
+pub(super) async fn succeed(ports: &[u16], request: &str, body: &[u8]) -> Vec<u8> {
     until(request, async |number| {
         let (status, body) = send(ports[number % ports.len()], request, "", body).await?;
         (status == 200).then_some(body)
@@ -115,7 +123,15 @@ async fn succeed(ports: &[u16], request: &str, body: &[u8]) -> Vec<u8> {
     .await
 }
 
-async fn all_ready(ports: &[u16]) {
+pub(super) async fn leader(ports: &[u16]) -> u64 {
+    until("a leader", async |_| {
+        let (_, status) = ask(ports, "GET /raft/status", "", &Value::Null).await;
+        status["leader"].as_u64()
+    })
+    .await
+}
+
+pub(super) async fn all_ready(ports: &[u16]) {
     for port in ports {
         succeed(&[*port], "GET /raft/readyz", b"").await;
     }
@@ -186,17 +202,11 @@ async fn every_acknowledged_transaction_is_there_exactly_once() {
     };
     let faults = async {
         for _ in 0..sampled(1, 20) {
-            let leader = until("a leader", async |_| {
-                ask(&ports[..3], "GET /raft/status", "", &Value::Null)
-                    .await
-                    .1["leader"]
-                    .as_u64()
-            });
-            let leader = usize::try_from(leader.await).unwrap() - 1;
+            let leader = leader(&ports[..3]).await;
             progress().await;
-            cluster.kill(leader as u64 + 1);
+            cluster.kill(leader);
             progress().await;
-            start(&cluster, [leader as u64 + 1]);
+            start(&cluster, [leader]);
             progress().await;
             cluster.kill_all();
             start(&cluster, 1..=3);
@@ -234,6 +244,34 @@ async fn every_acknowledged_transaction_is_there_exactly_once() {
     let large = json!(["SELECT zeroblob(2000)"]);
     ask(&ports, "POST /execute", "large", &large).await;
     assert_eq!(ask(&ports, "POST /execute", "large", &large).await.0, 410);
+}
+
+#[tokio::test]
+async fn a_node_whose_query_or_start_finds_a_corrupt_page_is_repaired() {
+    for page in [50, 0] {
+        let cluster = Processes::unstarted(3);
+        let ports = Vec::from_iter(cluster.http_ports.values().copied());
+        start(&cluster, 1..=3);
+        all_ready(&ports).await;
+        let fill = json!(["CREATE TABLE t AS SELECT zeroblob(500000) AS a"]);
+        assert_eq!(ask(&ports, "POST /execute", "fill", &fill).await.0, 200);
+        let query = json!(["SELECT length(hex(a)) FROM t"]);
+        let intact = ask(&ports[..1], "POST /query", "", &query).await;
+        assert_eq!(intact.0, 200);
+
+        cluster.kill(1);
+        let file = cluster.data_directory(1).join("sqlite.db");
+        Connection::open(&file)
+            .unwrap()
+            .execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")
+            .unwrap();
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[page * 4096..][..4096].fill(0);
+        fs::write(&file, bytes).unwrap();
+        start(&cluster, [1]);
+        assert_eq!(ask(&ports[..1], "POST /query", "", &query).await, intact);
+        assert!(file.with_extension("db.damaged-1").exists());
+    }
 }
 
 #[tokio::test]

@@ -1,25 +1,23 @@
-//! The state machine passes the conformance suite and the simulator, and rejects SQL that could differ between nodes.
+//! The state machine passes the conformance suite, keeps every value, and rejects SQL that could differ between nodes.
 
 use std::path::Path;
-use std::time::Duration;
 
-use bytes::Bytes;
 use raft_conformance::{TestedMachine, directory};
 use raft_core::id::{LogId, LogIndex, Term};
-use raft_core::internal::is_placeholder;
 use raft_core::sessions::Sessions;
 use raft_core::time::ClusterTime;
 use raft_core::typed::Durable;
-use raft_core::{Committed, StateMachine as _, StateMachineError, codec};
-use raft_sim::{Chance, Operation, Plan, Workload};
+use raft_core::{Committed, StateMachine as _, codec};
+use raft_sqlite::Database;
 use raft_test_support::sampled;
-use serde_json::{Value, json};
+use rand_core::{Rng, SeedableRng};
+use rand_pcg::Pcg64;
+use serde_json::json;
 
-use super::program::{Database, open};
+use super::program::machine::{Transaction, open, run};
 
-type Machine = Sessions<Durable<Database>>;
+type Machine = Sessions<Durable<Database<Transaction>>>;
 
-#[derive(Clone)]
 struct Sqlite;
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, n NOT NULL)";
@@ -28,7 +26,7 @@ impl TestedMachine for Sqlite {
     type Machine = Machine;
 
     fn open(&self, directory: &Path) -> Machine {
-        Durable::open(open(&directory.join("sqlite.db")).unwrap()).unwrap()
+        Durable::open(open(directory).unwrap()).unwrap()
     }
 
     fn command(&self, number: u64) -> Vec<u8> {
@@ -44,7 +42,7 @@ impl TestedMachine for Sqlite {
     }
 
     fn state(&self, machine: &mut Machine) -> Vec<u8> {
-        contents(machine).into()
+        contents(machine).unwrap_or_default().into()
     }
 
     fn kills(&self) -> u64 {
@@ -54,52 +52,20 @@ impl TestedMachine for Sqlite {
 
 raft_conformance::state_machine_conformance!(Sqlite);
 
-impl Workload<Machine> for Sqlite {
-    fn next(&mut self, _: u64, chance: &mut Chance) -> Operation {
-        Operation::command(self.command(chance.below(1_000)))
-    }
-
-    fn state(&self, machine: &mut Machine) -> Result<Bytes, StateMachineError> {
-        Ok(contents(machine).into())
-    }
-}
-
-#[test]
-fn simulated_clusters_agree() {
-    for seed in sampled(0..1, 0..50) {
-        let open = |directory: &Path| Sqlite.open(directory);
-        let mut plan = Plan::from_seed(seed);
-        plan.length = Duration::from_secs(2);
-        let report = raft_sim::run_durable(&plan, open, Sqlite);
-        assert!(
-            report
-                .map_err(|violation| violation.to_string())
-                .unwrap()
-                .writes
-                > 0
-        );
-    }
-}
-
 /// The rows of the table `t`, if it exists.
-fn contents(machine: &Machine) -> String {
-    let (sql, all) = (
-        &machine.machine().machine().0,
-        "SELECT group_concat(id || ':' || n) FROM t",
-    );
-    format!(
-        "{:?}",
-        sql.query_one(all, [], |row| row.get::<_, Option<String>>(0))
-            .ok()
-    )
+fn contents(machine: &Machine) -> Option<String> {
+    let reader = machine.machine().machine().reader();
+    reader
+        .blocking_read(|sql| run(sql, r#"["SELECT * FROM t"]"#))
+        .ok()
 }
 
-fn encoded(transaction: &Value) -> Vec<u8> {
-    codec::encode("command", &transaction.to_string()).unwrap()
+fn encoded(transaction: &impl ToString) -> Vec<u8> {
+    codec::encode("command", &Transaction::new(&transaction.to_string())).unwrap()
 }
 
 /// Applies transactions as one batch.
-fn apply(machine: &mut Machine, transactions: &[Value]) -> Vec<Result<String, String>> {
+fn apply(machine: &mut Machine, transactions: &[impl ToString]) -> Vec<Result<String, String>> {
     let first = machine.last_applied().map_or(0, |id| id.index.get()) + 1;
     let entry = |(index, transaction)| Committed {
         id: LogId::new(Term::new(1), LogIndex::new(index)),
@@ -223,16 +189,70 @@ fn values_and_schema_changes_work() {
 }
 
 #[test]
-fn a_purge_takes_one_small_commit_and_no_copy() {
+fn every_value_makes_the_round_trip() {
     let place = directory();
     let mut machine = Sqlite.open(place.path());
-    apply(&mut machine, &[json!([CREATE])]);
-    let wal_bytes = || place.path().join("sqlite.db-wal").metadata().unwrap().len();
-    let before = wal_bytes();
-    assert!(is_placeholder(&machine.snapshot_for_purge().unwrap()));
-    // SQLite fsyncs only a commit that writes something.
-    assert!(wal_bytes() > before);
-    let sql = &machine.machine().machine().0;
-    let mode = sql.query_one("PRAGMA synchronous", [], |row| row.get(0));
-    assert_eq!(mode, Ok(1), "later commits are not fsynced");
+    apply(&mut machine, &["[\"CREATE TABLE v(value)\"]"]);
+    let mut round_trip = |sent: &str, read: &str| {
+        let request = format!(
+            r#"[["REPLACE INTO v(rowid, value) VALUES (1, ?)", {sent}], "SELECT * FROM v"]"#
+        );
+        assert_eq!(
+            apply(&mut machine, &[request]),
+            [Ok(format!("[[],[[{read}]]]"))]
+        );
+    };
+    for value in [
+        "null",
+        "-9223372036854775808",
+        "9223372036854775807",
+        "1.0",
+        "-0.0",
+        "5e-324",
+        "9e999",
+        "-9e999",
+        r#""""#,
+        r#""a\u0000ä""#,
+        r#"{"$text":[255]}"#,
+    ] {
+        round_trip(value, value);
+    }
+    let mut random = Pcg64::seed_from_u64(0);
+    for _ in 0..300 {
+        let real = json!(f64::from_bits(random.next_u64())).to_string();
+        round_trip(&real, &real);
+    }
+    round_trip(r#"{"$blob": []}"#, "[]");
+    round_trip(r#"{"$blob": [0, 255]}"#, "[0,255]");
+    round_trip(
+        r#"{"a": [104.24465136756889]}"#,
+        r#""{\"a\":[104.24465136756889]}""#,
+    );
+}
+
+#[test]
+fn a_rejection_names_the_statement_and_the_reason() {
+    let place = directory();
+    let requests = [
+        json!([CREATE, "CREATE TABLE temp.x(y)"]),
+        json!([CREATE, CREATE, [7]]),
+    ];
+    let expected = [
+        "statement 2 (CREATE TABLE temp.x(y)): not authorized: temporary objects are lost when a node restarts",
+        "statement 3: each list must begin with one SQL statement",
+    ];
+    assert_eq!(
+        apply(&mut Sqlite.open(place.path()), &requests),
+        expected.map(|text| Err(text.into()))
+    );
+}
+
+#[test]
+fn a_query_has_the_columns_that_were_added_since_the_last_one() {
+    let place = directory();
+    let mut machine = Sqlite.open(place.path());
+    apply(&mut machine, &[json!(["CREATE TABLE t AS SELECT 1"])]);
+    assert_eq!(contents(&machine).unwrap(), "[[[1]]]");
+    apply(&mut machine, &[json!(["ALTER TABLE t ADD b DEFAULT 2"])]);
+    assert_eq!(contents(&machine).unwrap(), "[[[1,2]]]");
 }

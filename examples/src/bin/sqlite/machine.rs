@@ -1,0 +1,57 @@
+//! The state machine: a database whose only command is a client's transaction.
+
+use std::path::Path;
+
+use raft_core::EntryMeta;
+use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::{Command, Database, Error, Options};
+use serde::{Deserialize, Serialize};
+
+use super::{compat, json, sandbox};
+
+/// A request's JSON, after the mark of its version.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Transaction(String);
+
+pub(crate) fn open(directory: &Path) -> Result<Database<Transaction>, Error> {
+    let mut options = Options::new(compat::BACKUP_KIND);
+    options.foreign_keys = compat::FOREIGN_KEYS;
+    options.forbid = sandbox::forbid;
+    Database::open(directory.join("sqlite.db"), options)
+}
+
+/// Runs the statements of a request, and returns the rows of each as JSON.
+pub(crate) fn run(sql: &mut Connection, request: &str) -> Result<String, Error> {
+    let statements = json::read_statements(request)?;
+    sandbox::limited(sql, |sql| sandbox::run(sql, &statements, json::write_value))
+}
+
+impl Transaction {
+    pub(crate) fn new(request: &str) -> Self {
+        Self([compat::VERSION_1, request].concat())
+    }
+
+    /// The command for a cluster that is not upgraded yet; `None` if the request needs version 1.
+    pub(crate) fn of_version_0(request: &str) -> Option<Self> {
+        compat::supports(request).then(|| Self(request.to_owned()))
+    }
+}
+
+impl Command for Transaction {
+    /// The rows of each statement, as JSON.
+    type Response = String;
+
+    const LATEST_VERSION: u16 = 1;
+
+    fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<String, Error> {
+        match self.0.strip_prefix(compat::VERSION_1) {
+            Some(request) => run(sql, request),
+            None => compat::run(sql, &self.0),
+        }
+    }
+
+    fn version(&self) -> u16 {
+        self.0.starts_with(compat::VERSION_1).into()
+    }
+}

@@ -1,0 +1,106 @@
+//! Tells the errors that are the same on every member from those of one node.
+
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+
+use raft_core::typed::DurableError;
+use raft_core::{StateMachineError, StoreError};
+use rusqlite::{ErrorCode, ffi};
+use serde::{Deserialize, Serialize};
+
+/// The reason why a command, a read or a file was rejected. Nothing has changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{0}")]
+#[serde(transparent)]
+pub struct Rejection(String);
+
+/// An error of the database. `?` converts a [`rusqlite::Error`] into the right variant.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The request is at fault, as with a syntax error or a violated constraint. Every member has the same result.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    /// This node's file is corrupt. The replica stops, at its next command at the latest, so that it can be repaired.
+    #[error("{0}")]
+    Corrupt(#[source] DurableError),
+    /// This node has failed, for instance for lack of disk space or memory. A different node may succeed.
+    #[error("{0}")]
+    Failed(#[source] DurableError),
+}
+
+/// Keeps the cause, in which the node looks for corruption.
+#[derive(Debug, thiserror::Error)]
+#[error("{context}: {cause}")]
+struct InContext {
+    context: String,
+    #[source]
+    cause: DurableError,
+}
+
+impl Error {
+    /// Rejects a command or a read for a reason of your own.
+    pub fn rejected(reason: impl Display) -> Self {
+        Self::Rejected(Rejection(reason.to_string()))
+    }
+
+    /// The same error, with `context` and a colon before its message.
+    #[must_use]
+    pub fn context(self, context: impl Display) -> Self {
+        let context = context.to_string();
+        match self {
+            Self::Rejected(reason) => Self::rejected(format!("{context}: {reason}")),
+            Self::Corrupt(cause) => Self::Corrupt(Box::new(InContext { context, cause })),
+            Self::Failed(cause) => Self::Failed(Box::new(InContext { context, cause })),
+        }
+    }
+
+    pub(crate) fn at(self, file: &Path) -> Self {
+        self.context(file.display())
+    }
+}
+
+impl From<rusqlite::Error> for Error {
+    fn from(error: rusqlite::Error) -> Self {
+        // The message of this variant would repeat the statement, which may be long.
+        if let rusqlite::Error::SqlInputError { msg, offset, .. } = &error {
+            return Self::rejected(format!("{msg} at offset {offset}"));
+        }
+        let Some(cause) = error.sqlite_error() else {
+            return Self::rejected(error);
+        };
+        match cause.code {
+            ErrorCode::Unknown
+            | ErrorCode::ConstraintViolation
+            | ErrorCode::TypeMismatch
+            | ErrorCode::TooBig
+            | ErrorCode::ParameterOutOfRange
+            | ErrorCode::DatabaseLocked // By a statement of the same connection.
+            | ErrorCode::OperationInterrupted
+            | ErrorCode::AuthorizationForStatementDenied => Self::rejected(error),
+            // A write within a read. The extended codes are faults of the files.
+            ErrorCode::ReadOnly if i32::from(cause.extended_code) == ffi::SQLITE_READONLY => Self::rejected(error),
+            ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase => Self::Corrupt(error.into()),
+            _ => Self::Failed(error.into()),
+        }
+    }
+}
+
+impl From<Error> for StateMachineError {
+    fn from(error: Error) -> Self {
+        Self::new(error)
+    }
+}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Self {
+        Self::Failed(error.into())
+    }
+}

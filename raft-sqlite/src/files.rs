@@ -1,0 +1,128 @@
+//! The files of a database, and their replacement by a restore.
+//!
+//! ```text
+//! NAME, NAME-wal, NAME-shm   SQLite's files
+//! NAME-lock                  held while the database is open
+//! NAME-scratch/              snapshots that are being loaded; emptied at each start
+//! NAME-new                   a complete and durable state that replaces SQLite's files
+//! ```
+//!
+//! SQLite would apply the old WAL to the new file, so one rename cannot replace a database. A restore counts from the rename
+//! to `NAME-new`, and a start finishes it from there.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{self, Path, PathBuf};
+
+use raft_core::StateMachineError;
+use raft_core::store::{create_directory, publish, sync_directory};
+
+use crate::error::Error;
+
+/// The suffixes of the files that SQLite keeps beside a database.
+pub(crate) const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
+
+#[derive(Clone, Debug)]
+pub(crate) struct Files {
+    pub(crate) main: PathBuf,
+    directory: PathBuf,
+}
+
+/// Keeps a second state machine from the files.
+#[derive(Debug)]
+pub(crate) struct Lock(File);
+
+impl Files {
+    /// Creates the directory of `file` if it is missing.
+    pub(crate) fn of(file: &Path) -> Result<Self, Error> {
+        // SQLite follows a symbolic link, and keeps the WAL beside its target.
+        let main = fs::canonicalize(file).or_else(|_| path::absolute(file))?;
+        let Some(directory) = main.parent().map(Path::to_owned) else {
+            return Err(Error::rejected("this is not the name of a file"));
+        };
+        create_directory(&directory)?;
+        Ok(Self { main, directory })
+    }
+
+    pub(crate) fn wal(&self) -> PathBuf {
+        with_suffix(&self.main, "-wal")
+    }
+
+    pub(crate) fn scratch(&self) -> PathBuf {
+        with_suffix(&self.main, "-scratch")
+    }
+
+    pub(crate) fn lock(&self) -> Result<Lock, Error> {
+        let file = File::create(with_suffix(&self.main, "-lock"))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Lock(file)),
+            Err(TryLockError::WouldBlock) => Err(Error::Failed(
+                "the database is in use: stop the other node, or choose a different directory"
+                    .into(),
+            )),
+            Err(TryLockError::Error(error)) => Err(error.into()),
+        }
+    }
+
+    /// Removes or finishes what a crash has interrupted.
+    pub(crate) fn recover(&self) -> Result<(), Error> {
+        ignore_missing(fs::remove_dir_all(self.scratch()))?;
+        fs::create_dir(self.scratch())?;
+        // A killed process may have left a rename undone on the disk.
+        sync_directory(&self.directory)?;
+        if self.replacement().try_exists()? {
+            self.finish_replacement()?;
+        }
+        Ok(())
+    }
+
+    /// Makes `staged` the database, durably. Open connections keep the former files.
+    pub(crate) fn replace_by(&self, staged: &Path) -> Result<(), Error> {
+        publish(staged, &self.replacement())?;
+        self.finish_replacement()
+    }
+
+    /// Names the database in an error of this node's own state. Corruption then leads to the node's repair.
+    pub(crate) fn blame(&self, error: Error) -> Error {
+        match error.at(&self.main) {
+            Error::Corrupt(cause) => {
+                let mut paths = vec![self.main.clone()];
+                paths.extend(COMPANIONS.map(|suffix| with_suffix(&self.main, suffix)));
+                Error::Corrupt(StateMachineError::corrupt(cause, paths).into())
+            }
+            other => other,
+        }
+    }
+
+    fn replacement(&self) -> PathBuf {
+        with_suffix(&self.main, "-new")
+    }
+
+    fn finish_replacement(&self) -> Result<(), Error> {
+        for suffix in COMPANIONS {
+            ignore_missing(fs::remove_file(with_suffix(&self.main, suffix)))?;
+        }
+        sync_directory(&self.directory)?;
+        Ok(publish(&self.replacement(), &self.main)?)
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough while a child process that is starting has the descriptor.
+        let _ = self.0.unlock();
+    }
+}
+
+pub(crate) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+pub(crate) fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}

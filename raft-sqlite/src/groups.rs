@@ -1,0 +1,103 @@
+//! A database for each group of a host.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, fs};
+
+use raft_core::host::{GroupInfo, StateMachines};
+use raft_core::id::GroupId;
+use raft_core::store::sync_directory;
+use raft_core::typed::Durable;
+use raft_core::{StateMachine, StateMachineError};
+
+use crate::command::Command;
+use crate::database::Database;
+use crate::error::Error;
+use crate::files::ignore_missing;
+use crate::options::Options;
+use crate::reader::Reader;
+
+/// The state machines of a host: a [`Database`] for each group. Give one clone to the host, and read through the others.
+pub struct Databases<C> {
+    shared: Arc<Shared>,
+    commands: PhantomData<fn(C)>,
+}
+
+struct Shared {
+    directory: PathBuf,
+    options: Options,
+    readers: Mutex<BTreeMap<GroupId, Reader>>,
+}
+
+impl<C: Command> Databases<C> {
+    /// Keeps the database of group N in `directory/N/sqlite.db`. The limits of `options` hold for each group.
+    pub fn new(directory: impl Into<PathBuf>, options: Options) -> Self {
+        let shared = Shared {
+            directory: directory.into(),
+            options,
+            readers: Mutex::default(),
+        };
+        Self {
+            shared: Arc::new(shared),
+            commands: PhantomData,
+        }
+    }
+
+    /// The reader of a group; `None` if this host has no replica of it. Call it for each read, after the read barrier,
+    /// because a replica that restarts gets a new one.
+    pub fn reader(&self, group: GroupId) -> Option<Reader> {
+        self.shared.readers().get(&group).cloned()
+    }
+}
+
+impl<C: Command> StateMachines for Databases<C> {
+    fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
+        let file = self.shared.directory_of(group.id).join("sqlite.db");
+        let database = Database::<C>::open(file, self.shared.options.clone())?;
+        let reader = database.reader();
+        let machine = Durable::open(database)?;
+        self.shared.readers().insert(group.id, reader);
+        Ok(Box::new(machine))
+    }
+
+    fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
+        self.shared.readers().remove(&group.id);
+        let directory = self.shared.directory_of(group.id);
+        let removed = ignore_missing(fs::remove_dir_all(&directory));
+        removed.map_err(|error| Error::from(error).at(&directory))?;
+        // Also if the directory was gone: a killed process may have left that undone on the disk.
+        if self.shared.directory.try_exists()? {
+            sync_directory(&self.shared.directory).map_err(StateMachineError::new)?;
+        }
+        Ok(())
+    }
+}
+
+impl Shared {
+    fn directory_of(&self, group: GroupId) -> PathBuf {
+        self.directory.join(group.get().to_string())
+    }
+
+    fn readers(&self) -> MutexGuard<'_, BTreeMap<GroupId, Reader>> {
+        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<C> Clone for Databases<C> {
+    fn clone(&self) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            commands: PhantomData,
+        }
+    }
+}
+
+impl<C> fmt::Debug for Databases<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Databases")
+            .field(&self.shared.directory)
+            .finish()
+    }
+}

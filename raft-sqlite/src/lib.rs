@@ -1,0 +1,88 @@
+//! A replicated SQLite database, as a state machine of [`raft_core`].
+//!
+//! You supply typed [commands](Command), and the function that applies one. This crate adds transactions, exactly-once
+//! sessions, snapshots, restores and imports, integrity checks, the digest, a bounded WAL, and a pool for reads.
+//!
+//! ```
+//! use raft_core::typed::{Durable, TypedNode};
+//! use raft_core::{EntryMeta, Membership, MemoryStores, Network, ReadMode};
+//! use raft_sqlite::rusqlite::Connection;
+//! use raft_sqlite::{Command, Database, Error, Options};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! enum Shop {
+//!     CreateTables,
+//!     Order { item: String },
+//! }
+//!
+//! impl Command for Shop {
+//!     /// The number of new rows.
+//!     type Response = usize;
+//!
+//!     fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<usize, Error> {
+//!         match self {
+//!             Self::CreateTables => {
+//!                 sql.execute_batch("CREATE TABLE IF NOT EXISTS orders(item TEXT UNIQUE)")?;
+//!                 Ok(0)
+//!             }
+//!             Self::Order { item } => Ok(sql.execute("INSERT INTO orders VALUES (?)", [item])?),
+//!         }
+//!     }
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let place = raft_conformance::directory();
+//! # let directory = place.path();
+//! let database = Database::<Shop>::open(directory.join("shop.db"), Options::new("shop"))?;
+//! let reader = database.reader();
+//! let stores = MemoryStores::new().open();
+//! let transport = Network::new().transport(1);
+//! let node = TypedNode::builder(1, stores, transport, Durable::open(database)?)
+//!     .initial_membership(Membership::of_voters([(1, "one")])?)
+//!     .start()
+//!     .await?;
+//! node.found().await?;
+//! node.watch().wait_for(|now| now.leader.is_some()).await?;
+//!
+//! let tea = Shop::Order { item: "tea".into() };
+//! node.propose(&Shop::CreateTables).await?.1?;
+//! node.propose(&tea).await?.1?;
+//! let rejection = node.propose(&tea).await?.1.unwrap_err();
+//! assert_eq!(rejection.to_string(), "UNIQUE constraint failed: orders.item");
+//!
+//! node.read_barrier(ReadMode::Linearizable).await?;
+//! let item: String = reader.read(|sql| Ok(sql.query_one("SELECT item FROM orders", [], |row| row.get(0))?)).await?;
+//! assert_eq!(item, "tea");
+//! # node.shutdown().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! In a service, pass the [`Database`] to `raft_service::App::durable`. A host takes [`Databases`], which has a file for
+//! each group. `docs/sqlite.md` describes the files, the state after a crash, imports and the limits.
+
+mod check;
+mod command;
+mod connection;
+mod database;
+mod digest;
+mod error;
+mod files;
+mod frozen;
+mod groups;
+mod guard;
+mod options;
+mod reader;
+mod records;
+mod staged;
+mod tables;
+mod writer;
+
+pub use command::Command;
+pub use database::Database;
+pub use error::{Error, Rejection};
+pub use groups::Databases;
+pub use options::Options;
+pub use reader::Reader;
+pub use rusqlite;

@@ -1,0 +1,39 @@
+//! The table with the library's records: the applied index and the sessions.
+
+use raft_core::typed::Records;
+use rusqlite::Connection;
+
+use crate::error::Error;
+
+/// This text is stored in the schema, and tells the table from a user's table of the same name.
+const CREATE: &str = "CREATE TABLE _raft(key INTEGER PRIMARY KEY, value BLOB)";
+
+/// Creates the table if it is missing.
+pub(crate) fn create(sql: &Connection) -> Result<(), Error> {
+    const FIND: &str = "SELECT group_concat(sql) FROM sqlite_schema WHERE '_raft' IN (lower(name), lower(tbl_name))";
+    let found: Option<String> = sql.query_one(FIND, [], |row| row.get(0))?;
+    match found.as_deref() {
+        None => Ok(sql.execute_batch(CREATE)?),
+        Some(CREATE) => Ok(()),
+        Some(_) => Err(Error::rejected(
+            "the schema uses the name _raft, which belongs to the library: rename that object",
+        )),
+    }
+}
+
+pub(crate) fn read(sql: &Connection) -> Result<Vec<(u64, Vec<u8>)>, Error> {
+    let mut select = sql.prepare("SELECT key, value FROM _raft")?;
+    let records = select.query_map([], |row| row.try_into())?;
+    Ok(records.collect::<Result<_, _>>()?)
+}
+
+pub(crate) fn write(sql: &Connection, records: Records) -> Result<(), Error> {
+    let mut replace = sql.prepare("REPLACE INTO _raft VALUES (?, ?)")?;
+    for (key, value) in records {
+        match value {
+            Some(value) => replace.execute((key, value))?,
+            None => sql.execute("DELETE FROM _raft WHERE key = ?", [key])?,
+        };
+    }
+    Ok(())
+}

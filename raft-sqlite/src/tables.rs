@@ -1,0 +1,52 @@
+//! Lists the user's tables.
+
+use rusqlite::Connection;
+
+use crate::error::Error;
+
+/// A table. All names are quoted for use in SQL.
+pub(crate) struct Table {
+    pub(crate) name: String,
+    /// A name of the rowid. `None` if the table has no rowid, or columns have taken all of its names.
+    pub(crate) rowid: Option<&'static str>,
+    /// The columns whose values are stored.
+    pub(crate) columns: Vec<String>,
+}
+
+/// The value of `hidden` in `PRAGMA table_xinfo` for a column that is computed when it is read.
+const VIRTUAL_COLUMN: u8 = 2;
+
+/// All stored tables except the library's, ordered by name.
+pub(crate) fn list(sql: &Connection) -> Result<Vec<Table>, Error> {
+    const NAMES: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 AND name != '_raft' ORDER BY name";
+    let mut names = sql.prepare(NAMES)?;
+    let names = names.query_map([], |row| row.get::<_, String>(0))?;
+    names.map(|name| describe(sql, &name?)).collect()
+}
+
+fn describe(sql: &Connection, table: &str) -> Result<Table, Error> {
+    let mut rowid_names = vec!["rowid", "_rowid_", "oid"];
+    let mut columns = Vec::new();
+    sql.pragma(None, "table_xinfo", table, |column| {
+        let name: String = column.get("name")?;
+        rowid_names.retain(|rowid| !name.eq_ignore_ascii_case(rowid));
+        if column.get::<_, u8>("hidden")? != VIRTUAL_COLUMN {
+            columns.push(quote(&name));
+        }
+        Ok(())
+    })?;
+    // Only a table `WITHOUT ROWID` is an index too.
+    sql.pragma(None, "index_info", table, |_| {
+        rowid_names.clear();
+        Ok(())
+    })?;
+    Ok(Table {
+        name: quote(table),
+        rowid: rowid_names.first().copied(),
+        columns,
+    })
+}
+
+fn quote(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

@@ -1,0 +1,267 @@
+//! The one connection that writes: transactions, durability, the size of the WAL, and the switch to a restored state.
+
+use std::fs::{self, File};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use raft_core::typed::Records;
+use rusqlite::Connection;
+
+use crate::error::{Error, Rejection};
+use crate::files::{Files, Lock};
+use crate::frozen::{Frozen, MainFile};
+use crate::guard::{Guard, Observed};
+use crate::options::Options;
+use crate::reader::Reader;
+use crate::staged::Staged;
+use crate::{check, connection, records};
+
+/// How long a write waits for a lock, which a reader can hold for a moment.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The fields are dropped in this order.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    pub(crate) files: Files,
+    pub(crate) options: Options,
+    pub(crate) reader: Reader,
+    sql: Connection,
+    guard: Guard,
+    /// Each frozen state has a clone.
+    main: MainFile,
+    /// The size of the WAL when it could not be emptied. Not every batch should wait for the same blocked read.
+    stuck_wal_bytes: u64,
+    _lock: Lock,
+}
+
+impl Writer {
+    pub(crate) fn open(files: Files, options: Options) -> Result<Self, Error> {
+        let lock = files.lock()?;
+        files.recover()?;
+        let mut sql = connect(&files, &options)?;
+        Ok(Self {
+            reader: Reader::new(files.clone(), options.clone()),
+            guard: Guard::install(&mut sql, &options)?,
+            main: Arc::new(Mutex::new(File::open(&files.main)?)),
+            files,
+            options,
+            sql,
+            stuck_wal_bytes: 0,
+            _lock: lock,
+        })
+    }
+
+    pub(crate) fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, Error> {
+        records::read(&self.sql)
+    }
+
+    pub(crate) fn begin(&self) -> Result<(), Error> {
+        self.reader.check_intact()?;
+        Ok(self.sql.execute_batch("BEGIN IMMEDIATE")?)
+    }
+
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        !self.sql.is_autocommit()
+    }
+
+    /// Runs one command, and undoes it if it is rejected. A rejection may also end the transaction.
+    pub(crate) fn run<T>(
+        &mut self,
+        command: impl FnOnce(&mut Connection) -> Result<T, Error>,
+    ) -> Result<Result<T, Rejection>, Error> {
+        self.sql.execute_batch("SAVEPOINT _raft")?;
+        let (result, observed) = self.guard.run(|| command(&mut self.sql));
+        let result = match observed.has_largest_rowid {
+            // Whatever the command has done since then depends on chance.
+            true => Err(Error::rejected(check::LARGEST_ROWID)),
+            false => result.and_then(|response| self.accept(&observed).map(|()| response)),
+        };
+        match result {
+            Ok(response) => Ok(Ok(response)),
+            Err(Error::Rejected(rejection)) => {
+                self.undo()?;
+                Ok(Err(rejection))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) fn commit(&mut self, records: Records) -> Result<(), Error> {
+        records::write(&self.sql, records)?;
+        self.sql.execute_batch("COMMIT")?;
+        self.limit_wal()
+    }
+
+    /// Makes every commit durable. Unlike a checkpoint, this works whatever the readers do.
+    pub(crate) fn fsync(&self) -> Result<(), Error> {
+        // SQLite fsyncs only a commit that writes a page, which this pragma does even for the same value.
+        let version: i32 = self
+            .sql
+            .query_one("PRAGMA user_version", [], |row| row.get(0))?;
+        self.sql.pragma_update(None, "synchronous", "FULL")?;
+        self.sql.pragma_update(None, "user_version", version)?;
+        Ok(self.sql.pragma_update(None, "synchronous", "NORMAL")?)
+    }
+
+    pub(crate) fn freeze(&self) -> Result<Frozen, Error> {
+        // A new connection has no cache that could hide a corrupt page.
+        let sql = connection::for_reads(&self.files.main, &self.options)?;
+        sql.execute_batch("BEGIN; PRAGMA schema_version")?;
+        let frames = self
+            .sql
+            .query_one("PRAGMA wal_checkpoint(NOOP)", [], |row| {
+                Ok(row.get("checkpointed")?..row.get("log")?)
+            })?;
+        Ok(Frozen {
+            sql,
+            main: Arc::clone(&self.main),
+            wal: File::open(self.files.wal())?,
+            frames,
+        })
+    }
+
+    /// Running reads and frozen states finish on the former files.
+    pub(crate) fn switch_to(&mut self, staged: &Staged) -> Result<(), Error> {
+        self.reader.pause();
+        self.reader.disconnect();
+        self.reopen(staged).inspect_err(|_| self.reader.close())?;
+        self.reader.resume();
+        Ok(())
+    }
+
+    fn reopen(&mut self, staged: &Staged) -> Result<(), Error> {
+        // The connection must close while the WAL of that name is still its own.
+        self.sql = Connection::open_in_memory()?;
+        self.files.replace_by(&staged.path)?;
+        self.sql = connect(&self.files, &self.options)?;
+        self.guard = Guard::install(&mut self.sql, &self.options)?;
+        self.main = Arc::new(Mutex::new(File::open(&self.files.main)?));
+        self.stuck_wal_bytes = 0;
+        Ok(())
+    }
+
+    /// Checks and keeps the effects of a command that has succeeded.
+    fn accept(&self, observed: &Observed) -> Result<(), Error> {
+        if observed.has_defined_table {
+            check::foreign_keys(&self.sql, &self.options)?;
+        }
+        check::sequences(&self.sql)?;
+        if !self.end_savepoint("RELEASE _raft")? {
+            return Err(Error::rejected(
+                "a statement has rolled the transaction back",
+            ));
+        }
+        Ok(())
+    }
+
+    fn undo(&self) -> Result<(), Error> {
+        if !self.end_savepoint("ROLLBACK TO _raft; RELEASE _raft")? && self.is_in_transaction() {
+            // A savepoint of the command has begun this transaction.
+            self.sql.execute_batch("ROLLBACK")?;
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the savepoint is gone, because SQLite has rolled back its transaction. A rollback hook cannot tell
+    /// that: with one, rusqlite 0.44 crashes if the connection is closed within a transaction.
+    fn end_savepoint(&self, statements: &str) -> Result<bool, Error> {
+        match self.sql.execute_batch(statements).map_err(Error::from) {
+            Ok(()) => Ok(true),
+            Err(Error::Rejected(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// SQLite reuses its WAL only at a moment without readers, which overlapping reads never leave.
+    fn limit_wal(&mut self) -> Result<(), Error> {
+        let bytes = fs::metadata(self.files.wal())?.len();
+        if bytes < self.stuck_wal_bytes {
+            self.stuck_wal_bytes = 0;
+        }
+        let is_frozen = Arc::strong_count(&self.main) > 1;
+        if is_frozen || bytes - self.stuck_wal_bytes <= self.options.wal_bytes_max {
+            return Ok(());
+        }
+        self.reader.pause();
+        self.reader.drain();
+        let emptied = self.empty_wal();
+        self.reader.resume();
+        if !emptied? {
+            self.stuck_wal_bytes = bytes;
+            tracing::warn!(
+                file = %self.files.wal().display(),
+                bytes,
+                "cannot empty SQLite's WAL: end the read that blocks it, which may be in a different process"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if a reader prevents it.
+    fn empty_wal(&self) -> Result<bool, Error> {
+        self.sql.busy_timeout(Duration::ZERO)?;
+        let is_busy: bool = self
+            .sql
+            .query_one("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get("busy"))?;
+        self.sql.busy_timeout(LOCK_TIMEOUT)?;
+        Ok(!is_busy)
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.reader.close();
+    }
+}
+
+fn connect(files: &Files, options: &Options) -> Result<Connection, Error> {
+    let sql = connection::for_writes(&files.main, options)?;
+    sql.busy_timeout(LOCK_TIMEOUT)?;
+    let has_schema = sql.prepare("SELECT 1 FROM sqlite_schema")?.exists([])?;
+    if has_schema && !sql.table_exists(None, "_raft")? {
+        return Err(Error::rejected(
+            "this database is not replicated, so the other members lack its content: move it aside, and import it with \
+             `raftctl restore --raw`",
+        ));
+    }
+    let mode: String = sql.query_one("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
+    if mode != "wal" {
+        return Err(Error::Failed(
+            "SQLite cannot use a WAL here: choose a local file system".into(),
+        ));
+    }
+    // Commits are atomic, and not fsynced. The Raft log has every command that a power failure loses.
+    sql.pragma_update(None, "synchronous", "NORMAL")?;
+    sql.pragma_update(
+        None,
+        "journal_size_limit",
+        i64::try_from(options.wal_bytes_max).unwrap_or(i64::MAX),
+    )?;
+    records::create(&sql)?;
+    Ok(sql)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_fsync_is_one_commit_that_reaches_the_medium_and_changes_nothing() {
+        let place = raft_conformance::directory();
+        let files = Files::of(&place.path().join("db")).unwrap();
+        let writer = Writer::open(files, Options::new("test")).unwrap();
+        writer.sql.execute_batch("PRAGMA user_version = 7").unwrap();
+        let wal_bytes = || writer.files.wal().metadata().unwrap().len();
+        let before = wal_bytes();
+        writer.fsync().unwrap();
+        assert!(wal_bytes() > before);
+        let pragma = |name| writer.sql.pragma_query_value(None, name, |row| row.get(0));
+        assert_eq!(pragma("user_version"), Ok(7));
+        assert_eq!(pragma("fullfsync"), Ok(1));
+        assert_eq!(
+            pragma("synchronous"),
+            Ok(1),
+            "later commits are not fsynced"
+        );
+    }
+}

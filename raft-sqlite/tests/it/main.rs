@@ -1,0 +1,10 @@
+//! The integration tests of `raft-sqlite`. They are one program, because each program is compiled and linked separately.
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
+
+mod clusters;
+mod commands;
+mod fixture;
+mod reads;
+mod restores;
+mod suites;
+mod verification;

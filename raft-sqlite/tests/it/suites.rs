@@ -1,0 +1,70 @@
+//! The conformance suite and the simulator.
+
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_conformance::TestedMachine;
+use raft_core::StateMachineError;
+use raft_sim::{Chance, Operation, Plan, Workload};
+use raft_test_support::sampled;
+
+use crate::fixture::{Machine, digest, encoded, open};
+
+#[derive(Clone)]
+struct Sqlite;
+
+impl TestedMachine for Sqlite {
+    type Machine = Machine;
+
+    fn open(&self, directory: &Path) -> Machine {
+        open(directory)
+    }
+
+    fn command(&self, number: u64) -> Vec<u8> {
+        let last = match number % 7 {
+            1 => "CREATE INDEX by_n ON t(n)",
+            2 => "INSERT INTO t(n) VALUES (NULL)",
+            3 => "UPDATE t SET n = n + id WHERE id % 5 = 0",
+            4 => "INSERT OR ROLLBACK INTO t(n) VALUES (NULL)",
+            5 => "DELETE FROM t WHERE id = (SELECT min(id) FROM t)",
+            6 => "DROP INDEX by_n",
+            _ => "",
+        };
+        encoded(&format!(
+            "CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY AUTOINCREMENT, n NOT NULL);
+             INSERT INTO t(n) VALUES ({number}); {last}"
+        ))
+    }
+
+    fn state(&self, machine: &mut Machine) -> Vec<u8> {
+        digest(machine).unwrap().to_string().into()
+    }
+
+    fn kills(&self) -> u64 {
+        sampled(4, 200)
+    }
+}
+
+raft_conformance::state_machine_conformance!(Sqlite);
+
+impl Workload<Machine> for Sqlite {
+    fn next(&mut self, _: u64, chance: &mut Chance) -> Operation {
+        Operation::command(self.command(chance.below(1_000)))
+    }
+
+    fn state(&self, machine: &mut Machine) -> Result<Bytes, StateMachineError> {
+        Ok(digest(machine)?.to_string().into())
+    }
+}
+
+#[test]
+fn simulated_clusters_agree() {
+    for seed in sampled(0..1, 0..50) {
+        let mut plan = Plan::from_seed(seed);
+        plan.length = Duration::from_secs(2);
+        let report = raft_sim::run_durable(&plan, open, Sqlite);
+        let report = report.map_err(|violation| violation.to_string()).unwrap();
+        assert!(report.writes > 0);
+    }
+}
