@@ -86,6 +86,7 @@ mod tests {
     use raft_core::id::{LogId, LogIndex, Term};
 
     use super::*;
+    use crate::kv::state::SNAPSHOT_MAGIC;
 
     /// The digest of one key with this version, restored from a snapshot at the entry `applied`.
     fn digest(applied: u64, version: u64) -> u128 {

@@ -254,7 +254,7 @@ impl SharedState {
     }
 }
 
-const SNAPSHOT_MAGIC: &[u8; 8] = b"RAFTKV\x00\x02";
+pub(super) const SNAPSHOT_MAGIC: &[u8; 8] = b"RAFTKV\x00\x02";
 
 /// The snapshots of the first release do not say which entry changed a key. So its commands get the same
 /// number, or replicas with different snapshots would judge conditions differently. Entry 1 is no command.
