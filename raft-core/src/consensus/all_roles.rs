@@ -23,8 +23,11 @@ impl NodeState {
     }
 
     /// Whether this node may campaign when its leader orders it to. In addition to the conditions of
-    /// [`could_lead`](Self::could_lead), its log has every entry on which its leader relied.
+    /// [`could_lead`](Self::could_lead), its log has every entry on which its leader relied, and its host keeps running.
     pub(super) fn may_take_over(&self) -> bool {
+        if self.is_stopping() {
+            return false;
+        }
         self.could_lead() && self.covers_relied_on(self.log.last().id)
     }
 
@@ -37,10 +40,15 @@ impl NodeState {
         is_voter && self.is_able_to_lead()
     }
 
+    pub(super) fn is_stopping(&self) -> bool {
+        self.hosting.as_ref().is_some_and(|it| it.is_stopping)
+    }
+
     /// Whether this node could campaign if it were a voter: all conditions of
     /// [`may_campaign`](Self::may_campaign) except the vote.
     pub(super) fn is_free_to_campaign(&self) -> bool {
         self.is_able_to_lead()
+            && !self.is_stopping()
             && !self.is_bound_against(self.id)
             && self.covers_relied_on(self.log.last().id)
     }

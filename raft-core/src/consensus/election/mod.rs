@@ -161,6 +161,9 @@ impl Raft {
                 leader.drive_change(state, out);
             });
         };
+        if self.state.is_stopping() {
+            return self.become_follower(self.state.term(), None, out);
+        }
         tally.count(&self.state, from, granted);
         match tally.outcome(&self.state) {
             // A majority without this node's own vote is not enough, because that vote may not be durable

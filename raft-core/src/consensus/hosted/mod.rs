@@ -188,6 +188,11 @@ impl Raft {
         self.settle_hosted();
     }
 
+    /// The host shuts down, so this node wins no further election.
+    pub(crate) fn stop_campaigning(&mut self) {
+        self.hosting().is_stopping = true;
+    }
+
     /// Refers to the host's settings, which are equal to this core's, in place of a copy.
     pub(crate) fn share_config(&mut self, config: &Arc<Config>) {
         debug_assert_eq!(self.state.config, *config);

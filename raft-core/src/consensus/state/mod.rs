@@ -312,6 +312,8 @@ pub(crate) struct Hosting {
     pub(crate) is_disk_stalled: bool,
     /// Whether this node takes over no leadership by a transfer.
     pub(crate) is_draining: bool,
+    /// Whether the host shuts down, so that a leadership would only cost the group a further election.
+    pub(crate) is_stopping: bool,
     /// This group's share of the host's limit for proposals that are not applied, in bytes.
     pub(crate) unapplied_bytes_max: Option<usize>,
     /// The host's log is full, so this group's log should be purged through this index.

@@ -234,6 +234,9 @@ impl<D: Driver> Groups<D> {
         }
         let raft = hosted.replica.raft_mut();
         raft.set_host_state(self.disk.is_stalled, self.is_draining);
+        if self.leaves_at.is_some() {
+            raft.stop_campaigning();
+        }
         let (leader, mut leader_lost_at) = (raft.leadership().leader, None);
         for at in 0..hosted.peer_states.len() {
             let Some(peer) = hosted.peer_states.get(at).map(|peer_state| peer_state.peer) else {

@@ -27,9 +27,9 @@ impl<D: Driver> Groups<D> {
         self.sums.handovers = 0;
     }
 
-    /// Begins to transfer every leadership, and takes none. With `false`, takes them again.
+    /// Begins to transfer every leadership, and takes none. With `false`, takes them again, unless the host shuts down.
     pub fn set_draining(&mut self, is_draining: bool) {
-        self.is_draining = is_draining;
+        self.is_draining = is_draining || self.leaves_at.is_some();
         self.announce();
         self.sums.handovers = 0;
         // The other hosts learn it now.

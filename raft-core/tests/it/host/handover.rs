@@ -3,8 +3,11 @@
 use raft_core::MembershipChange;
 use raft_core::host::{GroupError, GroupState};
 use raft_core::membership::Priority;
+use raft_core::message::Body;
 use raft_core::node::StopReason;
-use raft_test_support::{Hosts, TIMEOUT, assert_matches, fails, group, members, soon, succeeds};
+use raft_test_support::{
+    Hosts, TIMEOUT, assert_matches, fails, group, id, members, soon, succeeds,
+};
 use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
@@ -140,4 +143,26 @@ async fn a_host_runs_until_its_last_handle_and_that_of_its_last_replica_are_drop
     succeeds(node.propose("line 0")).await;
     drop(node);
     hosts.until(async || !hosts.network.is_attached(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_shuts_down_wins_no_election_and_cannot_be_resumed() {
+    let mut hosts = Hosts::unstarted(3);
+    hosts.limits.campaigns_max = 1;
+    let hosts = hosts.and_groups(40).await;
+    let other = succeeds(hosts.host(2).create(group(99), members(3)).into_future()).await;
+    hosts.become_idle().await;
+    // The transfers fail, which makes the shutdown last. Only host 1 could be elected.
+    hosts.network.lose_when(|it| match it.body {
+        Body::PrepareToLead | Body::TimeoutNow => true,
+        Body::PreVote { .. } => it.from != id(1),
+        _ => false,
+    });
+    let host = hosts.host(1).clone();
+    tokio::spawn(async move { host.shutdown().await });
+    succeeds(other.shutdown()).await;
+    succeeds(hosts.host(1).resume()).await;
+    sleep(25 * TIMEOUT).await;
+    assert!(hosts.status(1).await.is_draining);
+    assert_eq!(hosts.state(1, 99).await, Some(GroupState::Leaderless));
 }
