@@ -96,7 +96,12 @@ impl<D: Driver> Groups<D> {
 
     /// At the end of a turn: gives back the permits for work that is over, and queues the work that is due.
     pub(super) fn review_pace(&mut self, hosted: &mut Hosted<D::Workers>) {
-        if hosted.pace.round_permit.is_some() && !self.awaits_followers(hosted) {
+        let has_absent = hosted
+            .peer_states
+            .iter()
+            .any(|peer_state| peer_state.delegation == Delegation::Absent);
+        // A host that has lost its disk is creating its replica, and has most of its work still to come.
+        if hosted.pace.round_permit.is_some() && !has_absent && !self.awaits_followers(hosted) {
             (self.pacing.rounds).give_back(hosted.key, &mut hosted.pace.round_permit, self.now);
         }
         let (raft, pace) = (hosted.replica.raft(), &mut hosted.pace);
@@ -115,10 +120,6 @@ impl<D: Driver> Groups<D> {
                 .give_back(hosted.key, &mut pace.permit, self.now);
         }
         let is_retried = pace.queued & bit(Queue::Retries) != 0;
-        let has_absent = hosted
-            .peer_states
-            .iter()
-            .any(|peer_state| peer_state.delegation == Delegation::Absent);
         let again = self.now + INVITE_TIMEOUTS * self.settings.config.election_timeout;
         pace.invites_at = (has_absent && !is_retried).then(|| pace.invites_at.unwrap_or(again));
         if pace.invites_at.take_if(|at| *at <= self.now).is_some() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::consensus::RoleName;
 use raft_core::host::{GroupState, HostEvent};
 use raft_core::message::{Body, Message};
-use raft_test_support::{Hosts, TIMEOUT, group, id, members, soon, succeeds};
+use raft_test_support::{Disk, Hosts, TIMEOUT, group, id, members, soon, succeeds};
 use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
@@ -195,4 +195,21 @@ async fn leaders_that_wait_for_a_returning_host_delay_no_failover() {
     hosts.network.isolate(2);
     sleep(4 * TIMEOUT).await;
     assert_eq!(hosts.state(1, 41).await, Some(GroupState::Leaderless));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_emptied_host_is_sent_further_groups_only_as_it_is_repaired() {
+    let mut hosts = with_host_3_behind().await;
+    hosts.disks.insert(3, Disk::default());
+    keep_host_3_behind(&hosts);
+    hosts.start(3).await;
+    hosts
+        .until(async || hosts.counts(3).await.total() > 0)
+        .await;
+    sleep(TIMEOUT / 2).await;
+    assert_eq!(hosts.counts(3).await.total(), 2);
+    hosts.network.heal();
+    for number in 1..=40 {
+        hosts.holds(3, number, 0..1).await;
+    }
 }
