@@ -415,6 +415,11 @@ pub enum SnapshotError {
          member, and replace this node's data"
     )]
     Diverged,
+    /// The caller's deadline has passed. A snapshot that has begun goes on.
+    #[error(
+        "the snapshot was not complete by its deadline: check whether the state machine or the disk hangs"
+    )]
+    TimedOut,
 }
 
 /// The reason why a node did not start. A failed start loses no stored data.

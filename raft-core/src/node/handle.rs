@@ -17,6 +17,7 @@ use super::error::{
 };
 use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
 use super::replica::published::{DELEGATED, Published};
+use super::requests::pending_snapshots::SNAPSHOT_TIMEOUT;
 use super::requests::reply_queue::ReplyQueues;
 use super::requests::request::{ProposalLimit, ReplicaKey, Request, Requests};
 use super::results::{ReadMode, ReadPoint};
@@ -241,14 +242,22 @@ impl Node {
     }
 
     /// Takes a snapshot of everything that is applied now, and returns when it is durable. If a snapshot
-    /// contains all of it already, that one is verified and returned; a corrupt one is replaced.
+    /// contains all of it already, that one is verified and returned; a corrupt one is replaced. Waits for at most an hour.
     ///
     /// # Errors
     /// [`SnapshotError`]. The node continues, unless the error says that it has stopped.
     #[doc(alias("compact", "RequestSnapshot"))]
     pub async fn snapshot(&self) -> Result<SnapshotMeta, SnapshotError> {
+        self.snapshot_within(SNAPSHOT_TIMEOUT).await
+    }
+
+    /// As [`Node::snapshot`], but waits at most this long.
+    ///
+    /// # Errors
+    /// As [`Node::snapshot`]. After [`SnapshotError::TimedOut`], a snapshot that has begun goes on.
+    pub async fn snapshot_within(&self, deadline: Duration) -> Result<SnapshotMeta, SnapshotError> {
         let (reply, answer) = oneshot::channel();
-        self.ask(Request::Snapshot(reply), answer)
+        self.ask(Request::Snapshot(deadline, reply), answer)
             .await
             .unwrap_or_else(|reason| Err(SnapshotError::Stopped(reason)))
     }
@@ -262,11 +271,13 @@ impl Node {
     /// was acknowledged so far.
     ///
     /// # Errors
-    /// As [`Node::snapshot`]. [`SnapshotError::Failed`] also if it cannot be opened.
+    /// As [`Node::snapshot`], with a deadline of a day. [`SnapshotError::Failed`] also if it cannot be opened.
     pub async fn create_backup(
         &self,
     ) -> Result<(BackupDescription, Box<dyn SnapshotRead>), SnapshotError> {
-        let taken = self.snapshot().await?;
+        // A backup is lost with its caller, so its deadline must allow for the largest state.
+        const DAY: Duration = Duration::from_secs(24 * 3_600);
+        let taken = self.snapshot_within(DAY).await?;
         let opened = self.shared.loan.with_snapshots(|snapshots| {
             // A newer snapshot may have replaced it meanwhile, and contains as much.
             snapshots.open(taken.id()).or_else(|_| {

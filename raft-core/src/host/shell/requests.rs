@@ -74,7 +74,7 @@ impl Shell {
                 // Fails if the caller has gone, as below.
                 Err(error) => drop(reply.send(Err(error))),
             },
-            Request::Snapshot(reply) => replica.snapshot(reply),
+            Request::Snapshot(within, reply) => replica.snapshot_within(within, reply),
             Request::Verify(within, reply) => replica.verify(within, reply),
             Request::ReportCorruption(error) => {
                 replica.stop_for(StopReason::StateMachine(Arc::new(error)));

@@ -245,7 +245,11 @@ impl Replica {
             self.restoring.as_ref().and_then(|it| it.deadline()),
             self.status_waiters.iter().map(|it| it.deadline).min(),
         ];
-        deadlines.into_iter().flatten().min()
+        let first = deadlines.into_iter().flatten().min();
+        match self.snapshotting.is_in_progress() {
+            true => first.into_iter().chain(self.snapshotting.deadline()).min(),
+            false => first,
+        }
     }
 
     /// Does the work that is due. May be called at any time.
@@ -320,6 +324,9 @@ impl Replica {
         self.latency
             .committed(self.raft.term_and_commit().1, self.now);
         self.pending.expire(self.now);
+        if self.snapshotting.is_in_progress() {
+            self.snapshotting.expire(self.now);
+        }
         self.answer_status_waiters();
     }
 

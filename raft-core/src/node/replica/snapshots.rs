@@ -1,5 +1,7 @@
 //! Decides when snapshots are taken, sent and removed.
 
+use std::time::Duration;
+
 use tokio::sync::oneshot;
 
 use super::Replica;
@@ -8,7 +10,7 @@ use crate::consensus::Event;
 use crate::id::LogId;
 use crate::node::error::SnapshotError;
 use crate::node::events::NodeEvent;
-use crate::node::requests::pending_snapshots::SnapshotResult;
+use crate::node::requests::pending_snapshots::{SNAPSHOT_TIMEOUT, SnapshotResult};
 use crate::node::requests::retention::Removal;
 use crate::node::workers::jobs::{Delivery, Frozen, Job, Replaced};
 use crate::snapshot::SnapshotMeta;
@@ -16,10 +18,16 @@ use crate::snapshot::SnapshotMeta;
 impl Replica {
     /// Takes a snapshot of everything that is applied, and answers when it is durable.
     pub fn snapshot(&mut self, reply: oneshot::Sender<SnapshotResult>) {
+        self.snapshot_within(SNAPSHOT_TIMEOUT, reply);
+    }
+
+    /// As [`Self::snapshot`], with this deadline.
+    pub fn snapshot_within(&mut self, within: Duration, reply: oneshot::Sender<SnapshotResult>) {
+        let deadline = self.now + within;
         if self.raft.has_diverged() {
             // Fails if the caller has gone.
             let _ = reply.send(Err(SnapshotError::Diverged));
-        } else if self.snapshotting.caller_asks(self.applied, reply) {
+        } else if self.snapshotting.caller_asks(self.applied, reply, deadline) {
             self.begin_snapshot(Job::TakeSnapshot);
         }
     }

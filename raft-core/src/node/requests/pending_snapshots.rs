@@ -1,15 +1,27 @@
 //! Tracks the snapshot that is being taken, and the callers that wait for it.
 
+use std::time::Duration;
+
 use tokio::sync::oneshot;
 
 use crate::id::LogIndex;
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::workers::jobs::Delivery;
 use crate::snapshot::SnapshotMeta;
+use crate::time::Timestamp;
 
 /// The result of a request for a snapshot.
 pub type SnapshotResult = Result<SnapshotMeta, SnapshotError>;
 type Reply = oneshot::Sender<SnapshotResult>;
+
+/// The default deadline of a caller. The state may be large.
+pub(crate) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug)]
+struct Caller {
+    reply: Reply,
+    deadline: Timestamp,
+}
 
 /// Only one snapshot is taken at a time. Later callers wait for the next one, which contains everything
 /// that was applied when they called.
@@ -21,8 +33,8 @@ pub(crate) struct Snapshotting {
     is_delayed: bool,
     /// Whether the core waits for the present snapshot.
     for_core: bool,
-    waiting: Vec<Reply>,
-    waiting_for_next: Vec<Reply>,
+    waiting: Vec<Caller>,
+    waiting_for_next: Vec<Caller>,
     /// Members that need a whole snapshot.
     deliveries: Vec<Delivery>,
     /// Whether the present snapshot may be a placeholder, because only the core has asked for it.
@@ -86,7 +98,12 @@ impl Snapshotting {
     /// One is begun even if the newest snapshot ends at `applied`, because its file may have become corrupt.
     /// The snapshot thread keeps an intact file. A later snapshot was verified when it was received.
     #[must_use]
-    pub(crate) fn caller_asks(&mut self, applied: LogIndex, reply: Reply) -> bool {
+    pub(crate) fn caller_asks(
+        &mut self,
+        applied: LogIndex,
+        reply: Reply,
+        deadline: Timestamp,
+    ) -> bool {
         if let Some(newest) = self
             .newest
             .as_ref()
@@ -103,11 +120,11 @@ impl Snapshotting {
         }
         if self.in_progress {
             // A snapshot that hangs would otherwise collect the callers that have given up.
-            self.waiting_for_next.retain(|reply| !reply.is_closed());
-            self.waiting_for_next.push(reply);
+            self.waiting_for_next.retain(|it| !it.reply.is_closed());
+            self.waiting_for_next.push(Caller { reply, deadline });
             return false;
         }
-        self.waiting.push(reply);
+        self.waiting.push(Caller { reply, deadline });
         self.in_progress = true;
         true
     }
@@ -134,7 +151,7 @@ impl Snapshotting {
             self.stored(meta);
         }
         self.is_delayed = false;
-        for reply in std::mem::take(&mut self.waiting) {
+        for Caller { reply, .. } in std::mem::take(&mut self.waiting) {
             // Fails if the caller has gone.
             let _ = reply.send(result.clone());
         }
@@ -151,6 +168,24 @@ impl Snapshotting {
         }
     }
 
+    /// The time at which the next caller stops waiting.
+    #[cold]
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        let callers = self.waiting.iter().chain(&self.waiting_for_next);
+        callers.map(|it| it.deadline).min()
+    }
+
+    /// Answers the callers whose deadline has passed.
+    #[cold]
+    pub(crate) fn expire(&mut self, now: Timestamp) {
+        for callers in [&mut self.waiting, &mut self.waiting_for_next] {
+            for caller in callers.extract_if(.., |it| it.deadline <= now) {
+                // Fails if the caller has gone.
+                let _ = caller.reply.send(Err(SnapshotError::TimedOut));
+            }
+        }
+    }
+
     /// Answers every caller, because the node stops.
     pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         self.refuse_all(&SnapshotError::Stopped(reason.clone()));
@@ -158,7 +193,7 @@ impl Snapshotting {
 
     pub(crate) fn refuse_all(&mut self, error: &SnapshotError) {
         let next = self.waiting_for_next.drain(..);
-        for reply in self.waiting.drain(..).chain(next) {
+        for Caller { reply, .. } in self.waiting.drain(..).chain(next) {
             // Fails if the caller has gone.
             let _ = reply.send(Err(error.clone()));
         }
@@ -195,7 +230,7 @@ mod tests {
         let mut snapshotting = Snapshotting::new(None);
         assert!(snapshotting.core_asks());
         let (reply, mut answer) = oneshot::channel();
-        assert!(!snapshotting.caller_asks(LogIndex::new(7), reply));
+        assert!(!snapshotting.caller_asks(LogIndex::new(7), reply, Timestamp::ZERO));
         let ended = snapshotting.ended(&Ok(meta(5)));
         assert_eq!((ended.for_core, ended.again), (true, true));
         assert!(answer.try_recv().is_err());
@@ -208,17 +243,17 @@ mod tests {
     fn who_asks_in_the_middle_of_a_restoration_is_told_so() {
         let mut snapshotting = Snapshotting::new(None);
         let (reply, mut first) = oneshot::channel();
-        assert!(snapshotting.caller_asks(LogIndex::new(7), reply));
+        assert!(snapshotting.caller_asks(LogIndex::new(7), reply, Timestamp::ZERO));
         snapshotting.delayed();
         let (reply, mut second) = oneshot::channel();
-        assert!(!snapshotting.caller_asks(LogIndex::new(7), reply));
+        assert!(!snapshotting.caller_asks(LogIndex::new(7), reply, Timestamp::ZERO));
         for answer in [&mut first, &mut second] {
             let answer = answer.try_recv().unwrap();
             assert!(matches!(answer, Err(SnapshotError::Restoring)));
         }
         assert!(!snapshotting.ended(&Ok(meta(8))).again);
         let (reply, mut third) = oneshot::channel();
-        assert!(snapshotting.caller_asks(LogIndex::new(8), reply));
+        assert!(snapshotting.caller_asks(LogIndex::new(8), reply, Timestamp::ZERO));
         snapshotting.ended(&Ok(meta(8)));
         assert!(third.try_recv().unwrap().is_ok());
     }
@@ -247,9 +282,9 @@ mod tests {
     fn a_snapshot_that_is_there_already_is_not_taken_again() {
         let mut snapshotting = Snapshotting::new(Some(meta(7)));
         let (reply, mut answer) = oneshot::channel();
-        assert!(!snapshotting.caller_asks(LogIndex::new(6), reply));
+        assert!(!snapshotting.caller_asks(LogIndex::new(6), reply, Timestamp::ZERO));
         assert_eq!(answer.try_recv().unwrap().unwrap(), meta(7));
         let (reply, _answer) = oneshot::channel();
-        assert!(snapshotting.caller_asks(LogIndex::new(7), reply));
+        assert!(snapshotting.caller_asks(LogIndex::new(7), reply, Timestamp::ZERO));
     }
 }

@@ -48,7 +48,10 @@ pub(crate) enum Request {
     Read(ReadMode, ReplySender<ReadResult>),
     /// Asks for the status after more than this number of steps, or after this time.
     StatusAfter(u64, Duration, oneshot::Sender<Box<Status>>),
-    Snapshot(oneshot::Sender<Result<SnapshotMeta, SnapshotError>>),
+    Snapshot(
+        Duration,
+        oneshot::Sender<Result<SnapshotMeta, SnapshotError>>,
+    ),
     Verify(Duration, oneshot::Sender<VerifyResult>),
     ReportCorruption(StateMachineError),
     Change(MembershipChange, oneshot::Sender<ChangeResult>),
@@ -112,7 +115,7 @@ impl Request {
             Self::Read(_, reply) => {
                 reply.send(Err(ReadError::Stopped(reason.clone())));
             }
-            Self::Snapshot(reply) => {
+            Self::Snapshot(_, reply) => {
                 let _ = reply.send(Err(SnapshotError::Stopped(reason.clone())));
             }
             Self::Change(_, reply) => {
