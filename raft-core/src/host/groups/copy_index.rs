@@ -23,7 +23,7 @@ pub(super) struct CopyIndex {
     pub(super) expiries: BTreeSet<(Timestamp, u64)>,
     /// The deletions that have begun.
     pub(super) erasures: BTreeMap<GroupId, Erasure>,
-    /// The deletions whose copy has failed, by the time of the next attempt.
+    /// The deletions that have failed, by the time of the next attempt.
     pub(super) retries: BTreeSet<(Timestamp, GroupId)>,
     /// The copies that are being brought back.
     pub(super) returns: BTreeMap<GroupId, Return>,
@@ -42,7 +42,7 @@ pub(super) type DropReply = oneshot::Sender<Result<(), GroupError>>;
 pub(super) struct Erasure {
     /// Whether the replica's last start succeeded.
     pub(super) has_started: bool,
-    /// The number of copies that have failed, and the time of the next attempt.
+    /// The number of attempts that have failed, and the time of the next attempt.
     pub(super) failures: u32,
     pub(super) retries_at: Option<Timestamp>,
     /// Whether the stores may be erased already, so that it is too late for a copy.

@@ -223,12 +223,11 @@ async fn a_machine_that_is_not_deleted_blocks_its_group_until_it_is() {
     hosts.books[&3].state().failing.insert(1);
     let error = fails(host.discard(group(1))).await;
     assert_matches!(error, GroupError::NotDeleted { .. });
-    hosts.books[&3].state().failing.clear();
     sleep(15 * TIMEOUT).await;
     let summary = host.group(group(1)).await.unwrap().unwrap();
     assert_says(summary.problem.unwrap(), "told to fail");
     assert_matches!(fails(host.restart(group(1))).await, GroupError::Deleted(_));
-    succeeds(host.discard(group(1))).await;
+    hosts.books[&3].state().failing.clear();
     hosts.reaches(3, 1, GroupState::Follower).await;
     assert_eq!(hosts.books[&3].calls(1), ["open", "delete", "open"]);
 }

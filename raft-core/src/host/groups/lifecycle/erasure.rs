@@ -28,7 +28,7 @@ use crate::node::requests::request::ReplicaKey;
 use crate::state_machine::StateMachineError;
 use crate::store::{StoreError, Stores};
 
-/// The pause after a failed copy doubles between these bounds.
+/// The pause after a failed deletion doubles between these bounds.
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
@@ -174,13 +174,18 @@ impl<D: Driver> Groups<D> {
             slot.restarts = false;
             self.copies.erasures.remove(&group);
         } else {
-            let erasure = self.copies.erasure(group);
-            let pause = RETRY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(erasure.failures));
-            erasure.failures = erasure.failures.saturating_add(1);
-            self.copies
-                .set_retry(group, Some(self.now + pause.min(RETRY_PAUSE_MAX)));
+            self.plan_erasure(group);
         }
         self.fail_deletion(key, group, GroupError::NotSetAside { group, reason });
+    }
+
+    /// Plans the next attempt of a deletion that has failed, with exponential backoff.
+    fn plan_erasure(&mut self, group: GroupId) {
+        let erasure = self.copies.erasure(group);
+        let pause = RETRY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(erasure.failures));
+        erasure.failures = erasure.failures.saturating_add(1);
+        self.copies
+            .set_retry(group, Some(self.now + pause.min(RETRY_PAUSE_MAX)));
     }
 
     fn erase_stores(&mut self, key: ReplicaKey) {
@@ -273,6 +278,7 @@ impl<D: Driver> Groups<D> {
             ),
             Err(source) => {
                 let source = Arc::new(source);
+                self.plan_erasure(group);
                 self.fail_deletion(key, group, GroupError::NotDeleted { group, source });
             }
         }
