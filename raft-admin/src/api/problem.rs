@@ -178,7 +178,9 @@ impl From<GroupError> for Problem {
             GroupError::InvalidLabel | GroupError::InvalidMembership(_) => {
                 Self::new(StatusCode::BAD_REQUEST, "refused", &error)
             }
-            GroupError::NoLeader(_) | GroupError::NotDeleted { .. } => Self::unknown(&error),
+            GroupError::NoLeader(_) | GroupError::TimedOut(_) | GroupError::NotDeleted { .. } => {
+                Self::unknown(&error)
+            }
             other => Self::refused(&other),
         }
     }

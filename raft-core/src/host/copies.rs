@@ -1,9 +1,9 @@
 //! The methods of a host for the replicas that it has set aside.
 
 use super::error::GroupError;
+use super::groups::Awaited;
 use super::handle::Host;
 use super::set_aside::listing::ReplicaCopy;
-use super::shell::callers::Awaited;
 use crate::id::GroupId;
 use crate::node::{Node, StopReason};
 

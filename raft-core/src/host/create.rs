@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use super::error::GroupError;
+use super::groups::Awaited;
 use super::handle::Host;
 use super::machines::GroupInfo;
-use super::shell::callers::Awaited;
 use crate::id::GroupId;
 use crate::membership::Membership;
 use crate::node::Node;

@@ -60,7 +60,7 @@ pub enum GroupError {
     NotDestroyed(GroupId),
     /// The replica's stores are erased, and its state machine could not be deleted.
     #[error(
-        "the state machine of group {group} was not deleted: {source}; fix that, and delete the replica again"
+        "the state machine of group {group} was not deleted: {source}; fix that. The host tries again, at once if you delete the replica again"
     )]
     NotDeleted {
         /// The group.
@@ -123,6 +123,12 @@ pub enum GroupError {
          member knows it, create the group again with its label, `if_absent` and only this host, which keeps its data"
     )]
     LabelLost(GroupId),
+    /// The replica was not started or deleted within [`call_timeout`](super::HostLimits::call_timeout). The work goes on.
+    #[error(
+        "the replica of group {0} is still being started or deleted after call_timeout: check whether its state machine or the \
+         disk hangs. The work goes on"
+    )]
+    TimedOut(GroupId),
 }
 
 /// A host's record that a group was [destroyed](super::Host::destroy). `Display` explains it to an operator.

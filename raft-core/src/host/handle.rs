@@ -7,13 +7,12 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::error::{DestroyedGroup, GroupError};
-use super::groups::Groups;
+use super::groups::{Awaited, Groups};
 use super::limits::HostLimits;
-use super::shell::callers::{Answer, Awaited};
 use super::shell::common::Common;
 use super::shell::event_loop::Calls;
 use super::shell::start::Started;
-use super::shell::workers::Shell;
+use super::shell::workers::{Answer, Shell};
 use super::status::{GroupPage, GroupQuery, GroupSummary, HostEvent, HostStatus};
 use crate::config::Config;
 use crate::id::{GroupId, NodeId};
@@ -30,7 +29,8 @@ use crate::transport::HostIdentity;
 /// Replicas appear and disappear with the memberships of their groups. Add this host to a group with
 /// [`Node::change_membership`], and it creates its replica. Remove it, and it deletes the replica.
 ///
-/// Every method may be called on any thread and any executor.
+/// Every method may be called on any thread and any executor. Those that start or delete a replica end within
+/// [`call_timeout`](HostLimits::call_timeout).
 #[derive(Clone)]
 #[doc(alias("NodeHost", "MultiRaft", "multi-raft"))]
 pub struct Host {

@@ -34,6 +34,8 @@ pub enum Finding {
     QuorumLost,
     /// Its state machine is 3 s or more behind.
     SlowMachine,
+    /// A member's replica has a different label or bootstrap id, so two groups have this id.
+    Conflict,
 }
 
 /// The health verdict of one replica. It is empty unless the replica runs.
@@ -85,5 +87,6 @@ impl Finding {
         Self::Electing,
         Self::QuorumLost,
         Self::SlowMachine,
+        Self::Conflict,
     ];
 }

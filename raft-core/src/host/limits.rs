@@ -53,6 +53,10 @@ pub struct HostLimits {
     /// Default 16 GiB.
     #[serde(with = "size")]
     pub set_aside_bytes_max: u64,
+    /// The deadline of a call that restarts, deletes or brings back a replica. The call then
+    /// [fails](super::GroupError::TimedOut), and its work goes on. Default 1 hour, because that work may copy the whole state.
+    #[serde(with = "duration")]
+    pub call_timeout: Duration,
 }
 
 impl Default for HostLimits {
@@ -69,6 +73,7 @@ impl Default for HostLimits {
             log_bytes_max: 4 << 30,
             set_aside_age_max: Duration::from_secs(7 * 24 * 3_600),
             set_aside_bytes_max: 16 << 30,
+            call_timeout: Duration::from_secs(3_600),
         }
     }
 }
@@ -90,6 +95,7 @@ impl HostLimits {
             ("log_bytes_max", self.log_bytes_max == 0),
             ("set_aside_age_max", self.set_aside_age_max.is_zero()),
             ("set_aside_bytes_max", self.set_aside_bytes_max == 0),
+            ("call_timeout", self.call_timeout.is_zero()),
         ];
         match zeros.iter().find(|(_, is_zero)| *is_zero) {
             Some((name, _)) => Err(ConfigError(format!("the host's {name} must be at least 1"))),

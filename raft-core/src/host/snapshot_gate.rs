@@ -1,14 +1,12 @@
 //! Stands between the transport and the snapshot store of a hosted replica.
 //!
-//! A snapshot is stored before the event loop sees it, and the next start trusts it. So the gate checks its bootstrap id.
-//!
 //! Snapshots that are still arriving may outlast the replica. They must neither keep its store and its state directory open nor
 //! write to them, because the group may be started again, or be deleted and created again.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::{fmt, io};
 
-use crate::id::{FoundingId, LogId, LogIndex};
+use crate::id::{LogId, LogIndex};
 use crate::node::workers::loan::stopped;
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
@@ -19,8 +17,6 @@ pub struct SnapshotGate(Arc<Gate>);
 struct Gate {
     store: RwLock<Option<Arc<dyn SnapshotStore>>>,
     sinks: Mutex<Vec<Weak<Slot>>>,
-    /// The bootstrap id whose snapshots may arrive.
-    admitted: Mutex<Option<FoundingId>>,
 }
 
 /// `None` once the sink has ended, or the gate is closed.
@@ -36,13 +32,7 @@ impl SnapshotGate {
         Arc::new(Self(Arc::new(Gate {
             store: RwLock::new(Some(store)),
             sinks: Mutex::default(),
-            admitted: Mutex::default(),
         })))
-    }
-
-    /// Lets the snapshots of this bootstrap arrive, and those of no other (rule 203).
-    pub(super) fn admit(&self, founding: FoundingId) {
-        *lock(&self.0.admitted) = Some(founding);
     }
 
     /// Waits for the calls in progress, and drops the store and its sinks. A sink may hold the store's lock, and changes
@@ -102,13 +92,6 @@ impl SnapshotStore for SnapshotGate {
     }
 
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        // A snapshot from before the bootstrap has no id.
-        let founding = meta.header.membership.founding();
-        let admitted = *lock(&self.0.admitted);
-        if admitted.is_none_or(|own| founding.is_some_and(|it| it != own)) {
-            let reason = "its bootstrap id is not known to be that of this replica";
-            return Err(StoreError::misuse(meta.to_string(), &reason));
-        }
         pass(&self.0, |store| Ok(self.gated(store.receive(meta)?)))?
     }
 
@@ -189,7 +172,6 @@ mod tests {
         let mut sink = gate.create(&header(last)).unwrap();
         sink.write_all(b"state").unwrap();
         let meta = sink.finish().unwrap();
-        gate.admit(FoundingId::new(5));
         gate.close();
         assert_eq!(Arc::strong_count(&store), 1);
         assert!(gate.list().is_err() && gate.open(last.id).is_err());
@@ -202,27 +184,12 @@ mod tests {
     fn a_snapshot_that_was_arriving_when_the_gate_closed_is_never_stored() {
         let store = MemoryStores::new().open().snapshots;
         let gate = SnapshotGate::around(Arc::clone(&store));
-        gate.admit(FoundingId::new(5));
         let mut sink = gate.receive(&meta_of(link(1, 5, 0), b"state")).unwrap();
         sink.write_all(b"state").unwrap();
         gate.close();
         assert!(sink.write(b"more").is_err() && sink.flush().is_err());
         assert!(sink.finish().is_err());
         assert_eq!(store.list().unwrap(), []);
-    }
-
-    #[test]
-    fn only_the_snapshots_of_the_admitted_bootstrap_arrive() {
-        let gate = SnapshotGate::around(MemoryStores::new().open().snapshots);
-        let mut meta = meta_of(link(1, 5, 0), b"state");
-        assert!(gate.receive(&meta).is_err());
-        let membership = Arc::unwrap_or_clone(meta.header.membership);
-        meta.header.membership = membership.founded(FoundingId::new(5)).into();
-        assert!(gate.receive(&meta).is_err());
-        gate.admit(FoundingId::new(6));
-        assert!(gate.receive(&meta).is_err());
-        gate.admit(FoundingId::new(5));
-        assert!(gate.receive(&meta).is_ok());
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::hard_state::Identity;
-use crate::id::{GroupId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use crate::id::{FoundingId, GroupId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::message::Message;
 use crate::snapshot::SnapshotMeta;
 use crate::store::SnapshotStore;
@@ -43,6 +43,17 @@ pub(super) struct Recipient {
     pub(super) term_and_commit: Horizon,
     /// In a host: the replica, and the serial number of its start.
     hosted: Option<(Identity, u32)>,
+    admission: Mutex<Admission>,
+}
+
+/// The snapshots that may arrive, by their bootstrap id (rule 203).
+#[derive(Clone, Copy)]
+enum Admission {
+    /// A lone node without data joins the first group that reaches it.
+    All,
+    /// A hosted replica first compares its label with the sender's.
+    Nothing,
+    Only(FoundingId),
 }
 
 /// The node's end of an [`Inbox`].
@@ -182,6 +193,19 @@ impl Inbox {
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Self {
         let replica = Recipient::new(snapshots, Some((identity, serial)));
+        self.groups().insert(identity.group, Arc::clone(&replica));
+        self.of(replica)
+    }
+
+    /// As [`Inbox::add_group`], but no snapshot arrives until its bootstrap id is admitted.
+    pub(crate) fn add_unidentified(
+        &self,
+        identity: Identity,
+        serial: u32,
+        snapshots: Arc<dyn SnapshotStore>,
+    ) -> Self {
+        let replica = Recipient::new(snapshots, Some((identity, serial)));
+        *replica.admission() = Admission::Nothing;
         self.groups().insert(identity.group, Arc::clone(&replica));
         self.of(replica)
     }
@@ -333,6 +357,14 @@ impl Inbox {
         }
     }
 
+    /// Lets only the snapshots with this bootstrap id arrive. `None` rejects all.
+    #[doc(hidden)]
+    pub fn admit_snapshots(&self, founding: Option<FoundingId>) {
+        if let Some(replica) = &self.replica {
+            *replica.admission() = founding.map_or(Admission::Nothing, Admission::Only);
+        }
+    }
+
     /// Makes room for up to `bytes_max` bytes of entries, if there is less. Only the node itself may call this.
     pub(crate) fn make_room_for(&self, bytes_max: u32) {
         let present = self.lanes.bulk_bytes_max.load(Ordering::Relaxed);
@@ -430,7 +462,23 @@ impl Recipient {
             snapshots,
             term_and_commit: Horizon::default(),
             hosted,
+            admission: Mutex::new(Admission::All),
         })
+    }
+
+    pub(super) fn admits(&self, meta: &SnapshotMeta) -> bool {
+        match *self.admission() {
+            Admission::All => true,
+            Admission::Nothing => false,
+            // A snapshot from before the bootstrap has no id.
+            Admission::Only(own) => meta.header.membership.founding().is_none_or(|it| it == own),
+        }
+    }
+
+    fn admission(&self) -> MutexGuard<'_, Admission> {
+        self.admission
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -469,7 +517,22 @@ mod tests {
     use crate::entry::Entries;
     use crate::id::Incarnation;
     use crate::memory::MemoryStores;
+    use crate::memory::fixtures::{link, meta_of};
     use crate::message::Body;
+
+    #[test]
+    fn only_the_snapshots_of_the_admitted_bootstrap_arrive() {
+        let (inbox, _receiver) = Inbox::new(1, MemoryStores::new().open().snapshots);
+        let mut meta = meta_of(link(1, 5, 0), b"state");
+        let membership = Arc::unwrap_or_clone(meta.header.membership);
+        meta.header.membership = membership.founded(FoundingId::new(5)).into();
+        let offer = || inbox.receive_snapshot(NodeId::new(2), Term::new(2), meta.clone());
+        offer().unwrap();
+        for (admitted, arrives) in [(None, false), (Some(6), false), (Some(5), true)] {
+            inbox.admit_snapshots(admitted.map(FoundingId::new));
+            assert_eq!(offer().is_ok(), arrives, "{admitted:?}");
+        }
+    }
 
     #[test]
     fn an_inbox_that_grows_takes_more_and_none_shrinks() {

@@ -41,7 +41,7 @@ impl Inbox {
     ///
     /// # Errors
     /// [`StoreError`] if no snapshot can be written; [`StoreError::Misuse`] if the sender's term is over,
-    /// or its leader cannot have such a snapshot.
+    /// its leader cannot have such a snapshot, or its group was bootstrapped separately.
     pub fn receive_snapshot(
         &self,
         from: NodeId,
@@ -59,6 +59,11 @@ impl Inbox {
         // Checked before the snapshot is in the store, because the next start would trust it.
         if !meta.is_possible_in(term) {
             return refuse(format!("{meta} cannot exist in term {term}"));
+        }
+        if !replica.admits(&meta) {
+            return refuse(format!(
+                "the bootstrap id of {meta} is not known to be that of this replica"
+            ));
         }
         if meta.id().index <= replica.term_and_commit.committed() {
             return Ok(SnapshotReceiver::Unneeded);

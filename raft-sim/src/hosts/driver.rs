@@ -10,7 +10,7 @@ use raft_core::Identity;
 use raft_core::config::Config;
 use raft_core::consensus::{Effects, Event};
 use raft_core::host::{GroupInfo, HostEvent, StateMachines};
-use raft_core::id::{GroupId, LogIndex, NodeId, Term};
+use raft_core::id::{FoundingId, GroupId, LogIndex, NodeId, Term};
 use raft_core::internal::{
     ChangeResult, Completion, Driver, HostLog, Job, LifecycleJob, LogJob, Output, Parts,
     ProposeResult, ReadResult, Replica, ReplicaKey,
@@ -189,6 +189,10 @@ impl Driver for Io {
             worker.apply(jobs, &mut self.run_state.borrow_mut()),
             self.local,
         ))
+    }
+
+    fn admit_snapshots(&mut self, worker: &mut Worker, founding: Option<FoundingId>) {
+        worker.inbox.admit_snapshots(founding);
     }
 
     fn end_turn(&mut self, worker: &mut Worker, replica: &Replica) {

@@ -16,7 +16,7 @@ pub struct AlteredTransport {
     pub form: AddressForm,
     pub bytes_max: Option<usize>,
     pub stated_address: Option<String>,
-    /// The inbox of the host that has started it.
+    /// The inbox of the node or host that has started it.
     pub inbox: Arc<OnceLock<Inbox>>,
 }
 
@@ -34,6 +34,7 @@ impl AlteredTransport {
 
 impl Transport for AlteredTransport {
     fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
+        self.inbox.get_or_init(|| inbox.clone());
         self.transport.start(local, inbox)
     }
 

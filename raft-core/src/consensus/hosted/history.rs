@@ -1,7 +1,7 @@
 //! The facts about a core's log by which a host decides about its replica's data.
 
-use crate::consensus::Raft;
-use crate::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId};
+use crate::consensus::{Raft, Recovery};
+use crate::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId};
 
 /// The extent of a replica's log.
 #[derive(Clone, Copy, Debug)]
@@ -32,10 +32,8 @@ impl Raft {
         (!is_purged).then(|| log.link_at(link.id.index) == Some(link))
     }
 
-    /// Whether the stores have no snapshot, and no more than an initial membership.
-    pub(crate) fn has_no_data(&self) -> bool {
-        let log = &self.state.log;
-        log.last().id.index <= LogIndex::FIRST && log.base() == ChainLink::ORIGIN
+    pub(crate) fn has_snapshot(&self) -> bool {
+        self.state.compaction.snapshot.is_some()
     }
 
     /// Whether the stores were rebuilt and have no membership yet. The state machine may still have its state.
@@ -62,5 +60,12 @@ impl Raft {
     /// The entry that has removed this node, according to a member that has rejected its pre-vote.
     pub(crate) fn reported_removal(&self) -> Option<LogId> {
         self.state.removed
+    }
+}
+
+impl Recovery {
+    /// The bootstrap id of the stored data.
+    pub(crate) fn founding(&self) -> Option<FoundingId> {
+        self.memberships.current().founding()
     }
 }

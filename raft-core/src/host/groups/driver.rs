@@ -9,7 +9,7 @@ use crate::hard_state::Identity;
 use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::HostEvent;
 use crate::host::work::{LifecycleJob, LogJob};
-use crate::id::NodeId;
+use crate::id::{FoundingId, NodeId};
 use crate::membership::Peer;
 use crate::node::replica::Replica;
 use crate::node::replica::output::Output;
@@ -52,6 +52,9 @@ pub trait Driver {
 
     /// The state machine has reported its progress.
     fn applied(&mut self, _workers: &mut Self::Workers) {}
+
+    /// Calls [`Inbox::admit_snapshots`](crate::transport::Inbox::admit_snapshots) on the replica's inbox.
+    fn admit_snapshots(&mut self, workers: &mut Self::Workers, founding: Option<FoundingId>);
 
     /// The replica has had its last input of the turn.
     fn end_turn(&mut self, _workers: &mut Self::Workers, _replica: &Replica) {}

@@ -34,6 +34,7 @@ impl<D: Driver> Groups<D> {
         own.has_old_disk &= judged.has_caught_up;
         let needs_repair = own.is_repairing || own.lacks_vote;
         judged.note(Finding::SlowMachine, raft.has_slow_machine());
+        judged.note(Finding::Conflict, hosted.namesake().is_some());
         let Some(leader) = leader else {
             let is_empty = raft.membership_in_force().1.members().is_empty();
             let is_new = raft.bootstraps() && !own.is_repairing;

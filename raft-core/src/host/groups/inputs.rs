@@ -82,7 +82,7 @@ impl<D: Driver> Groups<D> {
     }
 
     #[inline]
-    fn deliver(&self, hosted: &mut Hosted<D::Workers>, message: Message) {
+    fn deliver(&mut self, hosted: &mut Hosted<D::Workers>, message: Message) {
         // A replica that was new or behind when the member stated its address, or has restarted, has no copy of that. It
         // would take the report for one about a duplicate.
         if let Body::MemberMoved { node, address } = &message.body
@@ -92,8 +92,9 @@ impl<D: Driver> Groups<D> {
             hosted.replica.state_address(*node, address);
         }
         let is_unidentified = hosted.replica.raft().founding().is_none();
-        if is_unidentified {
-            hosted.admit_snapshots(message.founding);
+        if is_unidentified && message.founding.is_some() {
+            self.driver
+                .admit_snapshots(&mut hosted.workers, message.founding);
         }
         hosted.replica.receive(Inbound::Message(message, None));
     }

@@ -48,5 +48,6 @@ mod turn;
 mod verdicts;
 
 pub use driver::{Driver, Parts};
+pub(crate) use lifecycle::callers::{Awaited, HostAnswer, HostCallers};
 pub(super) use state::MEMBERS_MAX;
 pub use state::{Groups, Settings};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::driver::Driver;
-use super::slots::{Hosted, Match, Slot, Stage};
+use super::slots::{Hosted, Slot, Stage};
 use super::state::{Groups, Queue};
 use super::verdicts::Verdicts;
 use crate::consensus::Raft;
@@ -179,11 +179,9 @@ fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
     }
 }
 
-/// The reason why a running replica has no leader, if that is a member's replica of a different group with the same id.
+/// Names a member whose replica belongs to a different group with the same id.
 fn conflict<W>(hosted: &Hosted<W>) -> Option<String> {
-    let mut meetings = hosted.meetings.iter();
-    let peer = meetings.find(|it| it.outcome == Match::Different)?.peer;
-    hosted.counted.leader.is_none().then(|| {
+    hosted.namesake().map(|peer| {
         format!(
             "the replica on host {peer} was created with a different label or bootstrap id, so the two ignore each other: \
              discard the wrong one"

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,9 +9,8 @@ use tokio::sync::oneshot;
 
 use super::deletion::{Disposal, ReplicaFacts};
 use super::verdicts::Judged;
-use crate::host::catalog::Tombstone;
+use crate::host::catalog::{INITIAL, Tombstone};
 use crate::host::machines::GroupInfo;
-use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::{GroupCounts, GroupState};
 use crate::id::{FoundingId, GroupId, Incarnation, LogId, NodeId, RecoveryEpoch, Term};
 use crate::membership::Peer;
@@ -91,8 +89,6 @@ pub(super) struct Hosted<W> {
     pub(super) epoch: RecoveryEpoch,
     pub(super) replica: Replica,
     pub(super) workers: W,
-    /// `None` for a lone node.
-    pub(super) gate: Option<Arc<SnapshotGate>>,
     /// The entry of the membership in the origin, and that membership's bootstrap id.
     pub(super) since: LogId,
     pub(super) founding: Option<FoundingId>,
@@ -136,6 +132,14 @@ pub(super) enum Match {
     /// This incarnation of the peer's replica belongs to the same group.
     Same(Incarnation),
     Different,
+    /// The peer has a different bootstrap id. The core drops its messages, so this is only reported.
+    Foreign,
+}
+
+impl Match {
+    pub(super) fn differs(self) -> bool {
+        matches!(self, Self::Different | Self::Foreign)
+    }
 }
 
 /// A read that shows whether the group has a quorum without one start of a member's replica.
@@ -370,11 +374,19 @@ impl<W> Slot<W> {
 }
 
 impl<W> Hosted<W> {
-    /// Lets the snapshots of this bootstrap arrive, if its id is known.
-    pub(super) fn admit_snapshots(&self, founding: Option<FoundingId>) {
-        if let Some((gate, founding)) = self.gate.as_ref().zip(founding) {
-            gate.admit(founding);
-        }
+    /// Whether the stores have no more than an initial membership.
+    pub(super) fn has_no_data(&self) -> bool {
+        let raft = self.replica.raft();
+        // A lone node may bootstrap from a backup. A host creates a group without a state.
+        let is_as_created = self.since == INITIAL && self.founding().is_none();
+        raft.history().last.id.index <= INITIAL.index && (is_as_created || !raft.has_snapshot())
+    }
+
+    /// A member whose replica belongs to a different group with the same id.
+    pub(super) fn namesake(&self) -> Option<NodeId> {
+        let is_member = |peer| self.peer_states.iter().any(|it| it.peer == peer);
+        let differs = |it: &&Meeting| it.outcome.differs() && is_member(it.peer);
+        self.meetings.iter().find(differs).map(|it| it.peer)
     }
 
     pub(super) fn peer_state(&mut self, peer: NodeId) -> Option<&mut PeerState> {

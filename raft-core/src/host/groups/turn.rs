@@ -277,6 +277,8 @@ impl<D: Driver> Groups<D> {
             self.review_removal(hosted);
             self.review_destruction(hosted);
             self.count(hosted);
+        } else if hosted.founding.is_none() {
+            self.review_identity(hosted);
         }
         hosted.replica.end_turn();
         self.advance(hosted);

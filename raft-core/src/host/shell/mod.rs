@@ -4,7 +4,6 @@
 //! Begin with `start.rs`, then `event_loop.rs`. `workers.rs` performs the outputs of the replicas.
 
 mod blocking_sync;
-pub(super) mod callers;
 mod claims;
 pub(super) mod common;
 mod disk_space;

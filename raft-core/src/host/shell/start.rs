@@ -14,7 +14,6 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::Instrument;
 
 use super::blocking_sync::{RuntimeLoan, SharedRuntime};
-use super::callers::Callers;
 use super::common::Common;
 use super::disk_space::DiskSpace;
 use super::event_loop::{Calls, EventLoop};
@@ -28,7 +27,7 @@ use super::timer::Timer;
 use super::workers::{Pools, Shell};
 use crate::config::Config;
 use crate::host::catalog::Catalog;
-use crate::host::groups::{Groups, Settings};
+use crate::host::groups::{Groups, HostCallers, Settings};
 use crate::host::limits::HostLimits;
 use crate::host::log::HostLog;
 use crate::host::machines::StateMachines;
@@ -268,7 +267,7 @@ fn assemble(
         disk,
         spin: Spin::new(launch.config.spin_timeout),
         done: Vec::new(),
-        callers: Callers::default(),
+        callers: HostCallers::new(common.settings.limits.call_timeout),
         conditions: Vec::new(),
     };
     let mut groups = Groups::new(shell, common.settings.clone(), entropy(), now);
@@ -314,7 +313,12 @@ fn start_transport(launch: &Launch) -> Result<(Inbox, InboxReceiver), StartError
     let (transport, bytes_max) = (&launch.transport, inbox_bytes_max(&launch.config));
     let (inbox, inbound) = match &launch.contents {
         Contents::Lone { recovered, .. } => {
-            Inbox::new(bytes_max, Arc::clone(&recovered.snapshots) as _)
+            let (inbox, inbound) = Inbox::new(bytes_max, Arc::clone(&recovered.snapshots) as _);
+            // A snapshot may arrive before the first turn.
+            if let Some(founding) = recovered.recovery.founding() {
+                inbox.admit_snapshots(Some(founding));
+            }
+            (inbox, inbound)
         }
         Contents::Host { .. } => Inbox::for_host(bytes_max),
     };

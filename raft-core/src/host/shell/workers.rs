@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::oneshot;
 
-use super::callers::{Awaited, Callers, Reply};
 use super::common::{Common, announce_end};
 use super::disk_space::DiskSpace;
 use super::log_thread::Log;
@@ -16,11 +15,11 @@ use super::snapshots::{SnapshotJob, SnapshotWorker};
 use super::spin::Spin;
 use super::threads::Reports;
 use crate::config::Config;
-use crate::host::groups::{Driver, Groups, Parts};
+use crate::host::groups::{Awaited, Driver, Groups, HostAnswer, HostCallers, Parts};
 use crate::host::machines::StateMachines;
 use crate::host::status::{HostEvent, HostStatus};
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Report};
-use crate::id::{GroupId, NodeId};
+use crate::id::{FoundingId, GroupId, NodeId};
 use crate::membership::Peer;
 use crate::node::clock::Clock;
 use crate::node::events::Signals;
@@ -56,11 +55,12 @@ pub(in crate::host) struct Shell {
     pub(super) spin: Spin,
     /// The reports of the work that the event loop has done itself.
     pub(super) done: Vec<Report>,
-    pub(super) callers: Callers,
+    pub(super) callers: HostCallers<Arc<Shared>>,
     /// Each is called after every turn, until it returns true.
     pub(super) conditions: Vec<Condition>,
 }
 
+pub(in crate::host) type Answer = HostAnswer<Arc<Shared>>;
 type Condition = Box<dyn FnMut(&Groups<Shell>) -> bool + Send>;
 
 /// A pool is `None` if the event loop does its work.
@@ -107,7 +107,8 @@ impl Driver for Shell {
         let hosted = parts.gate.map(|gate| {
             let snapshots = Arc::clone(&gate) as _;
             (
-                self.inbox.add_group(identity, key.serial(), snapshots),
+                self.inbox
+                    .add_unidentified(identity, key.serial(), snapshots),
                 gate,
             )
         });
@@ -206,6 +207,10 @@ impl Driver for Shell {
         }
     }
 
+    fn admit_snapshots(&mut self, workers: &mut Workers, founding: Option<FoundingId>) {
+        workers.inbox.admit_snapshots(founding);
+    }
+
     fn end_turn(&mut self, workers: &mut Workers, replica: &Replica) {
         if let Some(pool) = self
             .pools
@@ -292,7 +297,8 @@ impl Driver for Shell {
                 .into_iter()
                 .for_each(|it| announce_end(it, reason.clone()));
         }
-        self.callers.hear(&event, &self.common);
+        let handle = |group| self.common.replicas().get(&group).cloned();
+        self.callers.hear(&event, handle);
         self.common.signals.publish(event);
     }
 }
@@ -322,7 +328,12 @@ impl Shell {
         status
     }
 
-    pub(in crate::host) fn await_change(&mut self, group: GroupId, awaited: Awaited, reply: Reply) {
+    pub(in crate::host) fn await_change(
+        &mut self,
+        group: GroupId,
+        awaited: Awaited,
+        reply: oneshot::Sender<Answer>,
+    ) {
         self.callers.add(group, awaited, reply, self.clock.now());
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::Config;
 use raft_core::host::{GroupInfo, HostEvent, HostLimits};
-use raft_core::id::{ClusterId, NodeId};
+use raft_core::id::{ClusterId, FoundingId, NodeId};
 use raft_core::internal::{
     Catalog, Driver, Groups, HostLog, LifecycleJob, LogJob, Output, Parts, Replica, ReplicaKey,
     Report, Settings,
@@ -78,6 +78,8 @@ impl Driver for Io {
     }
 
     fn perform(&mut self, _: &mut ReplicaKey, _: &Replica, _: Output) {}
+
+    fn admit_snapshots(&mut self, _: &mut ReplicaKey, _: Option<FoundingId>) {}
 
     fn release(&mut self, key: ReplicaKey) {
         self.reports.push(Report::Released(key));

@@ -1,6 +1,6 @@
 //! One id names one group, with one label and one bootstrap.
 
-use raft_core::host::{GroupError, GroupState};
+use raft_core::host::{Finding, GroupError, GroupState};
 use raft_core::internal::LOST_RECORD;
 use raft_core::membership::Membership;
 use raft_core::store::HostStore as _;
@@ -216,4 +216,24 @@ async fn a_group_with_too_many_members_is_rejected() {
     let membership = Membership::new([(1, "a")], learners).unwrap();
     let error = fails(hosts.host(1).create(group(1), membership).into_future()).await;
     assert_says(error, "at most 1024");
+}
+
+#[cluster_test(start_paused = true, host = "only a host has findings")]
+async fn a_second_group_with_the_same_id_and_label_is_reported_until_it_is_discarded() {
+    let mut hosts = with_orders(3).await;
+    hosts.crash(3).await;
+    hosts.disks.insert(3, Disk::default());
+    hosts.network.isolate(3);
+    hosts.start(3).await;
+    let alone = Membership::of_voters([(3, "memory:3")]).unwrap();
+    let create = hosts.host(3).create(group(1), alone).label("orders");
+    succeeds(create.into_future()).await;
+    hosts.network.heal();
+    let summary = async || succeeds(hosts.host(1).group(group(1))).await.unwrap();
+    let is_reported = async || summary().await.health.findings.contains(&Finding::Conflict);
+    hosts.until(is_reported).await;
+    assert_says(summary().await.problem.unwrap(), "host 3");
+    succeeds(hosts.host(3).discard(group(1))).await;
+    hosts.holds(3, 1, 0..3).await;
+    assert!(!is_reported().await);
 }

@@ -2,20 +2,23 @@
 
 use std::io::Read;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::change::ChangeError;
 use raft_core::checkpoint::StateDirectory;
 use raft_core::consensus::ChangeRefusal;
-use raft_core::host::{GroupInfo, StateMachines};
+use raft_core::host::{GroupError, GroupInfo, HostLimits, StateMachines};
 use raft_core::memory::MemoryHostStores;
-use raft_core::node::{ChangeMembershipError, FoundError};
+use raft_core::node::{ChangeMembershipError, FoundError, SnapshotError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
     Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 use raft_core::{Host, MembershipChange, Network, Node};
-use raft_test_support::{Gate, assert_matches, fails, group, leads, members, succeeds, write};
+use raft_test_support::{
+    Gate, assert_matches, fails, group, leads, members, succeeds, until, write,
+};
 use tokio::sync::Semaphore;
 
 /// More than any pool uses for work that does not hang.
@@ -169,6 +172,41 @@ async fn a_group_is_served_while_many_others_hang_in_any_call() {
         for task in hanging {
             succeeds(task).await;
         }
+        succeeds(host.shutdown()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_call_ends_by_its_deadline_while_the_machine_hangs_and_its_work_goes_on() {
+    const DEADLINE: Duration = Duration::from_millis(20);
+    for call in [Call::Freeze, Call::WriteSnapshot] {
+        let trap = Trap {
+            call,
+            gate: Gate::default(),
+            caught: Arc::new(Semaphore::new(0)),
+        };
+        trap.gate.close();
+        let mut limits = HostLimits::default();
+        limits.call_timeout = DEADLINE;
+        let store = MemoryHostStores::new().open();
+        let builder = Host::builder(1, store, Network::new().transport(1), trap.clone());
+        let host = succeeds(builder.limits(limits).start()).await;
+        let node = create(&host, 1).await;
+        write(&node, 0..1).await;
+        assert_matches!(
+            fails(node.snapshot_within(DEADLINE)).await,
+            SnapshotError::TimedOut
+        );
+        succeeds(trap.caught.acquire()).await.forget();
+        assert_matches!(fails(host.restart(group(1))).await, GroupError::TimedOut(_));
+        assert_matches!(fails(host.discard(group(1))).await, GroupError::TimedOut(_));
+        assert_matches!(fails(host.destroy(group(1))).await, GroupError::TimedOut(_));
+        trap.gate.open();
+        until(
+            async || succeeds(host.group(group(1))).await,
+            Option::is_none,
+        )
+        .await;
         succeeds(host.shutdown()).await;
     }
 }

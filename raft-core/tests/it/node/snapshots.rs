@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::config::Config;
-use raft_core::id::LogId;
+use raft_core::id::{LogId, Term};
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::StoreError;
 use raft_test_support::{
-    Book, Cluster, assert_matches, assert_says, cluster_test, event, fails, id, is_hosted,
-    known_leader, members, next_snapshot, on_snapshot_create, on_snapshot_open, succeeds,
+    AlteredTransport, Book, Cluster, assert_matches, assert_says, cluster_test, event, fails, id,
+    is_hosted, known_leader, members, next_snapshot, on_snapshot_create, on_snapshot_open,
+    succeeds,
 };
 
 use crate::fixtures::{header, link};
@@ -218,4 +219,25 @@ async fn a_group_that_is_seldom_written_takes_its_snapshots_by_time() {
         tokio::time::advance(minute).await;
         assert_eq!(next_snapshot(&mut events).await.index, last);
     }
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_snapshot_of_a_separate_bootstrap_is_rejected_before_it_is_stored() {
+    let (namesake, leader) = Cluster::with_lines(3, 0..20).await;
+    let foreign = succeeds(namesake.node(leader).snapshot()).await;
+    let mut cluster = Cluster::unstarted(3);
+    let transport = AlteredTransport::new(cluster.network.transport(1));
+    let inbox = Arc::clone(&transport.inbox);
+    cluster
+        .start_by(1, |it, book| it.builder(1, book).transport(transport))
+        .await;
+    cluster.start_node(2).await;
+    cluster.start_node(3).await;
+    cluster.write_at_leader(0..1).await;
+    cluster.all_have(1).await;
+    let inbox = inbox.get().unwrap();
+    let hosted = inbox.of_group(cluster.node(1).identity().group);
+    let inbox = hosted.as_ref().map_or(inbox, |(_, inbox)| inbox);
+    let offered = inbox.receive_snapshot(id(2), Term::new(100), foreign);
+    assert_says(offered.unwrap_err(), "bootstrap id");
 }

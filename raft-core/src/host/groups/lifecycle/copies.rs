@@ -19,6 +19,7 @@ use crate::host::error::GroupError;
 use crate::host::groups::copy_index::{DropReply, Return, copy_failed};
 use crate::host::groups::deletion::Disposal;
 use crate::host::groups::driver::Driver;
+use crate::host::groups::slots::Hosted;
 use crate::host::groups::state::Groups;
 use crate::host::machines::GroupInfo;
 use crate::host::set_aside::job::{CopyDone, CopyJob, Fill, Outcome, Step};
@@ -118,7 +119,7 @@ impl<D: Driver> Groups<D> {
     fn runs_empty(&self, key: ReplicaKey) -> bool {
         let slot = self.slots.get(key).filter(|it| it.tombstone.is_none());
         let hosted = slot.and_then(|it| it.hosted());
-        hosted.is_some_and(|it| it.replica.raft().has_no_data())
+        hosted.is_some_and(Hosted::has_no_data)
     }
 
     /// The stores of a group that does not run are open: to be copied, or to be filled after they were erased.

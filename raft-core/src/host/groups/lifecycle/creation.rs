@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use super::identity::forget_foreign;
 use crate::consensus::RoleName;
 use crate::consensus::hosted::Contact;
 use crate::host::catalog::{Cause, INITIAL, Origin, Tombstone};
@@ -147,6 +148,7 @@ impl<D: Driver> Groups<D> {
             return;
         };
         self.visit(key, |groups, hosted| {
+            forget_foreign(hosted, from);
             groups.update_peers(hosted);
             if hosted
                 .peer_state(from)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::host::catalog::{Cause, INITIAL, Origin};
+use crate::host::catalog::{Cause, Origin};
 use crate::host::error::GroupError;
 use crate::host::groups::deletion::{Contents, Deletion, Evidence, ReplicaFacts, decide};
 use crate::host::groups::driver::Driver;
@@ -96,11 +96,7 @@ impl<D: Driver> Groups<D> {
         let origin = self.origin_of(hosted.key);
         let raft = hosted.replica.raft();
         let (at, in_force) = raft.membership_in_force();
-        // A host creates a group without a state, so a snapshot of the initial membership has no data.
-        let is_as_created = origin.since == INITIAL
-            && raft.history().last.id == INITIAL
-            && hosted.founding().is_none();
-        let is_empty = (is_as_created || raft.has_no_data()) && !raft.has_lost_its_log();
+        let is_empty = hosted.has_no_data() && !raft.has_lost_its_log();
         let membership = match at < origin.since || in_force.members().is_empty() {
             true => origin.membership.map(Arc::new),
             false => Some(raft.membership()),

@@ -18,7 +18,7 @@ use crate::host::link::notice::{Introduction, Notice};
 use crate::host::machines::GroupInfo;
 use crate::host::status::HostEvent;
 use crate::host::work::LogJob;
-use crate::id::{GroupId, NodeId, RecoveryEpoch, Term};
+use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch, Term};
 use crate::message::Message;
 use crate::node::requests::request::ReplicaKey;
 
@@ -34,8 +34,8 @@ impl<D: Driver> Groups<D> {
         epoch: RecoveryEpoch,
         message: Message,
     ) -> Option<Message> {
-        // A core that has a bootstrap id compares it by itself.
-        match hosted.meetings.is_empty() && hosted.replica.raft().founding().is_some() {
+        let own = hosted.replica.raft().founding();
+        match hosted.meetings.is_empty() && own.is_some() && own == message.founding {
             true => Some(message),
             false => self.screen_stranger(hosted, epoch, message),
         }
@@ -49,6 +49,15 @@ impl<D: Driver> Groups<D> {
         message: Message,
     ) -> Option<Message> {
         let from = message.from;
+        if is_foreign(hosted, message.founding) {
+            // The core drops the message. Only the sender may know that both hosts are members, so it must report them.
+            if self.has_room_for_notices(from) {
+                let own = self.introduction(hosted)?;
+                self.notify(from, hosted.group, Notice::Identity(own));
+            }
+            return Some(message);
+        }
+        forget_foreign(hosted, from);
         let raft = hosted.replica.raft();
         let known = hosted.meetings.iter().find(|it| it.peer == from);
         let outcome = known.map_or(Match::Unknown, |it| it.outcome);
@@ -61,7 +70,7 @@ impl<D: Driver> Groups<D> {
             return None;
         }
         let agrees = match outcome {
-            Match::Unknown => is_identified,
+            Match::Unknown | Match::Foreign => is_identified,
             Match::Same(incarnation) => is_identified || incarnation == message.incarnation,
             Match::Different => false,
         };
@@ -163,10 +172,14 @@ impl<D: Driver> Groups<D> {
         }
         let released = self.visit(key, |groups, hosted| {
             let own = groups.current_origin(hosted);
+            let is_foreign = is_foreign(hosted, theirs.founding());
             let meeting = meeting(hosted, from)?;
             let held = std::mem::take(&mut meeting.held);
             if own.agrees_with(&theirs) {
-                meeting.outcome = Match::Same(introduction.incarnation);
+                meeting.outcome = match is_foreign {
+                    true => Match::Foreign,
+                    false => Match::Same(introduction.incarnation),
+                };
                 return Some(held);
             }
             let former = std::mem::replace(&mut meeting.outcome, Match::Different);
@@ -224,13 +237,14 @@ impl<D: Driver> Groups<D> {
         if !hosted.meetings.is_empty() {
             hosted
                 .meetings
-                .retain(|it| it.outcome == Match::Different || !it.held.is_empty());
+                .retain(|it| it.outcome.differs() || !it.held.is_empty());
             hosted.meetings.shrink_to_fit();
         }
         if hosted.founding == Some(founding) {
             return;
         }
-        hosted.admit_snapshots(Some(founding));
+        self.driver
+            .admit_snapshots(&mut hosted.workers, Some(founding));
         if !raft.has_final_membership() || raft.membership_in_force().0 < hosted.since {
             return;
         }
@@ -246,7 +260,12 @@ impl<D: Driver> Groups<D> {
         hosted: &mut Hosted<D::Workers>,
         epoch: RecoveryEpoch,
     ) {
-        if !hosted.replica.raft().has_no_data() {
+        if !hosted.has_no_data() {
+            return;
+        }
+        // Stores with a snapshot cannot change their epoch. The group creates the replica again.
+        if hosted.replica.raft().has_snapshot() {
+            self.delete_running_on(hosted, &Evidence::DiscardRequest);
             return;
         }
         let origin = self.origin_of(hosted.key);
@@ -276,8 +295,7 @@ impl<D: Driver> Groups<D> {
             return false;
         };
         let own = self.origin_of(key);
-        let is_same_group =
-            |it: &Hosted<_>| it.founding() == theirs.founding() || it.replica.raft().has_no_data();
+        let is_same_group = |it: &Hosted<_>| it.founding() == theirs.founding() || it.has_no_data();
         let origin = if slot.has_lost_record() && theirs.names(self.id()) {
             theirs.clone()
         } else if !own.knows_label()
@@ -317,6 +335,19 @@ impl<D: Driver> Groups<D> {
         let record = Entry::Replica(slot.origin.clone()).encode(group, self.settings.identity);
         self.driver.log(LogJob::Update(group, record));
     }
+}
+
+/// Whether the replica has data of a different bootstrap than `theirs`.
+fn is_foreign<W>(hosted: &Hosted<W>, theirs: Option<FoundingId>) -> bool {
+    let both = hosted.replica.raft().founding().zip(theirs);
+    both.is_some_and(|(own, theirs)| own != theirs)
+}
+
+/// `peer` no longer runs a replica with a different bootstrap id.
+pub(super) fn forget_foreign<W>(hosted: &mut Hosted<W>, peer: NodeId) {
+    hosted
+        .meetings
+        .retain(|it| it.peer != peer || it.outcome != Match::Foreign);
 }
 
 /// The meeting with `peer`, which is begun if there is none. `None` if there are too many.

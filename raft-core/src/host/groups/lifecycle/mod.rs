@@ -10,7 +10,9 @@
 //! | `facts` | gives that evidence to `deletion`, which decides |
 //! | `erasure` | carries the deletion out |
 //! | `copies` | lists, brings back and drops the replicas that were set aside |
+//! | `callers` | answers the callers that wait for any of this |
 
+pub(super) mod callers;
 mod copies;
 mod creation;
 mod destruction;

@@ -184,7 +184,7 @@ impl<D: Driver> Groups<D> {
             identity,
             reader: recovered.reader,
             snapshots: recovered.snapshots,
-            gate: gate.clone(),
+            gate,
             applier: recovered.applier,
             restore_check: recovered.restore_check,
             command_versions: recovered.command_versions,
@@ -203,7 +203,6 @@ impl<D: Driver> Groups<D> {
             group: identity.group,
             epoch: identity.epoch,
             workers: self.driver.attach(key, &replica, parts),
-            gate,
             replica,
             since: origin.since,
             founding: origin.founding(),
@@ -233,7 +232,8 @@ impl<D: Driver> Groups<D> {
     /// The first input of a replica. `tombstone` is set if it is to be deleted already.
     fn begin(&mut self, hosted: &mut Hosted<D::Workers>, tombstone: Option<Tombstone>) {
         if self.lone.is_none() {
-            hosted.admit_snapshots(hosted.founding());
+            let founding = hosted.founding();
+            self.driver.admit_snapshots(&mut hosted.workers, founding);
             self.update_peers(hosted);
             // A rebalance from before the start is over.
             hosted.pace.handovers = 0;
