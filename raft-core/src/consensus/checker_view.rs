@@ -129,6 +129,11 @@ impl Raft {
         self.state.repair.is_some()
     }
 
+    /// Whether the host has said that the member cannot be reached.
+    pub fn is_down(&self, peer: NodeId) -> bool {
+        self.state.is_down(peer)
+    }
+
     /// Identity and checksum of an entry that is not purged.
     pub fn link_at(&self, index: LogIndex) -> Option<ChainLink> {
         self.state.log.link_at(index)

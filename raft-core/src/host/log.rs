@@ -60,7 +60,8 @@ impl HostLog {
         }
     }
 
-    pub(super) fn lone() -> Self {
+    /// The log of a lone node, whose own stores sync.
+    pub fn lone() -> Self {
         Self {
             store: None,
             replicas: Vec::new(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::machines::{GroupInfo, StateMachines, guarded};
-use super::set_aside::job::{CopyDone, CopyJob};
+use super::set_aside::job::{CopyDone, CopyJob, Step};
 use super::snapshot_gate::SnapshotGate;
 use crate::config::Config;
 use crate::consensus::Write;
@@ -120,7 +120,32 @@ pub enum Report {
     Failed(StopReason),
 }
 
+impl Opening {
+    /// The group of the replica.
+    pub fn group(&self) -> GroupId {
+        self.spec.group
+    }
+}
+
 impl LifecycleJob {
+    /// The group of the replica, or of its copy.
+    pub fn group(&self) -> GroupId {
+        match &self.kind {
+            LifecycleStep::OpenMachine(info) | LifecycleStep::DeleteMachine(info) => info.id,
+            LifecycleStep::Recover(opened) => opened.spec.group,
+            LifecycleStep::Copy(job) => job.name.group,
+        }
+    }
+
+    /// Whether the job may call [`StateMachines::open`], which it does at most once.
+    pub fn may_open_machine(&self) -> bool {
+        match &self.kind {
+            LifecycleStep::OpenMachine(_) => true,
+            LifecycleStep::Copy(job) => matches!(job.step, Step::Save(_)),
+            LifecycleStep::Recover(_) | LifecycleStep::DeleteMachine(_) => false,
+        }
+    }
+
     /// Does the work. Blocks. A panic fails only this replica.
     pub fn perform(self, machines: &dyn StateMachines, config: &Config) -> Report {
         match self.kind {
