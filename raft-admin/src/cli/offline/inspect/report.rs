@@ -70,6 +70,7 @@ pub(super) struct Counts {
     pub(super) commands: u64,
     pub(super) memberships: u64,
     pub(super) restorations: u64,
+    pub(super) verifications: u64,
     pub(super) blanks: u64,
     /// The size of the records, including their headers.
     pub(super) bytes: u64,
@@ -265,11 +266,12 @@ impl fmt::Display for Report {
         }
         let counts = &self.counts;
         let text = format!(
-            "{} ({} commands, {} memberships, {} of restores, {} blank), {} in all, the largest {}",
+            "{} ({} commands, {} memberships, {} of restores, {} of verifications, {} blank), {} in all, the largest {}",
             thousands(counts.entries),
             thousands(counts.commands),
             thousands(counts.memberships),
             thousands(counts.restorations),
+            thousands(counts.verifications),
             thousands(counts.blanks),
             bytes(counts.bytes),
             bytes(counts.largest_bytes)

@@ -5,6 +5,7 @@ use std::io::{self, BufReader};
 use indicatif::ProgressBar;
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::ChainLink;
+use raft_core::internal::is_of_verification;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{ReadOnlyStores, StoreError};
 
@@ -102,6 +103,7 @@ impl Scan {
         match entry.payload() {
             Payload::Command(_) => counts.commands += 1,
             Payload::Blank => counts.blanks += 1,
+            _ if is_of_verification(entry) => counts.verifications += 1,
             Payload::Restoration { .. } => counts.restorations += 1,
             Payload::Membership { membership, .. } => {
                 counts.memberships += 1;
