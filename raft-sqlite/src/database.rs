@@ -130,10 +130,10 @@ impl<C: Command> DurableStateMachine for Database<C> {
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        let files = self.writer.files.clone();
+        let scratch = self.writer.scratch.clone();
         let options = self.writer.options.clone();
         Some(RestoreCheck::new(move |_, from| {
-            let tried = staged::try_out(&files, &options, from);
+            let tried = staged::try_out(&scratch, &options, from);
             Ok(tried.map_err(|error| error.context(CANNOT_LOAD))?)
         }))
     }
@@ -144,7 +144,7 @@ impl<C: Command> DurableStateMachine for Database<C> {
         from: &mut dyn Read,
         records: Records,
     ) -> Result<(), DurableError> {
-        let staged = staged::prepare(&self.writer.files, &self.writer.options, from, records);
+        let staged = staged::prepare(&self.writer.scratch, &self.writer.options, from, records);
         let staged = staged.map_err(|error| error.context(CANNOT_LOAD))?;
         let switched = self.writer.switch_to(&staged);
         switched.map_err(|error| self.blame(error))

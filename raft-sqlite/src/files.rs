@@ -20,7 +20,7 @@ use raft_core::store::{create_directory, publish, sync_directory};
 use crate::error::Error;
 
 /// The suffixes of the files that SQLite keeps beside a database.
-pub(crate) const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
+const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
@@ -64,10 +64,8 @@ impl Files {
         }
     }
 
-    /// Removes or finishes what a crash has interrupted.
+    /// Finishes a restore that a crash has interrupted.
     pub(crate) fn recover(&self) -> Result<(), Error> {
-        ignore_missing(fs::remove_dir_all(self.scratch()))?;
-        fs::create_dir(self.scratch())?;
         // A killed process may have left a rename undone on the disk.
         sync_directory(&self.directory)?;
         if self.replacement().try_exists()? {

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
 use raft_core::typed::Records;
 use rusqlite::Connection;
 
@@ -13,7 +14,6 @@ use crate::frozen::{Frozen, MainFile};
 use crate::guard::{Guard, Observed};
 use crate::options::Options;
 use crate::reader::Reader;
-use crate::staged::Staged;
 use crate::{check, connection, records};
 
 /// How long a write waits for a lock, which a reader can hold for a moment.
@@ -23,6 +23,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Writer {
     pub(crate) files: Files,
+    pub(crate) scratch: ScratchDirectory,
     pub(crate) options: Options,
     pub(crate) reader: Reader,
     sql: Connection,
@@ -37,6 +38,7 @@ pub(crate) struct Writer {
 impl Writer {
     pub(crate) fn open(files: Files, options: Options) -> Result<Self, Error> {
         let lock = files.lock()?;
+        let scratch = ScratchDirectory::open(files.scratch())?;
         files.recover()?;
         let mut sql = connect(&files, &options)?;
         Ok(Self {
@@ -44,6 +46,7 @@ impl Writer {
             guard: Guard::install(&mut sql, &options)?,
             main: Arc::new(Mutex::new(File::open(&files.main)?)),
             files,
+            scratch,
             options,
             sql,
             stuck_wal_bytes: 0,
@@ -121,7 +124,7 @@ impl Writer {
     }
 
     /// Running reads and frozen states finish on the former files.
-    pub(crate) fn switch_to(&mut self, staged: &Staged) -> Result<(), Error> {
+    pub(crate) fn switch_to(&mut self, staged: &ScratchFile) -> Result<(), Error> {
         self.reader.pause();
         self.reader.disconnect();
         self.reopen(staged).inspect_err(|_| self.reader.close())?;
@@ -129,10 +132,10 @@ impl Writer {
         Ok(())
     }
 
-    fn reopen(&mut self, staged: &Staged) -> Result<(), Error> {
+    fn reopen(&mut self, staged: &ScratchFile) -> Result<(), Error> {
         // The connection must close while the WAL of that name is still its own.
         self.sql = Connection::open_in_memory()?;
-        self.files.replace_by(&staged.path)?;
+        self.files.replace_by(staged.path())?;
         self.sql = connect(&self.files, &self.options)?;
         self.guard = Guard::install(&mut self.sql, &self.options)?;
         self.main = Arc::new(Mutex::new(File::open(&self.files.main)?));

@@ -327,6 +327,19 @@ impl Checkpoint {
         &self.home
     }
 
+    /// The size of the files that the checkpoint cannot share with the database, because they are not immutable.
+    pub(crate) fn copied_bytes(&self) -> io::Result<u64> {
+        let files = self.files();
+        let mut bytes = 0;
+        for name in names(&files)? {
+            if !self.home.is_immutable(&name) {
+                let path = files.join(name);
+                bytes += fs::metadata(&path).map_err(at(&path))?.len();
+            }
+        }
+        Ok(bytes)
+    }
+
     /// Lists the files. Old immutable files come first, because a member that lags has those, and then skips
     /// them in one piece.
     pub(super) fn describe(&self) -> io::Result<Manifest> {

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 use crate::snapshot::ContentDigest;
 use crate::store::StoreError;
 
-const BUFFER_BYTES: usize = 256 << 10;
+pub(super) const BUFFER_BYTES: usize = 256 << 10;
 /// Arriving files are synced after this many bytes, so that no single fsync holds up the log's for long.
 pub(super) const SYNC_BYTES: u64 = 16 << 20;
 

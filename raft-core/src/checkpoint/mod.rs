@@ -8,18 +8,22 @@
 //!
 //! Everyone else sees a checkpoint as one stream of bytes: backups, stores, transports, and machines that wrap
 //! this one. `docs/large-state.md` has an example, the format of the stream, and the limits.
+//!
+//! A database that exports its state to one file uses a [`ScratchDirectory`] instead.
 
 mod directory;
 mod files;
 mod incoming;
 mod manifest;
 mod reader;
+mod scratch;
 pub(crate) mod search;
 pub(crate) mod spool;
 pub(crate) mod store;
 pub(crate) mod stub;
 
 pub use self::directory::{Checkpoint, NewState, StateDirectory};
+pub use self::scratch::{ScratchDirectory, ScratchFile};
 
 #[cfg(test)]
 mod tests;

@@ -158,6 +158,15 @@ impl NodeSnapshots {
         Ok(described(stored, manifest.digest_after(head)))
     }
 
+    /// Removes the checkpoints that a crash has left without a snapshot. They may be what has filled the disk.
+    pub(crate) fn remove_unfinished(&self) {
+        if let Some(directory) = &self.directory
+            && let Err(error) = directory.sweep(|| self.named_checkpoints())
+        {
+            tracing::warn!(%error, "failed to remove unfinished checkpoints");
+        }
+    }
+
     fn named_checkpoints(&self) -> Result<BTreeSet<u64>, StoreError> {
         let mut named = BTreeSet::new();
         for meta in self.store.list()? {

@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::io::Write;
+use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::checkpoint::Checkpoint;
 use crate::checkpoint::stub::Spooled;
+use crate::checkpoint::{Checkpoint, ScratchDirectory};
 use crate::machine_error::StateMachineError;
 
 /// A frozen state. It can be written once, on any thread.
@@ -15,6 +16,8 @@ pub struct SnapshotView {
     /// The writers of the bytes before the machine's own, in order.
     head: Vec<WriteOnce>,
     body: Body,
+    /// The expected size of the scratch file through which the body is written. Zero without one.
+    scratch_bytes: u64,
 }
 
 /// The machine's own part of a view.
@@ -40,6 +43,25 @@ impl SnapshotView {
     pub fn of_bytes(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         Self::new(move |out| Ok(out.write_all(&bytes)?))
+    }
+
+    /// A view for a database that can only export to a file. `export` runs on the thread that writes the view, and creates
+    /// the file at the given path from a state that is frozen already. The library streams the file, and removes it.
+    ///
+    /// `bytes` is the file's expected size. If the file and the snapshot together would take `disk_reserve`, the snapshot
+    /// fails before `export` is called.
+    pub fn through_file<F>(directory: &ScratchDirectory, bytes: u64, export: F) -> Self
+    where
+        F: FnOnce(&Path) -> Result<(), StateMachineError> + Send + 'static,
+    {
+        let directory = directory.clone();
+        let mut view = Self::new(move |out| {
+            let file = directory.new_file()?;
+            export(file.path())?;
+            Ok(file.write_to(out)?)
+        });
+        view.scratch_bytes = bytes;
+        view
     }
 
     /// Takes the place of a view if the machine cannot make one now, for instance during a bulk load.
@@ -111,6 +133,10 @@ impl SnapshotView {
         matches!(self.body, Body::Placeholder(_))
     }
 
+    pub(crate) fn scratch_bytes(&self) -> u64 {
+        self.scratch_bytes
+    }
+
     pub(crate) fn body(&self) -> &Body {
         &self.body
     }
@@ -124,7 +150,11 @@ impl SnapshotView {
 
     fn of(body: Body) -> Self {
         let head = Vec::new();
-        Self { head, body }
+        Self {
+            head,
+            body,
+            scratch_bytes: 0,
+        }
     }
 }
 

@@ -119,7 +119,11 @@ fn a_crash_at_any_step_of_a_restore_leaves_the_old_state_or_the_new_one() {
     let old = Member::with(FILL);
     let new = Member::with("CREATE TABLE t AS SELECT 7 AS n").stop();
     let steps: [(&[&str], &str, i64); 5] = [
-        (&["db", "db-wal", "db-shm"], "db-scratch/0", 100),
+        (
+            &["db", "db-wal", "db-shm"],
+            "db-scratch/scratch-0123456789abcdef/file",
+            100,
+        ),
         (&["db", "db-wal", "db-shm"], "db-new", 7),
         (&["db", "db-shm"], "db-new", 7),
         (&["db"], "db-new", 7),
@@ -127,7 +131,7 @@ fn a_crash_at_any_step_of_a_restore_leaves_the_old_state_or_the_new_one() {
     ];
     for (old_files, new_file, sum) in steps {
         let place = directory();
-        fs::create_dir(place.path().join("db-scratch")).unwrap();
+        fs::create_dir_all(place.path().join(new_file).parent().unwrap()).unwrap();
         for name in old_files {
             fs::copy(old.path(name), place.path().join(name)).unwrap();
         }

@@ -167,6 +167,8 @@ pub(crate) fn recover(
         // The corruption may be in the spool that a placeholder names, which nothing verifies before the restore ends.
         list.retain(|meta| !matches!(snapshots.spooled(meta), Ok(Some(_))));
     }
+    // A lost or corrupt snapshot may have named a checkpoint.
+    let knows_all_snapshots = contents.is_some() && unreadable.is_none() && !is_repairing;
     let base = newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?;
     if let Some(base) = &base {
         align(log.as_mut(), reader.as_mut(), base.header.last)?;
@@ -193,6 +195,9 @@ pub(crate) fn recover(
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_with(&mut applier, base.as_ref(), kept.or(ahead))?;
     let restore_check = applier.restore_check().map_err(StartError::StateMachine)?;
+    if knows_all_snapshots {
+        snapshots.remove_unfinished();
+    }
     if !is_hosted {
         tell_recovered(identity, base.as_ref(), &recovery);
     }

@@ -7,7 +7,7 @@ use super::jobs::Frozen;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::{Body, StateMachineError};
+use crate::state_machine::{Body, SnapshotView, StateMachineError};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
 
 type Opened = (SnapshotMeta, Box<dyn SnapshotRead>);
@@ -84,6 +84,7 @@ impl<'a> SnapshotKeeper<'a> {
 
     /// Writes a snapshot. If that fails, no data is lost, and the node tries again later.
     fn write(&self, (header, view): Frozen) -> Result<SnapshotMeta, StateMachineError> {
+        self.check_files_fit(&view)?;
         let is_stub = match view.body() {
             Body::Checkpoint(checkpoint) => self.snapshots.can_keep(checkpoint),
             Body::Placeholder(_) => true,
@@ -118,6 +119,19 @@ impl<'a> SnapshotKeeper<'a> {
         view.write(&mut out)?;
         out.flush()?;
         out.sink.sink.finish().map_err(StateMachineError::new)
+    }
+
+    /// The machine writes these files itself, so they cannot be measured while they grow.
+    fn check_files_fit(&self, view: &SnapshotView) -> io::Result<()> {
+        let written = match view.body() {
+            Body::Checkpoint(checkpoint) => checkpoint.copied_bytes()?,
+            Body::Stream(_) | Body::Placeholder(_) | Body::Declined(_) => 0,
+        };
+        if written.max(view.scratch_bytes()) <= MEASURE_BYTES as u64 {
+            return Ok(());
+        }
+        let file_and_snapshot = view.scratch_bytes().saturating_mul(2);
+        check_room(self.snapshots, file_and_snapshot, self.free_min)
     }
 
     /// Opens the newest snapshot. `None` if it is a placeholder.
@@ -155,6 +169,20 @@ impl<'a> SnapshotKeeper<'a> {
 /// The free space is measured each time that this much is written. So a smaller snapshot is always taken.
 const MEASURE_BYTES: usize = 1 << 20;
 
+/// Fails if `bytes` more would leave less than `free_min` bytes of the disk.
+fn check_room(snapshots: &NodeSnapshots, bytes: u64, free_min: u64) -> io::Result<()> {
+    if let Ok(Some(free)) = snapshots.free_bytes()
+        && free.saturating_sub(bytes) < free_min
+    {
+        let text = format!(
+            "it would take the disk_reserve, because only {} MiB are left: free some disk space",
+            free >> 20
+        );
+        return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+    }
+    Ok(())
+}
+
 /// Writes as long as that leaves `free_min` bytes of the disk.
 struct Sparing<'a, W> {
     sink: W,
@@ -167,15 +195,7 @@ struct Sparing<'a, W> {
 impl<W: Write> Write for Sparing<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.allowed == 0 {
-            if let Ok(Some(free)) = self.snapshots.free_bytes()
-                && free.saturating_sub(MEASURE_BYTES as u64) < self.free_min
-            {
-                let text = format!(
-                    "it would take the disk_reserve, because only {} MiB are left: free some disk space",
-                    free >> 20
-                );
-                return Err(io::Error::new(io::ErrorKind::StorageFull, text));
-            }
+            check_room(self.snapshots, MEASURE_BYTES as u64, self.free_min)?;
             self.allowed = MEASURE_BYTES;
         }
         let count = self

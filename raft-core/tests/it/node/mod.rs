@@ -29,6 +29,7 @@ mod recovery;
 mod repair;
 mod restorations;
 mod restoring;
+mod scratch_files;
 mod sessions;
 mod settings;
 mod shutdown;
