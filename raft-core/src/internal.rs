@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::consensus::VerificationEntry;
 use crate::entry::Entry;
 use crate::host::link::notice::HostHeartbeat;
+use crate::id::LogIndex;
 use crate::node::restore::InitialState;
 use crate::node::startup::stores::{self, Process};
 use crate::node::workers::log_reader::{self, ReadJob};
@@ -26,6 +27,7 @@ pub use crate::consensus::hosted::Contact;
 pub use crate::host::catalog::{Catalog, LOST_RECORD};
 pub use crate::host::groups::{Driver, Groups, Parts, Settings};
 pub use crate::host::log::HostLog;
+pub use crate::host::manual::ManualNode;
 pub use crate::host::recovered_record::recovered_record;
 pub use crate::host::snapshot_gate::SnapshotGate;
 pub use crate::host::work::{LifecycleJob, LogJob, Opening, Report};
@@ -45,7 +47,7 @@ pub use crate::node::verification::round::VerifyResult;
 pub use crate::node::workers::applier::{Applier, Position};
 pub use crate::node::workers::completion::Completion;
 pub use crate::node::workers::jobs::{Delivery, Frozen, Job, OpenRestore, Progress, Replaced};
-pub use crate::node::workers::log_reader::Fetch;
+pub use crate::node::workers::log_reader::{Fetch, LogRead};
 pub use crate::node::workers::log_writer::{LogWriter, Persisted};
 pub use crate::node::workers::snapshot_worker::SnapshotKeeper;
 pub use crate::node::workers::trial::{Trial, TrialRequest, Tried};
@@ -114,6 +116,11 @@ pub fn complete(snapshot: IncomingSnapshot) -> io::Result<SnapshotMeta> {
 /// Reads entries for the core, as the host's reader does. Blocks.
 pub fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Option<Completion> {
     log_reader::perform(log, ReadJob::Core(fetch))
+}
+
+/// Reads entries for a subscription, at most through the index. Returns a failure, if there is one. Blocks.
+pub fn read_log(log: &mut dyn LogReader, read: LogRead, through: LogIndex) -> Option<Completion> {
+    log_reader::perform(log, ReadJob::Subscriber(read, through))
 }
 
 /// A message between two hosts in words, for a trace.

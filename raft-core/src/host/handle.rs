@@ -246,7 +246,7 @@ impl Host {
 
     /// As [`Node::set_snapshot_rate`], for all groups together.
     pub fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
-        if let Some(transport) = self.common.surroundings.transport.upgrade() {
+        if let Some(transport) = self.common.surroundings.transport() {
             transport.set_snapshot_rate(bytes_per_second);
         }
     }

@@ -80,6 +80,7 @@ pub(crate) mod link;
 pub(crate) mod log;
 pub(crate) mod lone;
 mod machines;
+pub(crate) mod manual;
 pub(crate) mod recovered_record;
 mod set_aside;
 mod shell;

@@ -52,8 +52,8 @@ pub struct Node {
 pub(crate) struct Surroundings {
     /// The address at which the transport listens; `None` if it has none.
     pub(crate) address: Option<String>,
-    /// A handle must not keep the transport of a stopped node.
-    pub(crate) transport: Weak<dyn Transport>,
+    /// A handle must not keep the transport of a stopped node. `None` in the simulator.
+    pub(crate) transport: Option<Weak<dyn Transport>>,
     pub(crate) replies: ReplyQueues,
     /// The time at which the link with each host has last worked.
     pub(crate) links_heard: Mutex<BTreeMap<NodeId, Timestamp>>,
@@ -83,6 +83,13 @@ pub(crate) struct Shared {
     /// Limits the proposals that wait for the event loop.
     pub(crate) gate: ProposalLimit,
     pub(crate) signals: Arc<Signals<NodeEvent>>,
+}
+
+impl Surroundings {
+    /// `None` when the node has stopped.
+    pub(crate) fn transport(&self) -> Option<Arc<dyn Transport>> {
+        self.transport.as_ref()?.upgrade()
+    }
 }
 
 impl Shared {
@@ -484,7 +491,7 @@ impl Node {
     /// ([`Transport::set_snapshot_rate`](crate::transport::Transport::set_snapshot_rate)).
     pub fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
         // A node that has stopped sends nothing.
-        if let Some(transport) = self.shared.host.transport.upgrade() {
+        if let Some(transport) = self.shared.host.transport() {
             transport.set_snapshot_rate(bytes_per_second);
         }
     }

@@ -7,13 +7,14 @@ use super::spin::Spin;
 use super::workers::{Shell, Workers};
 use crate::change::MembershipChange;
 use crate::config::{Config, ConfigError, SettingChange};
-use crate::consensus::{ChangeRefusal, Event};
+use crate::consensus::ChangeRefusal;
 use crate::host::groups::{Groups, MEMBERS_MAX};
 use crate::membership::Membership;
 use crate::node::check_config::{check_change, inbox_bytes_max};
 use crate::node::replica::Replica;
+use crate::node::replica::dispatch::ForDriver;
 use crate::node::requests::request::{ReplicaKey, Request};
-use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError, StopReason};
+use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError};
 
 /// The settings that are the same for all groups of a host.
 const OF_THE_HOST: [&str; 5] = [
@@ -52,47 +53,24 @@ pub(super) fn pass_on(groups: &mut Groups<Shell>, requests: &mut Vec<(ReplicaKey
 
 impl Shell {
     fn on_request(&mut self, workers: &mut Workers, replica: &mut Replica, request: Request) {
+        let Some(request) = replica.take_request(request) else {
+            return;
+        };
         match request {
-            Request::Propose(proposal, responder, conditions) => {
-                replica.propose(proposal, responder, conditions);
-            }
-            Request::ProposeMany(many, conditions) => {
-                for (proposal, responder) in many {
-                    replica.propose(proposal, responder, conditions);
-                }
-            }
-            Request::Restore(order) => replica.restore(*order),
-            Request::Read(mode, reply) => replica.read(mode, reply),
-            Request::StatusAfter(steps, within, reply) => {
-                replica.status_after(steps, within, reply);
-            }
-            Request::Hold(hold) => replica.hold(hold),
-            Request::ReadLog(read) => replica.read_log(read),
-            Request::StartReplay(start) => self.post(workers, SnapshotJob::StartReplay(start)),
-            Request::Bootstrap(membership, reply) => match self.check_initial_size(&membership) {
+            ForDriver::StartReplay(start) => self.post(workers, SnapshotJob::StartReplay(start)),
+            ForDriver::Bootstrap(membership, reply) => match self.check_initial_size(&membership) {
                 Ok(()) => replica.bootstrap(*membership, reply),
                 // Fails if the caller has gone, as below.
                 Err(error) => drop(reply.send(Err(error))),
             },
-            Request::Snapshot(within, reply) => replica.snapshot_within(within, reply),
-            Request::Verify(within, reply) => replica.verify(within, reply),
-            Request::ReportCorruption(error) => {
-                replica.stop_for(StopReason::StateMachine(Arc::new(error)));
-            }
-            Request::Change(change, reply) => match self.check_change_size(replica, &change) {
+            ForDriver::Change(change, reply) => match self.check_change_size(replica, &change) {
                 Ok(()) => replica.change_membership(change, reply),
                 Err(error) => drop(reply.send(Err(error))),
             },
-            Request::Transfer(to, reply) => replica.transfer_leadership(to, reply),
-            Request::SetConfig(config, reply) => {
+            ForDriver::SetConfig(config, reply) => {
                 // Fails if the caller has gone.
                 let _ = reply.send(self.set_config(workers, replica, *config));
             }
-            Request::Turn => {} // The rest of the turn does the work.
-            // The core takes a request for an election as the permission to found a group of one.
-            Request::Campaign if replica.raft().waits_to_be_founded() => {}
-            Request::Campaign | Request::Found => replica.push_event(Event::CampaignRequested),
-            Request::Shutdown => replica.shut_down(),
         }
     }
 

@@ -347,7 +347,7 @@ fn common(launch: &Launch) -> Arc<Common> {
         },
         surroundings: Arc::new(Surroundings {
             address: transport.local_address(),
-            transport: Arc::downgrade(transport),
+            transport: Some(Arc::downgrade(transport)),
             replies: ReplyQueues::new(),
             links_heard: Mutex::default(),
         }),

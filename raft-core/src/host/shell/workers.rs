@@ -1,6 +1,6 @@
 //! Gives the outputs of the replicas to the transport and the threads, and does the work that needs no thread.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::oneshot;
@@ -17,20 +17,19 @@ use super::threads::Reports;
 use crate::config::Config;
 use crate::host::groups::{Awaited, Driver, Groups, HostAnswer, HostCallers, Parts};
 use crate::host::machines::StateMachines;
+use crate::host::manual::shared_of;
 use crate::host::status::{HostEvent, HostStatus};
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Report};
 use crate::id::{FoundingId, GroupId, NodeId};
 use crate::membership::Peer;
 use crate::node::clock::Clock;
-use crate::node::events::Signals;
 use crate::node::handle::Shared;
 use crate::node::replica::Replica;
 use crate::node::replica::output::Output;
-use crate::node::requests::request::{ProposalLimit, ReplicaKey};
+use crate::node::requests::request::ReplicaKey;
 use crate::node::workers::applier::Applier;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::Job;
-use crate::node::workers::loan::Loan;
 use crate::node::workers::log_reader::{self, ReadJob};
 use crate::node::{SessionMeter, StartError, Status};
 use crate::store::LogReader;
@@ -103,7 +102,12 @@ impl Driver for Shell {
     type Workers = Workers;
 
     fn attach(&mut self, key: ReplicaKey, replica: &Replica, parts: Parts) -> Workers {
-        let (identity, config) = (parts.identity, &self.common.settings.config);
+        let identity = parts.identity;
+        let host = Arc::clone(&self.common.surroundings);
+        let shared = Arc::new(Shared {
+            session_meter: self.session_meter.clone(),
+            ..shared_of(key, replica, &parts, host, self.clock.clone())
+        });
         let hosted = parts.gate.map(|gate| {
             let snapshots = Arc::clone(&gate) as _;
             (
@@ -116,23 +120,6 @@ impl Driver for Shell {
             .as_ref()
             .map_or(&self.inbox, |(inbox, _)| inbox)
             .clone();
-        let shared = Arc::new(Shared {
-            key,
-            identity,
-            host: Arc::clone(&self.common.surroundings),
-            leadership: Arc::clone(&replica.leadership),
-            config: Mutex::new(Arc::clone(config)),
-            is_closed: AtomicBool::new(false),
-            clock: self.clock.clone(),
-            published: Arc::clone(&replica.published),
-            command_versions: parts.command_versions,
-            session_meter: self.session_meter.clone(),
-            spools_backups: parts.applier.spools(),
-            loan: Loan::new(Arc::clone(&parts.snapshots), parts.restore_check),
-            proposals_failed: AtomicU64::new(0),
-            gate: ProposalLimit::new(config),
-            signals: Signals::new(),
-        });
         self.common
             .replicas()
             .insert(identity.group, Arc::clone(&shared));

@@ -27,6 +27,7 @@ macro_rules! log {
 mod addresses;
 mod bootstrap;
 mod deferred;
+pub(crate) mod dispatch;
 mod execute;
 mod hosted;
 mod inputs;

@@ -132,8 +132,8 @@ impl From<Delivery<ReadResult>> for Answer {
 
 /// The queues to the runtimes on which callers wait.
 pub(crate) struct ReplyQueues {
-    /// The runtime of the event loop, whose callers are woken directly.
-    own: runtime::Id,
+    /// The runtime of the event loop, whose callers are woken directly. `None` in the simulator.
+    own: Option<runtime::Id>,
     others: RwLock<Vec<(runtime::Id, ReplyQueue)>>,
 }
 
@@ -141,7 +141,15 @@ impl ReplyQueues {
     /// No queues yet. Called on the runtime of the event loop.
     pub(crate) fn new() -> Self {
         Self {
-            own: Handle::current().id(),
+            own: Some(Handle::current().id()),
+            others: RwLock::default(),
+        }
+    }
+
+    /// Wakes every caller directly.
+    pub(crate) fn without_runtime() -> Self {
+        Self {
+            own: None,
             others: RwLock::default(),
         }
     }
@@ -168,7 +176,7 @@ impl ReplyQueues {
             return Route::Direct;
         };
         let id = runtime.id();
-        if id == self.own {
+        if self.own.is_none_or(|own| own == id) {
             return Route::SameRuntime;
         }
         // Outside of a task, the runtime may not be running.

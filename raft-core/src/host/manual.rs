@@ -1,0 +1,121 @@
+//! A [`Node`] without an event loop, so that the simulator runs subscriptions, leader tasks and waits as programs do.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::mpsc;
+
+use super::groups::Parts;
+use crate::config::ConfigError;
+use crate::node::clock::Clock;
+use crate::node::events::Signals;
+use crate::node::handle::{Shared, Surroundings};
+use crate::node::replica::Replica;
+use crate::node::replica::dispatch::ForDriver;
+use crate::node::requests::reply_queue::ReplyQueues;
+use crate::node::requests::request::{ProposalLimit, ReplicaKey, Request};
+use crate::node::workers::loan::Loan;
+use crate::node::{Node, StopReason};
+
+/// A handle of one start of a replica, whose requests wait until the owner passes them on.
+///
+/// The handle has the real clock. So deadlines of proposals, lease reads and bounded reads do not work in simulated time.
+#[derive(Debug)]
+pub struct ManualNode {
+    node: Node,
+    requests: mpsc::UnboundedReceiver<(ReplicaKey, Request)>,
+}
+
+impl ManualNode {
+    /// A handle of the replica that was [attached](super::groups::Driver::attach) with these arguments.
+    pub fn new(key: ReplicaKey, replica: &Replica, parts: &Parts) -> Self {
+        let host = Arc::new(Surroundings {
+            address: None,
+            transport: None,
+            replies: ReplyQueues::without_runtime(),
+            links_heard: Mutex::default(),
+        });
+        let shared = Arc::new(shared_of(key, replica, parts, host, Clock::start()));
+        let (sender, requests) = mpsc::unbounded_channel();
+        let node = Node {
+            shared,
+            requests: sender,
+        };
+        Self { node, requests }
+    }
+
+    /// The handle.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// The number of requests that wait for [`Self::pass_on`].
+    pub fn requests(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Gives the replica the oldest request, if there is one. May read its snapshots.
+    pub fn pass_on(&mut self, replica: &mut Replica) {
+        let Ok((_, request)) = self.requests.try_recv() else {
+            return;
+        };
+        let shared = &self.node.shared;
+        shared.gate.leave_with([&request].into_iter());
+        match replica.take_request(request) {
+            None => {}
+            Some(ForDriver::StartReplay(start)) => {
+                // If the replica has stopped, the caller gets the reason from its handle.
+                let _ = shared.loan.with_snapshots(|snapshots| {
+                    start.perform(snapshots, &shared.is_closed);
+                    Ok(())
+                });
+            }
+            Some(ForDriver::Bootstrap(members, reply)) => replica.bootstrap(*members, reply),
+            Some(ForDriver::Change(change, reply)) => replica.change_membership(change, reply),
+            Some(ForDriver::SetConfig(_, reply)) => {
+                let text = "a simulated node has no settings of its own: configure its replica";
+                // Fails if the caller has gone.
+                let _ = reply.send(Err(ConfigError(text.to_owned()).into()));
+            }
+        }
+    }
+
+    /// Tells the callers that the replica has stopped.
+    pub fn stop(mut self, reason: StopReason) {
+        let shared = &self.node.shared;
+        shared.is_closed.store(true, Ordering::Relaxed);
+        while let Ok((_, request)) = self.requests.try_recv() {
+            request.fail(&reason);
+        }
+        shared.loan.end();
+        shared.signals.stop_node(reason);
+    }
+}
+
+/// The state that the handles of a replica share, without a meter of sessions.
+pub(super) fn shared_of(
+    key: ReplicaKey,
+    replica: &Replica,
+    parts: &Parts,
+    host: Arc<Surroundings>,
+    clock: Clock,
+) -> Shared {
+    let config = replica.raft().config();
+    Shared {
+        key,
+        identity: parts.identity,
+        host,
+        leadership: Arc::clone(&replica.leadership),
+        config: Mutex::new(Arc::clone(config)),
+        is_closed: AtomicBool::new(false),
+        clock,
+        published: Arc::clone(&replica.published),
+        command_versions: parts.command_versions.clone(),
+        session_meter: None,
+        spools_backups: parts.applier.spools(),
+        loan: Loan::new(Arc::clone(&parts.snapshots), parts.restore_check.clone()),
+        proposals_failed: AtomicU64::new(0),
+        gate: ProposalLimit::new(config),
+        signals: Signals::new(),
+    }
+}
