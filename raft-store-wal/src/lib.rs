@@ -23,6 +23,8 @@ mod host;
 mod open;
 mod read_only;
 mod reader;
+#[doc(hidden)]
+pub mod simulated;
 mod state;
 mod wal;
 mod writer;

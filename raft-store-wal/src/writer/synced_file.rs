@@ -6,8 +6,10 @@
 use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
+use crate::simulated::{Device, current_device};
 
 /// An open file. Only one thread writes.
 #[derive(Debug)]
@@ -15,6 +17,7 @@ pub(crate) struct SyncedFile {
     file: File,
     /// Whether writes go past the cache.
     is_direct: bool,
+    simulated: Option<Arc<dyn Device>>,
 }
 
 impl SyncedFile {
@@ -22,7 +25,14 @@ impl SyncedFile {
     pub(crate) fn open(path: &Path, create: bool) -> io::Result<Self> {
         let mut options = File::options();
         options.write(true).create(create).truncate(false);
-        system::open(&mut options, path)
+        let Some(device) = current_device() else {
+            return system::open(&mut options, path);
+        };
+        Ok(Self {
+            file: options.open(path)?,
+            is_direct: false,
+            simulated: Some(device),
+        })
     }
 
     /// The size of the file in whole blocks, in bytes.
@@ -33,13 +43,19 @@ impl SyncedFile {
 
     /// Makes the size of the file durable, too.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        match self.simulated {
+            Some(_) => Ok(()),
+            None => self.file.sync_data(),
+        }
     }
 
     /// Writes whole blocks at the multiple `at` of their size, durably. After an error, some of them may have been
     /// written.
     pub(crate) fn write(&mut self, blocks: &Blocks, at: u64) -> io::Result<()> {
         debug_assert!(blocks.is_aligned(), "the last block was not filled");
+        if let Some(device) = &self.simulated {
+            return device.write(&self.file, blocks, at);
+        }
         match system::write(&self.file, blocks, at) {
             // The disk has larger blocks, or the file system cannot do it after all.
             Err(error) if self.is_direct && error.kind() == io::ErrorKind::InvalidInput => {
@@ -54,7 +70,10 @@ impl SyncedFile {
     /// Takes disk space for the first `bytes` of the file, so that other programs cannot. The size and the content of
     /// the file stay as they are. Does nothing on systems that cannot do this.
     pub(crate) fn allocate(&self, bytes: u64) -> io::Result<()> {
-        system::allocate(&self.file, bytes)
+        match self.simulated {
+            Some(_) => Ok(()),
+            None => system::allocate(&self.file, bytes),
+        }
     }
 }
 
@@ -92,10 +111,12 @@ mod system {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(SyncedFile {
                 file: with(libc::O_DSYNC)?,
                 is_direct: false,
+                simulated: None,
             }),
             opened => Ok(SyncedFile {
                 file: opened?,
                 is_direct: true,
+                simulated: None,
             }),
         }
     }
@@ -137,6 +158,7 @@ mod system {
         Ok(SyncedFile {
             file,
             is_direct: false,
+            simulated: None,
         })
     }
 
