@@ -19,6 +19,7 @@
 //! members whose whole host is dead, and only if a different host confirms that.
 
 pub(crate) mod dead_hosts;
+pub(crate) mod hosted;
 mod pilot;
 
 use std::collections::BTreeSet;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use raft_core::host::LinkState;
 
 use super::{Autopilot, LOOK_EVERY};
+use crate::api::HostReport;
 use crate::health::SILENT_MILLIS;
 
 /// The state of a host and its links.
@@ -46,6 +47,27 @@ pub(crate) struct Findings {
 }
 
 impl HostObservation {
+    pub(crate) fn of(report: &HostReport) -> Self {
+        let links = report.peers.iter().map(|peer| match peer.link.as_str() {
+            "up" => (peer.id, LinkState::Up),
+            "down" => (peer.id, LinkState::Down),
+            // This state, and any of a later release, is no evidence either way.
+            _ => (peer.id, LinkState::Lone),
+        });
+        Self {
+            id: report.id,
+            links: links.collect(),
+            disk_is_full: report.disk_is_full,
+            disk_is_stalled: report.disk_is_stalled,
+        }
+    }
+
+    /// The hosts to ask for their observations: none while all links are up.
+    pub(crate) fn witnesses(&self) -> Vec<u64> {
+        let are_needed = self.peers(LinkState::Down).next().is_some();
+        self.peers(LinkState::Up).filter(|_| are_needed).collect()
+    }
+
     /// The hosts whose link is in this state.
     pub(crate) fn peers(&self, state: LinkState) -> impl Iterator<Item = u64> {
         let links = self.links.iter();

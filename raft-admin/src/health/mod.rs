@@ -3,15 +3,16 @@
 mod advice;
 pub(crate) mod cluster;
 mod host_advice;
+pub(crate) mod host_probe;
 pub(crate) mod host_readiness;
 pub(crate) mod hosts;
+#[cfg(feature = "client")]
+pub(crate) mod listed;
 pub(crate) mod overview;
 mod verdict;
 
 pub use advice::{Health, HealthState, tolerance};
 pub(crate) use advice::{TLS_REJECTED, days_of_old_certificate};
 pub(crate) use cluster::ClusterReport;
-#[cfg(feature = "client")]
-pub(crate) use verdict::StopEffect;
 pub use verdict::StopVerdict;
 pub(crate) use verdict::{Fault, SILENT_MILLIS, Verdict, has_vote, readiness};

@@ -1,13 +1,13 @@
 //! The state that the handlers and tasks of a host's admin API share. It keeps nothing for an ordinary group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use raft_core::host::{Finding, GroupError, GroupState, Host, HostStatus, LinkState};
-use raft_core::id::{GroupId, NodeId};
+use raft_core::host::{GroupError, GroupState, Host, HostStatus};
+use raft_core::id::GroupId;
 use raft_core::node::StopReason;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -17,8 +17,9 @@ use super::events::RecentEvents;
 use super::options::AdminOptions;
 use super::recoveries::Recoveries;
 use super::state::Api;
-use crate::api::{HostReport, HostVerdict, Problem, missing_replicas};
-use crate::health::host_readiness::{Answers, HostReadiness, Observation};
+use crate::api::{HostReport, HostVerdict, Problem};
+use crate::health::host_probe::HostProbe;
+use crate::health::host_readiness::Answers;
 
 /// A handle to the admin API of a host.
 pub(crate) type HostApi = Arc<HostShared>;
@@ -30,9 +31,8 @@ pub(crate) struct HostShared {
     pub(super) backups: watch::Sender<BackupMeter>,
     pub(super) recoveries: Arc<Recoveries>,
     pub(super) last_backups: watch::Sender<BackupRound>,
-    pub(super) expectations: watch::Sender<Expectations>,
     pub(super) unnamed_loss: watch::Sender<Option<PathBuf>>,
-    readiness: Mutex<HostReadiness>,
+    readiness: Mutex<HostProbe>,
 }
 
 /// The last round of scheduled backups, or the start of the API before the first one.
@@ -40,13 +40,6 @@ pub(super) struct BackupRound {
     pub(super) ended: Instant,
     /// The number of groups whose backup has failed in it.
     pub(super) failed: usize,
-}
-
-/// The answers of the other hosts' admin APIs, before this host has entered service.
-pub(super) struct Expectations {
-    pub(super) answers: Answers,
-    /// For each host that has answered, the number of its groups that have this host as a member.
-    pub(super) groups: BTreeMap<NodeId, usize>,
 }
 
 /// A round of backups is overdue after 1.5 intervals, but not before this time.
@@ -70,7 +63,6 @@ impl HostShared {
             true => Answers::NobodyToAsk,
             false => Answers::Awaited,
         };
-        let groups = BTreeMap::new();
         let now = Instant::now();
         Arc::new(Self {
             endpoint: Arc::new(endpoint),
@@ -81,10 +73,9 @@ impl HostShared {
                 ended: now,
                 failed: 0,
             }),
-            expectations: watch::Sender::new(Expectations { answers, groups }),
             // Only the start waits for the disk here, so that the first report has it.
             unnamed_loss: watch::Sender::new(host.unnamed_loss()),
-            readiness: Mutex::new(HostReadiness::new(now)),
+            readiness: Mutex::new(HostProbe::new(answers, now)),
             host,
         })
     }
@@ -138,9 +129,7 @@ impl HostShared {
             .as_ref()
             .map(|file| file.display().to_string());
         verdict.tls_rejection = self.tls_rejection().map(|event| event.text);
-        let groups = status.groups;
-        let running = groups.leader + groups.follower + groups.leaderless;
-        let mut ready = running.saturating_sub(verdict.count(Finding::Unready));
+        let mut fenced_with_leader = 0;
         for node in self
             .recoveries
             .fenced()
@@ -154,34 +143,13 @@ impl HostShared {
             // The replicas that were given up may have elected a leader among themselves.
             let leader = node.watch().borrow().leader;
             verdict.given_up_leaders += usize::from(leader == Some(node.id()));
-            ready = ready.saturating_sub(usize::from(leader.is_some()));
+            fenced_with_leader += usize::from(leader.is_some());
         }
-        let mut readiness = self.readiness();
-        let expectations = self.expectations.borrow();
-        if !readiness.is_in_service() {
-            let mut expected = expectations.groups.clone();
-            // The links are more recent.
-            expected.extend(&status.health.expected);
-            verdict.missing = missing_replicas(status, &expected);
-        }
-        let mut down = status.peers.iter().filter(|it| it.link == LinkState::Down);
-        let observation = Observation {
-            groups,
-            verdict,
-            ready,
-            disk_is_full: status.disk_is_full,
-            disk_is_stalled: status.disk_is_stalled,
-            peers_are_electing: status.health.peers_are_electing,
-            has_unheard_peer: down.any(|peer| peer.last_contact.is_none()),
-            answers: expectations.answers,
-        };
-        HostVerdict {
-            unready: readiness.check(&observation, Instant::now()).err(),
-            ..observation.verdict
-        }
+        self.readiness()
+            .complete(verdict, status, fenced_with_leader, Instant::now())
     }
 
-    pub(super) fn readiness(&self) -> MutexGuard<'_, HostReadiness> {
+    pub(super) fn readiness(&self) -> MutexGuard<'_, HostProbe> {
         self.readiness
             .lock()
             .unwrap_or_else(PoisonError::into_inner)

@@ -4,14 +4,14 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use raft_core::host::Finding;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::fleet::{Fleet, Listed, some_of};
+use super::fleet::{Fleet, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{PAUSE, Session};
-use crate::health::{StopEffect, StopVerdict};
+use crate::health::StopVerdict;
+use crate::health::listed::Listed;
 
 /// The number of groups that are asked for their own verdict at a time.
 const ASKED_MAX: usize = 16;
@@ -63,7 +63,7 @@ async fn groups_at_risk(session: &Session<'_>, id: u64) -> Result<Vec<u64>, Fail
     }
     let groups = fleet.list(session, &format!("member={id}")).await?;
     let each = stream::iter(groups).map(async |(group, listed)| {
-        let is_safe = match is_safe(&listed, id) {
+        let is_safe = match listed.can_stop(id) {
             Some(is_safe) => is_safe,
             None => ask_group(session, &fleet, &listed, id).await,
         };
@@ -71,21 +71,6 @@ async fn groups_at_risk(session: &Session<'_>, id: u64) -> Result<Vec<u64>, Fail
     });
     let at_risk: Vec<_> = each.buffered(ASKED_MAX).collect().await;
     Ok(at_risk.into_iter().flatten().collect())
-}
-
-/// `None` if a host of an older release has listed the group, without a verdict.
-fn is_safe(group: &Listed, id: u64) -> Option<bool> {
-    let leader = &group.report;
-    if leader.state != "leader" {
-        return Some(false);
-    }
-    let verdict = leader.verdict.as_ref()?;
-    let ready = group.ready.as_ref()?;
-    let voters = leader.members.iter().filter(|it| it.voter).map(|it| it.id);
-    // A replica knows of its new disk before its leader does, and a host that has just died lists nothing.
-    let is_reliable = |host| ready.contains(&host) && !verdict.unreliable.contains(&host);
-    let is_changing = verdict.has(Finding::Changing);
-    Some(StopEffect::of(id, &[voters.collect()], is_changing, is_reliable).is_safe())
 }
 
 async fn ask_group(session: &Session<'_>, fleet: &Fleet, group: &Listed, id: u64) -> bool {

@@ -3,25 +3,15 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{join_all, try_join_all};
-use raft_core::host::Finding;
 
-use crate::api::{GroupList, GroupReport, HostReport, HostView};
+use crate::api::{GroupList, HostReport, HostView};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::terminal::progress;
+use crate::health::listed::Listed;
 
 /// The hosts of a cluster, by id.
 pub(super) struct Fleet(pub(super) Vec<HostView>);
-
-/// A group as its replicas have listed it.
-pub(super) struct Listed {
-    /// The report of the replica that knows most.
-    pub(super) report: GroupReport,
-    /// The hosts that have listed it, beginning with that of the report.
-    pub(super) hosts: Vec<u64>,
-    /// Those of them whose replica finds no fault in itself. `None` if one is of an older release, and has no verdict.
-    pub(super) ready: Option<Vec<u64>>,
-}
 
 impl Fleet {
     pub(super) async fn survey(session: &Session<'_>) -> Result<Self, Failure> {
@@ -72,18 +62,7 @@ impl Fleet {
         });
         let lists = try_join_all(each).await;
         bar.finish_and_clear();
-        let mut groups = BTreeMap::<u64, Listed>::new();
-        for (host, list) in lists? {
-            for report in list {
-                match groups.get_mut(&report.id) {
-                    Some(known) => known.add(host, report),
-                    None => {
-                        groups.insert(report.id, Listed::new(host, report));
-                    }
-                }
-            }
-        }
-        Ok(groups)
+        Ok(Listed::merge(lists?))
     }
 
     /// Runs `work` for every host that answers, at the same time.
@@ -91,36 +70,6 @@ impl Fleet {
         let each = self.answering();
         join_all(each.map(async |(host, url)| (host.id, work(url).await))).await
     }
-}
-
-impl Listed {
-    fn new(host: u64, report: GroupReport) -> Self {
-        Self {
-            hosts: vec![host],
-            ready: with_ready(Some(Vec::new()), host, &report),
-            report,
-        }
-    }
-
-    fn add(&mut self, host: u64, report: GroupReport) {
-        self.ready = with_ready(self.ready.take(), host, &report);
-        // A leader that was cut off has an older term than the followers of its successor.
-        let authority = |it: &GroupReport| (it.term, it.state == "leader", it.committed);
-        if authority(&report) > authority(&self.report) {
-            self.report = report;
-            self.hosts.insert(0, host);
-        } else {
-            self.hosts.push(host);
-        }
-    }
-}
-
-/// Adds `host` to [`Listed::ready`] if its replica is ready.
-fn with_ready(ready: Option<Vec<u64>>, host: u64, report: &GroupReport) -> Option<Vec<u64>> {
-    let mut ready = ready?;
-    let is_ready = !report.verdict.as_ref()?.has(Finding::Unready) && report.leader.is_some();
-    ready.extend(is_ready.then_some(host));
-    Some(ready)
 }
 
 /// The first few ids, and the number of the others.

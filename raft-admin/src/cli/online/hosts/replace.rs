@@ -11,11 +11,12 @@ use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::fleet::{Fleet, Listed, some_of};
+use super::fleet::{Fleet, some_of};
 use crate::api::{ChangeRequest, Changed, NewMember, NodeReport};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{LEADER_WITHIN, Miss, PAUSE, Session};
 use crate::cli::terminal::{complain, progress, thousands};
+use crate::health::listed::Listed;
 
 /// The number of failures that are printed. The JSON has all.
 const FAILURES_SHOWN: usize = 20;

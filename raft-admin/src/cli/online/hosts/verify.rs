@@ -5,10 +5,11 @@ use futures_util::stream::iter;
 use raft_core::node::Verification;
 use serde::Serialize;
 
-use super::fleet::{Fleet, Listed, some_of};
+use super::fleet::{Fleet, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::terminal::progress;
+use crate::health::listed::Listed;
 
 /// The number of groups that are verified at once. Their digests share each host's snapshot threads.
 const CONCURRENT: usize = 16;

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use axum::http::Method;
 use futures_util::future::join_all;
-use raft_core::host::LinkState;
 use raft_core::node::StopReason;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -49,35 +48,18 @@ pub(crate) async fn autopilot(api: Weak<HostShared>, settings: Autopilot) {
 
 async fn look(api: &HostShared, sweep: &mut Sweep) -> Result<Vec<String>, StopReason> {
     let report = HostReport::of(&api.host.status().await?);
-    let own = observation(&report);
+    let own = HostObservation::of(&report);
     let ask = async |id: u64| {
         let host = Location::from(api.directory.url(id)?);
         let answer = api.ask::<HostReport>(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN);
         let answer = answer.await.ok()?;
         // A different program may have taken over the URL.
-        ((answer.id, &answer.cluster) == (id, &report.cluster)).then(|| observation(&answer))
+        ((answer.id, &answer.cluster) == (id, &report.cluster))
+            .then(|| HostObservation::of(&answer))
     };
-    let needs_witnesses = own.peers(LinkState::Down).next().is_some();
-    let asked = own.peers(LinkState::Up).filter(|_| needs_witnesses);
-    let asked: Vec<u64> = asked.collect();
-    let others = join_all(asked.into_iter().map(ask)).await;
+    let others = join_all(own.witnesses().into_iter().map(ask)).await;
     let others: Vec<HostObservation> = others.into_iter().flatten().collect();
     sweep.look(&api.host, &own, &others).await
-}
-
-fn observation(report: &HostReport) -> HostObservation {
-    let links = report.peers.iter().map(|peer| match peer.link.as_str() {
-        "up" => (peer.id, LinkState::Up),
-        "down" => (peer.id, LinkState::Down),
-        // This state, and any of a later release, is no evidence either way.
-        _ => (peer.id, LinkState::Lone),
-    });
-    HostObservation {
-        id: report.id,
-        links: links.collect(),
-        disk_is_full: report.disk_is_full,
-        disk_is_stalled: report.disk_is_stalled,
-    }
 }
 
 /// Runs until the API is dropped or the host has stopped.

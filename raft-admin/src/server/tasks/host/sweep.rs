@@ -13,10 +13,9 @@ use raft_core::id::GroupId;
 use raft_core::node::StopReason;
 use tokio::time::Instant;
 
-use crate::api::{NodeReport, NodeView};
+use crate::api::NodeReport;
 use crate::autopilot::dead_hosts::{DeadHosts, HostObservation};
-use crate::autopilot::{Autopilot, CHANGE_WITHIN, Pilot};
-use crate::health::SILENT_MILLIS;
+use crate::autopilot::{Autopilot, CHANGE_WITHIN, hosted};
 use crate::server::tasks::autopilot::carry_out;
 
 /// The number of groups of one look.
@@ -90,9 +89,7 @@ impl Sweep {
         let mut query = GroupQuery::default();
         (query.after, query.limit, query.is_behind) = (self.after, PAGE, true);
         let page = host.groups(query).await?;
-        let groups = page.groups.into_iter();
-        let groups = groups.filter(|it| it.behind.iter().any(|id| dead.contains_key(&id.get())));
-        let groups: Vec<GroupId> = groups.map(|group| group.info.id).collect();
+        let groups = hosted::affected(&page.groups, dead);
         let settings = &self.settings;
         let outcomes = iter(groups.clone())
             .take_while(|_| ready(Instant::now() < deadline))
@@ -137,23 +134,8 @@ async fn steer(
 ) -> Option<(Outcome, String)> {
     let node = host.node(group)?;
     let status = node.status().await.ok()?;
-    let (mut report, mut settings) = (NodeReport::of(&status), settings.clone());
-    for member in &mut report.members {
-        let progress = member.progress.as_mut()?;
-        match dead.get(&member.id) {
-            // The group may have a new leader, so its own figure may be much less.
-            Some(silence) if progress.last_contact >= SILENT_MILLIS => {
-                progress.last_contact = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
-            }
-            _ => drop(settings.keep.insert(member.id)),
-        }
-    }
-    let mut joining = status.raft.membership.joining();
-    joining.retain(|id| dead.contains_key(&id.get()));
-    let views = disk_faults(others, &report);
-    let mut pilot = Pilot::new(settings);
-    let look = pilot.judge(report, &joining)?;
-    let action = pilot.decide(&look, &views);
+    let joining = status.raft.membership.joining();
+    let action = hosted::decide(NodeReport::of(&status), joining, settings, dead, others)?;
     let news = format!("group {group}: {}", action.news?);
     let Some(change) = action.change else {
         return Some((Outcome::Advised, news));
@@ -164,21 +146,4 @@ async fn steer(
             Err(reason) => (Outcome::Failed, format!("group {group}: {reason}")),
         },
     )
-}
-
-/// The views of the hosts that cannot store entries, and so are neither spares nor part of the tolerance.
-fn disk_faults(others: &[HostObservation], leader: &NodeReport) -> Vec<NodeView> {
-    let faulty = (others.iter()).filter(|host| host.disk_is_full || host.disk_is_stalled);
-    let views = faulty.map(|host| NodeView {
-        id: host.id,
-        report: Some(NodeReport {
-            id: host.id,
-            recovery_epoch: leader.recovery_epoch,
-            disk_is_full: host.disk_is_full,
-            disk_waits: u64::from(host.disk_is_stalled) * SILENT_MILLIS,
-            ..NodeReport::default()
-        }),
-        ..NodeView::default()
-    });
-    views.collect()
 }

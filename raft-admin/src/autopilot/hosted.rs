@@ -1,0 +1,64 @@
+//! The decisions of a host's autopilot about its groups. They use no clock and no I/O, so the simulator runs them too.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::host::GroupSummary;
+use raft_core::id::{GroupId, NodeId};
+
+use super::Autopilot;
+use super::dead_hosts::HostObservation;
+use super::pilot::{Action, Pilot};
+use crate::api::{NodeReport, NodeView};
+use crate::health::SILENT_MILLIS;
+
+/// Those of the groups that this host leads, and that have a member on a `dead` host.
+pub(crate) fn affected(groups: &[GroupSummary], dead: &BTreeMap<u64, Duration>) -> Vec<GroupId> {
+    let groups = groups.iter();
+    let groups = groups.filter(|it| it.behind.iter().any(|id| dead.contains_key(&id.get())));
+    groups.map(|group| group.info.id).collect()
+}
+
+/// Decides by the report of a group's leader. `joining` are the nodes for which its membership change waits. `None` if
+/// there is nothing to do.
+pub(crate) fn decide(
+    mut report: NodeReport,
+    mut joining: Vec<NodeId>,
+    settings: &Autopilot,
+    dead: &BTreeMap<u64, Duration>,
+    others: &[HostObservation],
+) -> Option<Action> {
+    let mut settings = settings.clone();
+    for member in &mut report.members {
+        let progress = member.progress.as_mut()?;
+        match dead.get(&member.id) {
+            // The group may have a new leader, so its own figure may be much less.
+            Some(silence) if progress.last_contact >= SILENT_MILLIS => {
+                progress.last_contact = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
+            }
+            _ => drop(settings.keep.insert(member.id)),
+        }
+    }
+    joining.retain(|id| dead.contains_key(&id.get()));
+    let views = disk_faults(others, &report);
+    let mut pilot = Pilot::new(settings);
+    let look = pilot.judge(report, &joining)?;
+    Some(pilot.decide(&look, &views))
+}
+
+/// The views of the hosts that cannot store entries, and so are neither spares nor part of the tolerance.
+fn disk_faults(others: &[HostObservation], leader: &NodeReport) -> Vec<NodeView> {
+    let faulty = (others.iter()).filter(|host| host.disk_is_full || host.disk_is_stalled);
+    let views = faulty.map(|host| NodeView {
+        id: host.id,
+        report: Some(NodeReport {
+            id: host.id,
+            recovery_epoch: leader.recovery_epoch,
+            disk_is_full: host.disk_is_full,
+            disk_waits: u64::from(host.disk_is_stalled) * SILENT_MILLIS,
+            ..NodeReport::default()
+        }),
+        ..NodeView::default()
+    });
+    views.collect()
+}
