@@ -69,6 +69,7 @@ async fn start(cluster: &mut Cluster, machine: Exporter) {
     cluster.disks[&1].set_free_bytes(1 << 40);
     cluster.start_by(1, |it, _| it.builder(1, machine)).await;
     found_if_new(cluster.node(1)).await;
+    cluster.leader().await;
     succeeds(cluster.node(1).propose("command")).await;
 }
 
