@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages image diagnostics platforms versions rolling s3 complete loom seeds mutations coverage simulation fuzz)
+steps=(advisories peers packages image diagnostics platforms versions rolling s3 complete loom seeds mutations mutants coverage simulation fuzz)
 
 usage() {
   cat <<'END'
@@ -24,6 +24,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   loom         the interleavings of the sequence lock behind published reads
   seeds        random scenarios, property tests and kills, with the seeds of today
   mutations    the tests find every mutation
+  mutants      the tests catch a seeded sample of the mutants that cargo-mutants generates
   coverage     the simulator executes more than 95 % of the protocol's lines
   simulation   1,000 simulated hours of one group and 1,000 of hosts, with the seeds of today
   fuzz         ten minutes for each parser
@@ -105,6 +106,13 @@ step_seeds() {
 
 step_mutations() {
   run_tests --run-ignored all --no-capture -E 'test(every_fault_is_found)'
+}
+
+step_mutants() {
+  need_tool cargo-mutants 27.1.0 cargo-mutants cargo_install cargo-mutants 27.1.0
+  # A mutant may allocate in an endless loop. The unit is KiB.
+  ulimit -d $((8 << 20))
+  cargo test --locked -p raft-sim --test it every_sampled_mutant -- --ignored --nocapture
 }
 
 step_coverage() {

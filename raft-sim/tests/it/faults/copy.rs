@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::edit::with_faults;
+use super::edit::{fault_before, with_faults};
 use super::fault::Fault;
 
 /// The test programs of the copy, by package and name.
@@ -20,8 +20,29 @@ pub(crate) struct Copy {
 impl Copy {
     /// Writes and compiles the copy below the target directory. Unchanged files are not compiled again.
     pub(crate) fn build(faults: &[Fault]) -> Self {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("planted-faults");
-        let sources = folder.join("sources");
+        let sources = Self::write_sources(faults);
+        let tests = compile(&sources);
+        Self { tests }
+    }
+
+    /// The numbers of faults that do not compile. Their errors may hide those of further ones.
+    pub(crate) fn rejected(faults: &[Fault]) -> BTreeSet<usize> {
+        let sources = Self::write_sources(faults);
+        let mut cargo = cargo("check", &sources);
+        cargo.args(["--package", "raft-admin", "--message-format", "json"]);
+        let output = cargo.output().expect("cargo can be run");
+        let blamed = |message: Value| {
+            let spans = message["message"]["spans"].as_array()?;
+            let span = spans.iter().find(|span| span["is_primary"] == true)?;
+            let source = fs::read_to_string(sources.join(span["file_name"].as_str()?)).ok()?;
+            fault_before(&source, span["line_start"].as_u64()?.try_into().ok()?)
+        };
+        let errors = messages(&output.stdout).filter(|it| it["message"]["level"] == "error");
+        errors.filter_map(blamed).collect()
+    }
+
+    fn write_sources(faults: &[Fault]) -> PathBuf {
+        let sources = Path::new(env!("CARGO_TARGET_TMPDIR")).join("planted-faults/sources");
         // All of the workspace, for the same versions and profiles.
         for name in ["Cargo.toml", "Cargo.lock"] {
             let text = fs::read(workspace().join(name)).expect("the workspace has it");
@@ -32,15 +53,16 @@ impl Copy {
             let file = file.expect("it is in the workspace").to_string_lossy();
             planted(&file.replace('\\', "/"), &text, faults)
         };
-        for name in crates() {
+        // Some tests read the manual and the fixtures.
+        let read_by_tests = ["docs", "tests/fixtures"].map(OsString::from);
+        for name in crates().into_iter().chain(read_by_tests) {
             mirror(&workspace().join(&name), &sources.join(&name), &planted);
         }
         write(
             &sources.join("raft-core/src/planted.rs"),
             switch(faults).as_bytes(),
         );
-        let tests = compile(&sources, &folder.join("target"));
-        Self { tests }
+        sources
     }
 
     /// A command that runs a test program of a package: `it`, or the unit tests by the name of the library.
@@ -136,26 +158,34 @@ fn write(file: &Path, content: &[u8]) {
     fs::write(file, content).expect("the copy can be written");
 }
 
-/// Compiles the tests that look for faults, without network access.
-fn compile(sources: &Path, target: &Path) -> BTreeMap<(String, String), PathBuf> {
+/// A command of cargo for the copy, without network access.
+fn cargo(command: &str, sources: &Path) -> Command {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["test", "--locked", "--offline", "--no-run"]);
-    cargo.args(["--message-format", "json-render-diagnostics"]);
-    cargo.arg("--no-default-features");
+    cargo.args([command, "--locked", "--offline", "--profile", "test"]);
+    cargo
+        .arg("--target-dir")
+        .arg(sources.with_file_name("target"));
+    cargo.current_dir(sources).stderr(Stdio::inherit());
+    cargo
+}
+
+fn messages(output: &[u8]) -> impl Iterator<Item = Value> {
+    let lines = output.split(|byte| *byte == b'\n');
+    lines.filter_map(|line| serde_json::from_slice(line).ok())
+}
+
+/// Compiles the tests that look for faults.
+fn compile(sources: &Path) -> BTreeMap<(String, String), PathBuf> {
+    let mut cargo = cargo("test", sources);
+    cargo.args(["--no-run", "--message-format", "json-render-diagnostics"]);
     cargo.args(["--package", "raft-core", "--package", "raft-sim"]);
-    cargo.args(["--package", "raft-test-backends"]);
+    cargo.args(["--package", "raft-admin", "--package", "raft-test-backends"]);
     cargo.args(["--lib", "--test", "it", "--test", "wal"]);
-    cargo.current_dir(sources).arg("--target-dir").arg(target);
-    let output = cargo.stderr(Stdio::inherit()).output();
-    let output = output.expect("cargo can be run");
+    let output = cargo.output().expect("cargo can be run");
     assert!(
         output.status.success(),
         "the copy does not compile: see above"
     );
-    let told = String::from_utf8(output.stdout).expect("cargo writes text");
-    let messages = told
-        .lines()
-        .filter_map(|line| serde_json::from_str(line).ok());
     let program = |message: Value| {
         let name = message["target"]["name"].as_str()?.to_owned();
         let program = message["executable"].as_str()?;
@@ -163,5 +193,5 @@ fn compile(sources: &Path, target: &Path) -> BTreeMap<(String, String), PathBuf>
         let package = folder.file_name()?.to_str()?.to_owned();
         Some(((package, name), PathBuf::from(program)))
     };
-    messages.filter_map(program).collect()
+    messages(&output.stdout).filter_map(program).collect()
 }

@@ -122,8 +122,17 @@ impl Change {
     }
 }
 
-/// Converts `edit` to changes of `lines`. Its own lines must occur there exactly once.
-fn change(lines: &[&str], edit: &Edit) -> Result<Change, String> {
+/// The number of the fault whose body begins last before this line of a changed source. Lines count from one.
+pub(crate) fn fault_before(source: &str, line: usize) -> Option<usize> {
+    let number = |line: &str| {
+        let (_, call) = line.split_once("::planted::is(")?;
+        call.strip_suffix(") {")?.parse().ok()
+    };
+    source.lines().take(line).filter_map(number).last()
+}
+
+/// The numbers of the lines that `edit` quotes. They must occur exactly once.
+fn place(lines: &[&str], edit: &Edit) -> Result<Vec<usize>, String> {
     let all = lines.iter().enumerate().map(|(at, line)| (at, code(line)));
     let all: Vec<(usize, &str)> = all.filter(|(_, code)| !code.is_empty()).collect();
     let old = edit.lines.iter().filter(|(mark, _)| *mark != Mark::Added);
@@ -138,9 +147,18 @@ fn change(lines: &[&str], edit: &Edit) -> Result<Change, String> {
         let (count, old) = (places.len(), old.join("\n"));
         return Err(format!("this is there {count} times, not once:\n{old}"));
     };
+    Ok(place.iter().map(|(at, _)| *at).collect())
+}
+
+/// Converts `edit` to changes of `lines`.
+fn change(lines: &[&str], edit: &Edit) -> Result<Change, String> {
+    let place = match edit.start {
+        Some(start) => (start..lines.len()).collect(),
+        None => place(lines, edit)?,
+    };
     let mut change = Change::default();
-    let mut next = place[0].0;
-    let mut place = place.iter().map(|(at, _)| *at);
+    let mut next = place[0];
+    let mut place = place.into_iter();
     for (mark, line) in &edit.lines {
         if *mark == Mark::Added {
             change.added.entry(next).or_default().push(line.clone());
@@ -221,6 +239,13 @@ mod tests {
     fn what_is_added_outside_of_functions_is_always_there() {
         let text = planted("in raft-core/a.rs\n+ fn g() {}\n  fn f(").unwrap();
         assert!(text.contains(" fn g() {}\nfn f(\n"), "{text}");
+    }
+
+    #[test]
+    fn a_line_of_a_changed_body_leads_to_its_fault() {
+        let text = planted("in raft-core/a.rs\n- let y = x;\n+ let y = 0;").unwrap();
+        assert_eq!(fault_before(&text, 6), None);
+        assert_eq!(fault_before(&text, 8), Some(0));
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub(crate) enum Finder {
     Core(String),
     /// `found by wal NAME`: this integration test of `raft-store-wal` fails.
     Wal(String),
+    /// `found by admin FILTER`: one of these unit tests of `raft-admin` fails, with all seeds of its simulation.
+    Admin(String),
 }
 
 /// A change of consecutive lines of one file.
@@ -55,6 +57,8 @@ pub(crate) enum Finder {
 pub(crate) struct Edit {
     /// The file, relative to the root of the workspace.
     pub(crate) file: String,
+    /// The number of the first line, from zero. Without it, the lines are searched for.
+    pub(crate) start: Option<usize>,
     /// The lines.
     pub(crate) lines: Vec<(Mark, String)>,
 }
@@ -116,8 +120,11 @@ fn parse_one(entry: &str) -> Fault {
         if let Some(finder) = line.strip_prefix("found by ") {
             fault.finders.push(parse_finder(finder));
         } else if let Some(file) = line.strip_prefix("in ") {
-            let (file, lines) = (file.to_owned(), Vec::new());
-            fault.edits.push(Edit { file, lines });
+            fault.edits.push(Edit {
+                file: file.to_owned(),
+                start: None,
+                lines: Vec::new(),
+            });
         } else {
             let mark = match line.get(..1) {
                 Some(" ") => Mark::Context,
@@ -150,8 +157,9 @@ fn parse_finder(text: &str) -> Finder {
         ["unit", name] => Finder::Unit(name.to_owned()),
         ["core", name] => Finder::Core(name.to_owned()),
         ["wal", name] => Finder::Wal(name.to_owned()),
+        ["admin", filter] => Finder::Admin(filter.to_owned()),
         _ => panic!(
-            "`found by {text}`: by N seeds, N host seeds, random stories, story NAME, model NAME, unit NAME, core NAME or wal NAME"
+            "`found by {text}`: by N seeds, N host seeds, random stories, story NAME, model NAME, unit NAME, core NAME, wal NAME or admin FILTER"
         ),
     }
 }

@@ -120,6 +120,11 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
             command.args(["--exact", name]);
             command
         }
+        Finder::Admin(filter) => {
+            let mut command = copy.test("raft-admin", "raft_admin");
+            command.arg(filter).env("RAFT_LONG", "1");
+            command
+        }
         Finder::Wal(name) => {
             let mut command = copy.test("backends", "wal");
             command.args(["--exact", name]);

@@ -15,6 +15,10 @@ mod edit;
 mod fault;
 #[cfg(test)]
 mod hunt;
+#[cfg(test)]
+mod sample;
+#[cfg(test)]
+mod sieve;
 
 #[cfg(test)]
 mod tests {
