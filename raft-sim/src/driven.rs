@@ -12,16 +12,18 @@ use std::time::Duration;
 use raft_core::Identity;
 use raft_core::change::MembershipChange;
 use raft_core::consensus::{Conditions, Effect, RaftStatus};
-use raft_core::id::NodeId;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::{Replica, Responder};
+use raft_core::membership::Membership;
 use raft_core::node::ReadMode;
 use raft_core::time::Timestamp;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::check::CheckResult;
-use crate::node::SimNode;
 use crate::operator::disaster::lose_quorum;
+use crate::operator::groups::create;
 use crate::plan::Plan;
+use crate::plan::hosting::{Hosting, Layout};
 use crate::rng::Chance;
 use crate::workload::Write;
 use crate::world::{Cluster, Fault, Happening, Occasion, Work};
@@ -49,8 +51,24 @@ struct Disks {
 impl Driven {
     /// Starts the initial members of the plan. Of its faults, only those of messages and the drift of clocks apply.
     pub fn new(plan: Plan) -> Self {
-        let (disks, chance) = (Rc::new(Disks::default()), Chance::new(plan.seed, 100));
-        let cluster = Cluster::new(Plan { spares: 0, ..plan }, vec![disks.clone()]);
+        Self::with_layout(plan, Layout::Lone)
+    }
+
+    /// As [`Driven::new`], with hosts. Group 0 is created on host 1, and is selected.
+    pub fn with_hosts(plan: Plan) -> Self {
+        let mut driven = Self::with_layout(plan, Layout::Hosted);
+        driven.act(|cluster| create(cluster, NodeId::new(1), LABEL));
+        driven
+    }
+
+    fn with_layout(plan: Plan, layout: Layout) -> Self {
+        let disks = Rc::new(Disks::default());
+        let chance = Chance::new(plan.seed, 100);
+        let cluster = Cluster::new(
+            Plan { spares: 0, ..plan },
+            Hosting::plain(layout),
+            vec![disks.clone()],
+        );
         let mut driven = Self {
             cluster,
             disks,
@@ -59,6 +77,21 @@ impl Driven {
         };
         driven.act(|cluster| cluster.run_until(Timestamp::ZERO));
         driven
+    }
+
+    /// Begins to create a further group on this host, and returns its id.
+    pub fn create(&mut self, id: u64, membership: Membership) -> GroupId {
+        let group = self.cluster.add_group(id.into(), membership);
+        self.act(|cluster| cluster.within(group, |it| create(it, id.into(), LABEL)));
+        group
+    }
+
+    /// Selects the group whose replicas the other methods mean. Crashes, pauses and disks are those of whole servers.
+    ///
+    /// # Panics
+    /// If there is no such group.
+    pub fn select(&mut self, group: GroupId) {
+        self.cluster.focus(group);
     }
 
     /// Random numbers for the caller, which follow from the seed.
@@ -83,7 +116,7 @@ impl Driven {
 
     /// The greatest log index that an answer to a client has reflected.
     pub fn acknowledged(&self) -> u64 {
-        self.cluster.checks.floor().get()
+        self.cluster.group.checks.floor().get()
     }
 
     /// Whether a node runs, and is not paused.
@@ -93,10 +126,10 @@ impl Driven {
 
     /// The state of a node. `None` unless it [answers](Self::answers).
     pub fn status(&self, id: u64) -> Option<(Identity, RaftStatus)> {
-        let node = self.cluster.nodes.get(&id.into());
+        let node = self.cluster.group.nodes.get(&id.into());
         let node = node.filter(|_| self.answers(id))?;
         let identity = node.identity();
-        Some((identity, node.raft()?.status()))
+        Some((identity, self.cluster.raft(node.id)?.status()))
     }
 
     /// Whether the current process of a node has announced that it repairs its data.
@@ -113,8 +146,9 @@ impl Driven {
     pub fn start(&mut self, id: u64) {
         let id = NodeId::new(id);
         self.act(|cluster| {
-            let new = || SimNode::new(id, &cluster.plan, None);
-            cluster.nodes.entry(id).or_insert_with(new);
+            if !cluster.servers.contains_key(&id) {
+                cluster.add_server(id);
+            }
             cluster.happen(Happening::Restart(id))
         });
     }
@@ -132,10 +166,11 @@ impl Driven {
     /// Kills a node, and gives it an empty disk. If `is_known`, the new stores record that they replace corrupt ones.
     pub fn replace_disk(&mut self, id: u64, is_known: bool) {
         self.crash(id);
-        match self.cluster.nodes.get_mut(&id.into()) {
-            Some(node) if is_known => node.rebuild("a flipped bit", true, false),
-            Some(node) => node.forget_everything(true),
-            None => {}
+        for node in self.cluster.nodes_on(id.into()) {
+            match is_known && node.is_stored() {
+                true => node.rebuild("a flipped bit", true, false),
+                false => node.forget_everything(true),
+            }
         }
     }
 
@@ -176,7 +211,7 @@ impl Driven {
 
     /// Proposes a write at a node, which forwards it to its leader.
     pub fn write(&mut self, id: u64) -> Reply {
-        let write = Write::of(self.cluster.clients.command(), 0).proposed_by(None);
+        let write = Write::of(self.cluster.group.clients.command(), 0).proposed_by(None);
         self.request(id, |replica, reply| {
             let (reply, deadline) = (reply.into(), None);
             let conditions = Conditions {
@@ -200,10 +235,7 @@ impl Driven {
         ask: impl FnOnce(&mut Replica, oneshot::Sender<Result<T, E>>),
     ) -> Reply {
         let (reply, mut answer) = oneshot::channel();
-        let input = |replica: &mut Replica| {
-            ask(replica, reply);
-            replica.flush();
-        };
+        let input = |replica: &mut Replica| ask(replica, reply);
         if self.answers(id) {
             self.act(|cluster| cluster.turn(id.into(), input));
         } else {
@@ -265,3 +297,4 @@ impl fmt::Debug for Reply {
 }
 
 const LONGER_THAN_A_RUN: Duration = Duration::from_secs(1_000_000);
+const LABEL: &str = "driven";

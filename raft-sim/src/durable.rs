@@ -8,6 +8,7 @@ use raft_core::state_machine::StateMachine;
 use crate::faults::directories::DirectoryFaults;
 use crate::operator::restoring::Restorer;
 use crate::plan::Plan;
+use crate::plan::hosting::Hosting;
 use crate::report::{Report, Violation};
 use crate::run::Run;
 use crate::user_machine::{Directories, Root, Trial, Workload};
@@ -35,7 +36,7 @@ where
     F: Fn(&Path) -> M + Clone + 'static,
     W: Workload<M>,
 {
-    Run::simulate(move || on_disk(plan, open.clone(), workload.clone()))
+    Run::simulate(move || on_disk(plan, &Hosting::lone(plan), open.clone(), workload.clone()))
 }
 
 /// Repeats a run of [`run_durable`], and records everything.
@@ -48,26 +49,76 @@ where
     F: Fn(&Path) -> M + 'static,
     W: Workload<M>,
 {
-    told(on_disk(plan, open, workload))
+    told(on_disk(plan, &Hosting::lone(plan), open, workload))
+}
+
+/// Like [`run_durable`], on hosts with many groups, as in [`run_groups`](crate::run_groups). Each replica has a directory.
+///
+/// # Errors
+/// The first [`Violation`].
+///
+/// # Panics
+/// If there is no temporary directory.
+pub fn run_durable_groups<M, F, W>(
+    plan: &Plan,
+    hosting: &Hosting,
+    open: F,
+    workload: W,
+) -> Result<Report, Box<Violation>>
+where
+    M: StateMachine,
+    F: Fn(&Path) -> M + Clone + 'static,
+    W: Workload<M>,
+{
+    Run::simulate(move || on_disk(plan, hosting, open.clone(), workload.clone()))
+}
+
+/// Repeats a run of [`run_durable_groups`], and records everything.
+///
+/// # Panics
+/// If there is no temporary directory.
+pub fn replay_durable_groups<M, F, W>(
+    plan: &Plan,
+    hosting: &Hosting,
+    open: F,
+    workload: W,
+) -> Replay
+where
+    M: StateMachine,
+    F: Fn(&Path) -> M + 'static,
+    W: Workload<M>,
+{
+    told(on_disk(plan, hosting, open, workload))
 }
 
 fn on_disk<M: StateMachine>(
     plan: &Plan,
+    hosting: &Hosting,
     open: impl Fn(&Path) -> M + 'static,
     workload: impl Workload<M>,
 ) -> Run {
-    let (root, open) = (Rc::new(Root::new()), Rc::new(open));
-    let directories = Directories::new(plan.seed, Rc::clone(&root));
-    let (restores_backups, reopen) = (workload.restores_backups(), Rc::clone(&open));
-    let trial = Trial::new(plan.seed, move || open(&root.empty()), workload);
-    let trial = trial.on(directories, Box::new(move |directory| reopen(directory)));
-    let mut run = Run::new(plan.clone()).with(Box::new(trial));
+    let root = Rc::new(Root::new());
+    let open = Rc::new(open);
+    let restores_backups = workload.restores_backups();
+    let mut run = Run::new(plan.clone(), hosting.clone()).with(Box::new(move |seed| {
+        let root = Rc::clone(&root);
+        let open = Rc::clone(&open);
+        let reopen = Rc::clone(&open);
+        let directories = Directories::new(seed, Rc::clone(&root));
+        let trial = Trial::new(seed, move || open(&root.empty()), workload.clone());
+        Box::new(trial.on(directories, Box::new(move |directory| reopen(directory))))
+    }));
     run.cluster
         .add_fault(Rc::new(DirectoryFaults::new(plan.seed)));
     if restores_backups {
         let restorer = Rc::new(Restorer::for_user(plan.seed));
         Rc::clone(&restorer).begin(&mut run.cluster);
         run.cluster.add_fault(restorer);
+    }
+    if hosting.has_hosts() {
+        return run.shown_by(|_| {
+            "raft_sim::replay_durable_groups(&plan, &hosting, open, workload)".to_owned()
+        });
     }
     run.shown_by(|seed| {
         format!("raft_sim::replay_durable(&Plan::from_seed({seed}), open, workload)")

@@ -1,7 +1,7 @@
 //! The simulator runs a whole cluster in one thread, with simulated time and random faults that follow from
 //! one seed.
 //!
-//! It drives the same [`Raft`](raft_core::consensus::Raft) as the node does, over a network that loses,
+//! Each simulated server runs the code of a real lone node or [host](raft_core::host), over a network that loses,
 //! repeats, delays and reorders, and over disks that keep only what was fsynced. After every step the
 //! checkers in `check` compare what happened with what Raft promises. The same seed always gives the same
 //! run, so a failure can be replayed.
@@ -9,8 +9,8 @@
 //! ```text
 //!               of the node itself                       played by the simulator
 //!  start        node/startup                             node/stores: stores on a simulated disk
-//!  protocol     node/replica: the core and its callers   world/driver, world/event: the event loop, on virtual time
-//!  writing      node/workers/log_writer                  node/disk: what a crash leaves
+//!  protocol     host/groups: all replicas of a process   world/turn, world/driver: the event loop, on virtual time
+//!  writing      host/log                                 world/syncing: what a crash leaves
 //!  applying     node/workers/applier                     node/own_machine, or user_machine
 //!  snapshots    transport::Inbox                         world/streams: their way to another node
 //! ```
@@ -20,15 +20,14 @@
 //! | folder | contents |
 //! |---|---|
 //! | `durable` | runs with a state machine on disk |
-//! | `hosts` | runs of hosts with several groups, which have a world of their own |
 //! | `run` | the phases of a run, and the liveness checks after its faults |
 //! | `scenario` | the scenario tests, in which a script replaces the timeline |
 //! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-admin` |
 //! | `faults`, `operator` | what goes wrong and what an operator does, as implementations of one trait |
-//! | `world` | the cluster: timeline, network, and the driver of each node |
+//! | `world` | the cluster: timeline, network, servers and groups |
 //! | `workload`, `user_machine` | the clients, and your state machine |
 //! | `check` | the safety checkers, one property a file |
-//! | `node` | one node's disk, clock and state machine |
+//! | `node` | the disk and the state machine of one replica |
 //! | `plan`, `report` | what a seed determines, and what a run returns |
 
 mod check;
@@ -37,7 +36,7 @@ mod deprecated;
 pub mod driven;
 mod durable;
 mod faults;
-mod hosts;
+
 pub mod model;
 mod node;
 mod operator;
@@ -55,10 +54,11 @@ mod world;
 pub mod simulate_your_own_machine {}
 
 pub use deprecated::*;
-pub use durable::{replay_durable, run_durable};
+pub use durable::{replay_durable, replay_durable_groups, run_durable, run_durable_groups};
 pub use plan::Plan;
 pub use plan::adversary::Adversary;
 pub use plan::bandwidth::Bandwidth;
+pub use plan::hosting::{Hosting, Layout};
 pub use plan::mishaps::Mishaps;
 pub use report::coverage::{Situation, Situations};
 pub use report::trace::{Arrow, Line, Mark, Story};
@@ -102,7 +102,14 @@ where
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
-    Run::simulate(move || own(plan, machine.clone(), workload.clone()))
+    Run::simulate(move || {
+        own(
+            plan,
+            &Hosting::lone(plan),
+            machine.clone(),
+            workload.clone(),
+        )
+    })
 }
 
 /// Repeats the run of `seed` with a user's state machine, and records everything.
@@ -122,17 +129,54 @@ where
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
-    told(own(plan, machine, workload))
+    told(own(plan, &Hosting::lone(plan), machine, workload))
 }
 
-fn own<M, F, W>(plan: &Plan, machine: F, workload: W) -> Run
+/// Like [`run_plan`], on [hosts](raft_core::host) with many groups, which are created, changed and destroyed during the
+/// faults. Each group has state machines, clients and a clone of the workload of its own. [`Plan::for_hosts`] and
+/// [`Hosting::from_seed`] give suitable arguments.
+///
+/// # Errors
+/// The first [`Violation`].
+pub fn run_groups<M, F, W>(
+    plan: &Plan,
+    hosting: &Hosting,
+    machine: F,
+    workload: W,
+) -> Result<Report, Box<Violation>>
 where
     M: StateMachine,
     F: Fn() -> M + Clone + 'static,
     W: Workload<M>,
 {
-    let trial = Trial::new(plan.seed, machine, workload);
-    let run = Run::new(plan.clone()).with(Box::new(trial));
+    Run::simulate(move || own(plan, hosting, machine.clone(), workload.clone()))
+}
+
+/// Repeats a run of [`run_groups`], and records everything.
+pub fn replay_groups<M, F, W>(plan: &Plan, hosting: &Hosting, machine: F, workload: W) -> Replay
+where
+    M: StateMachine,
+    F: Fn() -> M + Clone + 'static,
+    W: Workload<M>,
+{
+    told(own(plan, hosting, machine, workload))
+}
+
+fn own<M, F, W>(plan: &Plan, hosting: &Hosting, machine: F, workload: W) -> Run
+where
+    M: StateMachine,
+    F: Fn() -> M + Clone + 'static,
+    W: Workload<M>,
+{
+    let run = Run::new(plan.clone(), hosting.clone());
+    let run = run.with(Box::new(move |seed| {
+        Box::new(Trial::new(seed, machine.clone(), workload.clone()))
+    }));
+    if hosting.has_hosts() {
+        return run.shown_by(|_| {
+            "raft_sim::replay_groups(&plan, &hosting, machine, workload)".to_owned()
+        });
+    }
     run.shown_by(|seed| format!("raft_sim::replay({seed}, machine, workload)"))
 }
 
@@ -151,17 +195,32 @@ pub fn run_seed(seed: u64) -> Result<Report, Box<Violation>> {
 /// # Errors
 /// The first [`Violation`].
 pub fn run_light(seed: u64) -> Result<Report, Box<Violation>> {
-    Run::simulate(|| Run::new(Plan::light(seed)))
+    Run::simulate(|| Run::new(Plan::light(seed), Hosting::plain(Layout::Lone)))
+}
+
+fn run_of_seed(seed: u64) -> Run {
+    let plan = Plan::from_seed(seed);
+    let hosting = Hosting::lone(&plan);
+    with_own_machines(Run::new(plan, hosting))
+}
+
+fn run_of_host_seed(seed: u64) -> Run {
+    let run = Run::new(Plan::for_hosts(seed), Hosting::from_seed(seed));
+    with_own_machines(run).shown_by(|seed| format!("raft_sim::replay_hosts({seed})"))
 }
 
 /// In one run in thirteen the clients use [sessions](raft_core::sessions).
-fn run_of_seed(seed: u64) -> Run {
-    let run = Run::new(Plan::from_seed(seed));
-    if seed % 13 != 6 {
+fn with_own_machines(run: Run) -> Run {
+    if run.cluster.plan.seed % 13 != 6 {
         return run;
     }
-    let trial = Trial::new(seed, sessions::machine, SessionClients::default());
-    run.with(Box::new(trial))
+    run.with(Box::new(|seed| {
+        Box::new(Trial::new(
+            seed,
+            sessions::machine,
+            SessionClients::default(),
+        ))
+    }))
 }
 
 /// Simulates the run of `seed` with three to five [hosts](raft_core::host) and up to eight groups, which are created,
@@ -170,17 +229,12 @@ fn run_of_seed(seed: u64) -> Run {
 /// # Errors
 /// The first [`Violation`] of a safety property, or of liveness after the faults have ended.
 pub fn run_hosts(seed: u64) -> Result<Report, Box<Violation>> {
-    hosts::simulate(seed)
+    Run::simulate(|| run_of_host_seed(seed))
 }
 
 /// Repeats the run of [`run_hosts`], and records everything. The first event has the rest of the plan.
 pub fn replay_hosts(seed: u64) -> Replay {
-    let (plan, outcome, story) = hosts::record(seed, STORY_LINES_MAX);
-    Replay {
-        plan,
-        outcome,
-        story,
-    }
+    told(run_of_host_seed(seed))
 }
 
 /// A run with its events.
@@ -200,7 +254,7 @@ pub fn replay_seed(seed: u64) -> Replay {
 }
 
 fn told(run: Run) -> Replay {
-    let plan = run.cluster.plan.clone();
+    let plan = Plan::clone(&run.cluster.plan);
     let (outcome, story) = run.run_told(STORY_LINES_MAX);
     Replay {
         plan,

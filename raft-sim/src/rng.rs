@@ -8,6 +8,10 @@ use std::time::Duration;
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
+/// The time between two draws of faults, in milliseconds.
+const TICK_MILLIS: u64 = 10;
+pub(crate) const TICK: Duration = Duration::from_millis(TICK_MILLIS);
+
 /// A stream of random choices. The same seed always gives the same stream.
 #[derive(Clone, Debug)]
 #[doc(alias = "Rng")]
@@ -40,6 +44,11 @@ impl Chance {
     /// Returns true with this probability in a million.
     pub fn happens(&mut self, per_million: u64) -> bool {
         self.below(1_000_000) < per_million
+    }
+
+    /// Whether something happens in this [`TICK`], given its probability in a million for each millisecond.
+    pub(crate) fn is_time_for(&mut self, rate: u64) -> bool {
+        rate > 0 && self.happens(rate.saturating_mul(TICK_MILLIS))
     }
 
     /// Returns true or false with equal probability.
@@ -96,6 +105,10 @@ impl SharedChance {
 
     pub(crate) fn happens(&self, per_million: u64) -> bool {
         self.with(|chance| chance.happens(per_million))
+    }
+
+    pub(crate) fn is_time_for(&self, rate: u64) -> bool {
+        self.with(|chance| chance.is_time_for(rate))
     }
 
     pub(crate) fn coin(&self) -> bool {

@@ -129,6 +129,12 @@ impl Raft {
         self.state.repair.is_some()
     }
 
+    /// Whether this node's host is drained, so that it lets other voters campaign first.
+    pub fn is_drained(&self) -> bool {
+        let hosting = self.state.hosting.as_ref();
+        hosting.is_some_and(|it| it.is_draining)
+    }
+
     /// Whether the host has said that the member cannot be reached.
     pub fn is_down(&self, peer: NodeId) -> bool {
         self.state.is_down(peer)

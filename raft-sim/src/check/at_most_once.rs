@@ -32,6 +32,11 @@ impl Checks {
         broken("a write is answered by its own entry", detail)
     }
 
+    /// The number of different writes that any node has applied.
+    pub(crate) fn commands_applied(&self) -> usize {
+        self.written.len()
+    }
+
     /// A node has applied a write. No two writes have the same value.
     pub(crate) fn applied(&mut self, value: u64, index: LogIndex) -> CheckResult {
         if self.refused.contains(&value) {

@@ -26,7 +26,8 @@ impl Step<'_> {
         let membership = self.raft.membership();
         let own = membership.priority(self.node);
         let mut voters = membership.voters().union(membership.outgoing());
-        let defers = voters.any(|voter| membership.priority(*voter) > own);
+        let defers =
+            self.raft.is_drained() || voters.any(|voter| membership.priority(*voter) > own);
         let must = self.raft.has_any_vote()
             && self.raft.is_free_to_campaign()
             && !defers

@@ -1,6 +1,6 @@
 //! Every entry that a leader commits is on the disks of a quorum, whatever the nodes believe.
 
-use raft_core::id::{ChainLink, Incarnation, NodeId};
+use raft_core::id::{ChainLink, NodeId};
 use raft_core::membership::Membership;
 
 use super::step::Step;
@@ -9,23 +9,14 @@ use super::{CheckResult, Checks, Nodes, broken};
 impl Step<'_> {
     /// The commit used the membership before the step, or the one that the step has appended.
     pub(crate) fn commits_what_a_quorum_has(&self, nodes: Nodes<'_>) -> CheckResult {
-        self.commits_what_a_quorum_holds(|voter, incarnation, link| {
-            nodes(voter).is_some_and(|node| node.has_held(incarnation, link))
-        })
-    }
-
-    /// `has_held` tells whether the disk of a voter's incarnation has had an entry.
-    pub(crate) fn commits_what_a_quorum_holds(
-        &self,
-        has_held: impl Fn(NodeId, Incarnation, ChainLink) -> bool,
-    ) -> CheckResult {
         let Some(link) = self.raft.link_at(self.after.committed) else {
             return Ok(());
         };
         let by = |membership: &Membership| {
             Checks::committed_by_leader(self.node, link, membership, |voter| {
                 let recorded = membership.incarnation(*voter);
-                recorded.is_some_and(|incarnation| has_held(*voter, incarnation, link))
+                let node = nodes(*voter).zip(recorded);
+                node.is_some_and(|(node, incarnation)| node.has_held(incarnation, link))
             })
         };
         by(&self.moment.membership).or_else(|_| by(&self.raft.membership()))

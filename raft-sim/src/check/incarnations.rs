@@ -84,10 +84,7 @@ impl Step<'_> {
 }
 
 impl Checks {
-    pub(crate) fn started(&mut self, node: &SimNode) -> CheckResult {
-        let Some(raft) = node.raft() else {
-            return Ok(());
-        };
+    pub(crate) fn started(&mut self, node: &SimNode, raft: &Raft) -> CheckResult {
         self.has_membership(raft.membership_at());
         Self::knows_its_past(node.id, raft, &node.disk)
     }
@@ -105,10 +102,7 @@ impl Checks {
 
     /// A node has reported that its repair is complete. From then on, no truncation and no crash can
     /// restore a membership that does not count it.
-    pub(crate) fn repaired(&self, id: NodeId, node: &SimNode) -> CheckResult {
-        let Some(raft) = node.raft() else {
-            return Ok(());
-        };
+    pub(crate) fn repaired(&self, id: NodeId, node: &SimNode, raft: &Raft) -> CheckResult {
         let at = raft.membership_at();
         let link = raft.link_at(at.index);
         let is_committed = self.canonical(at.index).is_some_and(|known| known.id == at);

@@ -1,59 +1,12 @@
-//! Makes a step of a node, and passes it to the checkers. They are grouped by what they assume, because a scenario
+//! Passes a step of a node to the checkers. They are grouped by what they assume, because a scenario
 //! may invent messages.
 
-use raft_core::consensus::{Effect, Effects, Event};
-use raft_core::id::GroupId;
-use raft_core::internal::Brief;
 use raft_core::time::Timestamp;
 
-use super::step::{Moment, Step};
+use super::step::Step;
 use super::watched::Watched;
-use super::{CheckResult, Checks, Nodes};
+use super::{CheckResult, Checks, Cores, Nodes};
 use crate::node::SimNode;
-
-/// A step whose effects are still to be executed.
-#[derive(Debug)]
-pub(crate) struct Stepped {
-    pub(crate) moment: Moment,
-    pub(crate) after: Brief,
-    pub(crate) effects: Vec<Effect>,
-}
-
-impl Stepped {
-    /// Passes `event` to the core of `node`, and checks the core's own invariants. `None` if the node is down.
-    pub(crate) fn new(
-        node: &mut SimNode,
-        watched: &Watched,
-        now: Timestamp,
-        event: Event,
-    ) -> Option<Self> {
-        let (local, mut effects) = (node.local(now), Effects::new());
-        let replica = node.replica.as_mut()?;
-        // When a clock jumps back, time stands still for the core and for its checkers.
-        let local = local.max(watched.last_step);
-        let moment = Moment::new(replica.raft(), GroupId::default(), local, &event);
-        replica.step(event, &mut effects);
-        let raft = replica.raft();
-        raft.check_state();
-        Some(Self {
-            moment,
-            after: raft.status_brief(),
-            effects: effects.drain().collect(),
-        })
-    }
-
-    /// The step together with the node that has made it. `None` if the node is down.
-    pub(crate) fn of<'a>(&'a self, node: &'a SimNode) -> Option<Step<'a>> {
-        Some(Step {
-            node: node.id,
-            raft: node.raft()?,
-            config: &node.config,
-            moment: &self.moment,
-            after: &self.after,
-            effects: &self.effects,
-        })
-    }
-}
 
 impl Step<'_> {
     /// The rules that a node keeps whatever the others tell it.
@@ -73,16 +26,6 @@ impl Checks {
         nodes: Nodes<'_>,
         now: Timestamp,
     ) -> CheckResult {
-        self.is_safe_if(step, now, || step.commits_what_a_quorum_has(nodes))
-    }
-
-    /// As [`Checks::is_safe`]. `is_durable` compares a leader's new commit index with the disks.
-    pub(crate) fn is_safe_if(
-        &mut self,
-        step: &Step<'_>,
-        now: Timestamp,
-        is_durable: impl FnOnce() -> CheckResult,
-    ) -> CheckResult {
         let (id, before, after) = (step.node, &step.moment.before, step.after);
         let newly_committed = before.committed.next()..after.committed.next();
         let leads = before.is_leader || after.is_leader;
@@ -93,7 +36,7 @@ impl Checks {
         }
         if after.committed > before.committed {
             if after.is_leader || (leads && after.term == before.term) {
-                is_durable()?;
+                step.commits_what_a_quorum_has(nodes)?;
                 self.committed_in.insert(after.term, after.committed);
             }
             self.note_progress(now);
@@ -107,6 +50,7 @@ impl Checks {
         step: &Step<'_>,
         watched: &mut Watched,
         nodes: Nodes<'_>,
+        cores: Cores<'_>,
         now: Timestamp,
     ) -> CheckResult {
         let node = nodes(step.node).expect("it has made the step");
@@ -120,7 +64,7 @@ impl Checks {
         step.sends_its_own_log()?;
         step.confirms_rightly(watched)?;
         step.has_no_long_lease(watched)?;
-        step.campaigns_rightly(watched, node.is_installing_snapshot())?;
+        step.campaigns_rightly(watched, step.replica.is_installing_snapshot())?;
         step.campaigns_when_due()?;
         step.votes_as_who_it_is(node)?;
         step.claims_what_it_knows(node)?;
@@ -136,7 +80,7 @@ impl Checks {
         self.changes_rightly(step, now, nodes)?;
         if step.is_elected() {
             self.has_votes(step, node.incarnation)?;
-            self.no_lease_excludes(step, now, nodes)?;
+            self.no_lease_excludes(step, now, nodes, cores)?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use raft_core::time::Timestamp;
 
 use super::step::Step;
-use super::{CheckResult, Checks, Nodes, broken};
+use super::{CheckResult, Checks, Cores, Nodes, broken};
 
 impl Checks {
     /// Compares the leases by the clock of each leader, because a paused leader may be the next to run.
@@ -12,6 +12,7 @@ impl Checks {
         step: &Step<'_>,
         now: Timestamp,
         nodes: Nodes<'_>,
+        cores: Cores<'_>,
     ) -> CheckResult {
         if !step.config.lease_reads {
             return Ok(());
@@ -20,8 +21,7 @@ impl Checks {
         // A leader that was elected in an earlier term, and hears of it only now, knows nothing newer.
         for (led, other) in self.leaders.range(..term) {
             let holds = nodes(*other).is_some_and(|node| {
-                let raft = node.raft();
-                raft.is_some_and(|raft| {
+                cores(*other).is_some_and(|raft| {
                     raft.leadership().term == *led && raft.has_lease_at(node.local(now))
                 })
             });

@@ -40,14 +40,14 @@ mod watched;
 pub(super) use every_future_resolves::{Asked, Futures};
 pub(super) use exactly_once::ExactlyOnce;
 pub(super) use group_time::{Clocks, GroupTime};
-pub(super) use judge::Stepped;
+
 pub(super) use sends_once::SentOnce;
 pub(super) use step::{Moment, Step};
 pub(super) use watched::Watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use raft_core::consensus::InvalidMessage;
+use raft_core::consensus::{InvalidMessage, Raft};
 use raft_core::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, Term};
 use raft_core::time::Timestamp;
 
@@ -55,6 +55,9 @@ use crate::node::SimNode;
 
 /// Finds a node of the group.
 pub(super) type Nodes<'a> = &'a dyn Fn(NodeId) -> Option<&'a SimNode>;
+
+/// Finds the core of a node that runs, other than the one that makes the step.
+pub(super) type Cores<'a> = &'a dyn Fn(NodeId) -> Option<&'a Raft>;
 
 /// Facts about the whole run, with which single events are compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -13,7 +13,7 @@ use raft_core::node::{ReadMode, ReadPoint};
 use raft_core::time::{ClusterTime, Timestamp};
 
 use super::step::Step;
-use super::{CheckResult, Checks, broken};
+use super::{CheckResult, Checks, Cores, broken};
 use crate::node::SimNode;
 
 /// A copy of the core is costly, so it is asked after one in this many steps.
@@ -25,14 +25,17 @@ impl Checks {
         &self,
         step: &Step<'_>,
         nodes: &BTreeMap<NodeId, SimNode>,
+        cores: Cores<'_>,
         (now, steps): (Timestamp, u64),
         clocks_jump: bool,
     ) -> CheckResult {
+        if let Some(node) = nodes.get(&step.node) {
+            self.is_fresh(node, step.raft, now, clocks_jump)?;
+        }
         // A commit can make the lease of any node stale, also that of a paused one.
-        let has_committed = step.after.committed > step.moment.before.committed;
-        for (id, node) in nodes {
-            if *id == step.node || (has_committed && step.config.lease_reads) {
-                self.is_fresh(*id, node, now, clocks_jump)?;
+        if step.config.lease_reads && step.after.committed > step.moment.before.committed {
+            for (node, raft) in nodes.values().filter_map(|it| Some((it, cores(it.id)?))) {
+                self.is_fresh(node, raft, now, clocks_jump)?;
             }
         }
         match steps.is_multiple_of(STEPS_A_PROBE) {
@@ -43,15 +46,16 @@ impl Checks {
 
     fn is_fresh(
         &self,
-        id: NodeId,
         node: &SimNode,
+        raft: &Raft,
         now: Timestamp,
         clocks_jump: bool,
     ) -> CheckResult {
-        let Some(raft) = node.raft() else {
-            return Ok(());
-        };
+        let id = node.id;
         let applied = node.machine.applied();
+        if applied >= self.committed() {
+            return Ok(());
+        }
         let view = view_of(raft, applied);
         let mut due = LogIndex::ZERO;
         if let Some(as_of) = view.complete_as_of.filter(|_| !clocks_jump) {

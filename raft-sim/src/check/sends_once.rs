@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::consensus::Effect;
+use raft_core::consensus::{Effect, Raft};
 use raft_core::id::{LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
@@ -100,6 +100,13 @@ impl SentOnce {
                     self.is_disturbed(leader, *added);
                 }
             }
+        }
+    }
+
+    /// A leader begins again with each follower whose link is down.
+    pub(crate) fn note_contacts(&mut self, leader: NodeId, raft: &Raft) {
+        for ((from, to), sent) in &mut self.links {
+            sent.is_disturbed |= *from == leader && raft.is_down(*to);
         }
     }
 

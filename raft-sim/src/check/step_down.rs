@@ -3,28 +3,25 @@
 use std::time::Duration;
 
 use raft_core::consensus::Effect;
-use raft_core::internal::Replica;
 
 use raft_core::time::Timestamp;
 
 use super::step::{Step, Took};
 use super::watched::Watched;
 use super::{CheckResult, broken};
-use crate::node::SimNode;
 
 const PROPERTY: &str = "a leader that cannot lead gives up";
 
 impl Step<'_> {
     /// An unreadable snapshot is replaced by another one (rule 67).
-    pub(crate) fn replaces_what_it_cannot_read(&self, node: &SimNode) -> CheckResult {
+    pub(crate) fn replaces_what_it_cannot_read(&self) -> CheckResult {
         let takes = |effect: &Effect| matches!(effect, Effect::TakeSnapshot);
-        let is_replaced = node.is_installing_snapshot()
-            || node
-                .replica
-                .as_ref()
-                .is_some_and(Replica::is_taking_snapshot)
-            || self.effects.iter().any(takes);
-        if self.moment.took != Took::Unreadable || is_replaced {
+        let is_replaced = || {
+            self.replica.is_installing_snapshot()
+                || self.replica.is_taking_snapshot()
+                || self.effects.iter().any(takes)
+        };
+        if self.moment.took != Took::Unreadable || is_replaced() {
             return Ok(());
         }
         let node = self.node;

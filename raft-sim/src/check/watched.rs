@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::consensus::{Effect, Raft, RoleName, Sequence};
 use raft_core::entry::{Entry, Payload};
-use raft_core::id::{LogIndex, NodeId};
+use raft_core::id::{Incarnation, LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
@@ -21,6 +21,8 @@ pub(crate) struct Watched {
     pub(crate) leader_heard: Option<(NodeId, Timestamp)>,
     /// For a leader, the time of the last answer of each node.
     heard: Tally<Timestamp>,
+    /// The followers that had delegated their timers to the hosts at the last look.
+    delegated: Vec<(NodeId, Incarnation)>,
     /// The time of its last election.
     pub(super) leads_since: Timestamp,
     /// The wait for the answers of a quorum, as of the last election or excuse.
@@ -59,18 +61,33 @@ pub(crate) struct InUse {
 
 impl Watched {
     /// A process that starts `now`.
-    pub(crate) fn new(node: &SimNode, now: Timestamp) -> Self {
+    pub(crate) fn new(node: &SimNode, raft: &Raft, now: Timestamp) -> Self {
         // No other node can commit without a sole voter, so none holds a lease on its promise.
-        let is_sole_voter = node.raft().is_some_and(|raft| {
-            let membership = raft.membership();
-            membership.voters().iter().eq([&node.id]) && !membership.is_joint()
-        });
+        let membership = raft.membership();
+        let is_sole_voter = membership.voters().iter().eq([&node.id]) && !membership.is_joint();
         let may_have_promised = node.config.lease_reads && !is_sole_voter;
         let silence = may_have_promised.then_some(node.config.election_timeout);
         Self {
             fed: node.machine.applied(),
             silent_until: silence.map(|silence| node.local(now) + silence),
             ..Self::default()
+        }
+    }
+
+    /// Records what a host has told the core between its steps. A delegated follower counts as heard, and a leader whose
+    /// link is down does not.
+    pub(crate) fn note_contacts(&mut self, raft: &Raft, local: Timestamp) {
+        self.leader_heard
+            .take_if(|(leader, _)| raft.is_down(*leader));
+        for (peer, incarnation) in self.delegated.drain(..) {
+            self.heard.note(peer, incarnation, local);
+        }
+        if raft.leadership().role == RoleName::Leader {
+            let membership = raft.membership();
+            let members = membership.members().iter();
+            let delegated = members.filter(|(peer, _)| raft.is_delegated(**peer));
+            self.delegated
+                .extend(delegated.filter_map(|(peer, it)| Some((*peer, it.incarnation?))));
         }
     }
 

@@ -6,9 +6,9 @@ use raft_core::consensus::{Conditions, Event};
 use raft_core::id::NodeId;
 
 use crate::check::CheckResult;
-use crate::node::Hardware;
+
 use crate::workload::Write;
-use crate::world::{Cluster, Happening};
+use crate::world::{Cluster, Happening, Hardware};
 
 pub(super) fn crash_and_restart(cluster: &mut Cluster, id: NodeId) {
     cluster.crash(id);
@@ -51,8 +51,8 @@ pub(super) fn reach_only(cluster: &mut Cluster, one: NodeId, other: NodeId) {
 }
 
 pub(super) fn on_hardware(cluster: &mut Cluster, id: NodeId, change: impl FnOnce(&mut Hardware)) {
-    if let Some(node) = cluster.nodes.get_mut(&id) {
-        change(&mut node.hardware);
+    if let Some(server) = cluster.servers.get_mut(&id) {
+        change(&mut server.hardware);
     }
 }
 
@@ -61,11 +61,11 @@ pub(super) fn on_hardware(cluster: &mut Cluster, id: NodeId, change: impl FnOnce
 ///
 /// A user's machine only gets commands from its own clients.
 pub(super) fn burst_at(cluster: &mut Cluster, leader: NodeId) -> CheckResult {
-    if cluster.subject.is_some() {
+    if cluster.group.subject.is_some() {
         return Ok(());
     }
     for _ in 0..BURST {
-        let write = Write::of(cluster.clients.command(), 0);
+        let write = Write::of(cluster.group.clients.command(), 0);
         let batch = vec![write.proposed_by(None)];
         cluster.propose(leader, Conditions::default(), (batch, None))?;
     }

@@ -8,7 +8,7 @@ use raft_core::wire::{Frame, FrameLimits, OutBuffer};
 
 use crate::check::{Broken, CheckResult, broken};
 use crate::rng::{Chance, SharedChance};
-use crate::world::{Cluster, Fault, Happening, Own, Work};
+use crate::world::{Cluster, Fault, OfServer, Work};
 
 /// Corrupts frames, with random numbers of its own.
 pub(crate) struct CorruptMessages {
@@ -46,11 +46,8 @@ impl Fault for CorruptMessages {
         let Message { from, to, .. } = *message;
         cluster.count("messages corrupted");
         cluster.mark(to, format_args!("rejects a corrupt frame from {from}"));
-        let (process, after) = (
-            cluster.nodes.get(&from).map_or(0, |node| node.process),
-            cluster.latency(),
-        );
-        cluster.schedule(after, Happening::Own(from, process, Own::PeerLost(to)));
+        let after = cluster.latency();
+        cluster.in_process(from, after, OfServer::PeerLost(to));
         Ok(true)
     }
 }

@@ -51,7 +51,7 @@ impl DeposedLeaders {
     /// Cuts off and pauses the newest leader, which has entries that no other node has.
     fn begin_to_depose(&self, cluster: &mut Cluster) -> CheckResult {
         let is_free = self.healing.holds(cluster.now).is_none();
-        if !self.chance.happens(RATE) || !is_free {
+        if !self.chance.is_time_for(RATE) || !is_free {
             return Ok(());
         }
         let Some((term, leader)) = cluster
@@ -109,8 +109,8 @@ impl DeposedLeaders {
         reach_only(cluster, victim, deposed);
         self.operator.lose_disk(cluster, victim);
         cluster.schedule(Duration::ZERO, Happening::Restart(victim));
-        if let Some(node) = cluster.nodes.get_mut(&deposed) {
-            node.paused_until = cluster.now;
+        if let Some(server) = cluster.servers.get_mut(&deposed) {
+            server.paused_until = cluster.now;
         }
         cluster.schedule(Duration::ZERO, Happening::Resume(deposed));
         let (low, high) = (Duration::from_millis(10), Duration::from_millis(150));

@@ -1,7 +1,4 @@
-//! The faults of state machines on disk: lost directories, and crashes while a snapshot is taken, stored or restored.
-
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+//! The faults of state machines on disk: crashes while a snapshot is taken, stored or restored.
 
 use raft_core::id::NodeId;
 
@@ -13,8 +10,6 @@ use crate::world::{Cluster, Failure, Fault, Occasion};
 /// Active in the runs of [`run_durable`](crate::run_durable). It crashes nodes only if the plan has crashes.
 pub(crate) struct DirectoryFaults {
     chance: SharedChance,
-    /// How often the stores of each node had been replaced at its last start.
-    replaced: RefCell<BTreeMap<NodeId, usize>>,
 }
 
 /// The rate of backups, for each millisecond, in a million.
@@ -24,7 +19,6 @@ impl DirectoryFaults {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             chance: SharedChance::new(seed, 43),
-            replaced: RefCell::default(),
         }
     }
 
@@ -33,26 +27,12 @@ impl DirectoryFaults {
         let has_crashes = cluster.plan.crash > 0 || cluster.plan.aimed_crash > 0;
         has_crashes && cluster.faults_go_on() && self.chance.below(many) == 0
     }
-
-    /// The machine's directory is lost with a disk that is emptied or replaced by an old copy. It outlives a repair.
-    fn lose_with_disk(&self, cluster: &mut Cluster, id: NodeId) {
-        let Some(node) = cluster.nodes.get(&id) else {
-            return;
-        };
-        let replaced = node.former_disks.len() + node.overwritten.len();
-        let is_new = self.replaced.borrow_mut().insert(id, replaced) != Some(replaced);
-        let former = node.disk.durable().former.as_ref();
-        let is_repair = former.is_some_and(|it| !it.stores_were_empty && !it.is_repaired);
-        if let Some(directories) = cluster.directories().filter(|_| is_new && !is_repair) {
-            directories.lose(id);
-        }
-    }
 }
 
 impl Fault for DirectoryFaults {
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let node = cluster.any_node(self.chance.number());
-        match node.filter(|id| cluster.is_up(*id) && self.chance.happens(BACKUPS)) {
+        match node.filter(|id| cluster.is_up(*id) && self.chance.is_time_for(BACKUPS)) {
             Some(id) => cluster.ask_for_snapshot(id),
             None => Ok(()),
         }
@@ -60,14 +40,13 @@ impl Fault for DirectoryFaults {
 
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
-            Occasion::Starting(id) => self.lose_with_disk(cluster, id),
             Occasion::Working(id, entries) => {
                 let kills = self.strikes(cluster, 3);
                 if let Some(directories) = cluster.directories() {
                     directories.aim_at_restore(id, kills);
                 }
                 // A machine that is killed may keep entries that it has not reported.
-                if let Some(subject) = &mut cluster.subject {
+                if let Some(subject) = &mut cluster.group.subject {
                     subject.committed(entries)?;
                 }
             }
@@ -79,7 +58,12 @@ impl Fault for DirectoryFaults {
             }
             Occasion::Stored(id, before) if self.strikes(cluster, 32) => {
                 // The files of a checkpoint are durable before a snapshot in the store names them.
-                if let Some(node) = cluster.nodes.get_mut(&id).filter(|_| self.chance.coin()) {
+                if let Some(node) = cluster
+                    .group
+                    .nodes
+                    .get_mut(&id)
+                    .filter(|_| self.chance.coin())
+                {
                     *node.disk.durable_mut() = before.clone();
                 }
                 crash(cluster, id, "crashes while a snapshot is stored");

@@ -4,7 +4,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_core::consensus::Write;
 use raft_core::id::NodeId;
 
 use super::actions::on_hardware;
@@ -14,7 +13,7 @@ use crate::operator::Operator;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 use crate::rng::SharedChance;
-use crate::world::{Cluster, Fault, Happening, Own, Work};
+use crate::world::{Cluster, Fault, OfServer, Work};
 
 /// Active at the rates of the plan's [`Mishaps`](crate::Mishaps).
 pub(super) struct HardwareFaults {
@@ -46,10 +45,13 @@ impl HardwareFaults {
             let way = if is_forward { "forward" } else { "back" };
             format!("its clock jumps {way} by {by:?}")
         });
-        if let Some(node) = cluster.nodes.get_mut(&id) {
+        if let Some(server) = cluster.servers.get_mut(&id) {
+            server.clock.jump(by, is_forward);
+        }
+        for node in cluster.nodes_on(id) {
             node.clock.jump(by, is_forward);
         }
-        cluster.wake_when_due(id);
+        cluster.turn_at(id, cluster.now);
     }
 
     fn begin_flapping(&self, cluster: &mut Cluster, id: NodeId) {
@@ -63,7 +65,7 @@ impl HardwareFaults {
     }
 
     fn rot(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
-        let node = cluster.nodes.get_mut(&id);
+        let node = cluster.group.nodes.get_mut(&id);
         let rot = node.and_then(|node| self.chance.with(|chance| node.disk.rot(chance)));
         let Some(rot) = rot else {
             return Ok(());
@@ -86,12 +88,7 @@ impl HardwareFaults {
 
     /// Returns whether a write fails. If so, the node stops, and some of this write and the waiting ones
     /// may be on the disk.
-    fn write_fails(
-        &self,
-        cluster: &mut Cluster,
-        id: NodeId,
-        write: &Write,
-    ) -> Result<bool, Broken> {
+    fn write_fails(&self, cluster: &mut Cluster, id: NodeId) -> Result<bool, Broken> {
         let is_full = cluster.is_full(id);
         let rate = cluster.plan.mishaps.failing_write;
         let fails = cluster.faults_go_on() && self.chance.happens(rate);
@@ -105,32 +102,27 @@ impl HardwareFaults {
         };
         cluster.count(count);
         cluster.meet(met);
-        if let Some(node) = cluster.nodes.get_mut(&id) {
-            node.disk.write(write.clone());
-        }
+
         self.operator
             .stop_and_reopen(cluster, id, "cannot write, and stops")?;
         Ok(true)
     }
 
-    /// Returns whether a sync fails. If so, the node stops, and the writes of the sync may be on the disk
-    /// or not.
-    fn sync_fails(&self, cluster: &mut Cluster, id: NodeId) -> Result<bool, Broken> {
-        let rate = cluster.plan.mishaps.failing_sync;
-        if !cluster.faults_go_on() || !self.chance.happens(rate) {
-            return Ok(false);
+    /// Returns whether a sync fails. If so, its writes may be on the disk or not, and the product must stop.
+    fn sync_fails(&self, cluster: &mut Cluster, id: NodeId) -> bool {
+        let fails =
+            cluster.faults_go_on() && self.chance.happens(cluster.plan.mishaps.failing_sync);
+        if fails {
+            cluster.note(id, "failed syncs");
+            cluster.meet_if_leads(id, Situation::LeaderStoppedByFailedSync);
         }
-        cluster.count("failed syncs");
-        cluster.meet_if_leads(id, Situation::LeaderStoppedByFailedSync);
-        self.operator
-            .stop_and_reopen(cluster, id, "cannot fsync, and stops")?;
-        Ok(true)
+        fails
     }
 
     /// The additional time of a sync on a slow disk, or on one that has stopped responding.
     fn slowness(&self, cluster: &Cluster, id: NodeId) -> Duration {
-        let node = cluster.nodes.get(&id).filter(|_| cluster.faults_go_on());
-        let Some(hardware) = node.map(|node| node.hardware) else {
+        let server = cluster.servers.get(&id).filter(|_| cluster.faults_go_on());
+        let Some(hardware) = server.map(|it| it.hardware) else {
             return Duration::ZERO;
         };
         let stands = match hardware.gathers_until.since(cluster.now) {
@@ -152,7 +144,7 @@ impl Fault for HardwareFaults {
         let Some(victim) = cluster.any_node(chance.number()) else {
             return Ok(());
         };
-        if chance.happens(mishaps.full_disk) {
+        if chance.is_time_for(mishaps.full_disk) {
             let length = chance.duration(Duration::ZERO, Duration::from_secs(3));
             let until = cluster.now + length;
             // Usually the node notices it in time, and nothing fails.
@@ -163,23 +155,23 @@ impl Fault for HardwareFaults {
             cluster.mark(victim, "its disk is full");
             on_hardware(cluster, victim, |hardware| hardware.full_until = until);
         }
-        if self.chance.happens(mishaps.slow_disk) {
+        if self.chance.is_time_for(mishaps.slow_disk) {
             let length = Duration::from_secs(2);
             let until = cluster.now + self.chance.duration(Duration::ZERO, length);
             cluster.count("slow disks");
             cluster.mark(victim, "its disk is slow");
             on_hardware(cluster, victim, |hardware| hardware.slow_until = until);
         }
-        if self.chance.happens(mishaps.clock_jump) {
+        if self.chance.is_time_for(mishaps.clock_jump) {
             self.jump_clock(cluster, victim);
         }
-        if self.chance.happens(mishaps.flapping) {
+        if self.chance.is_time_for(mishaps.flapping) {
             self.begin_flapping(cluster, victim);
         }
-        if self.chance.happens(mishaps.rot) && self.operator.may_lose(cluster, victim) {
+        if self.chance.is_time_for(mishaps.rot) && self.operator.may_lose_replica(cluster, victim) {
             self.rot(cluster, victim)?;
         }
-        if self.chance.happens(mishaps.loss) && self.operator.may_lose(cluster, victim) {
+        if self.chance.is_time_for(mishaps.loss) && self.operator.may_lose(cluster, victim) {
             self.operator.lose_disk(cluster, victim);
         }
         self.aimed.iter().try_for_each(|fault| fault.tick(cluster))
@@ -187,8 +179,8 @@ impl Fault for HardwareFaults {
 
     fn prevents(&self, cluster: &mut Cluster, work: Work<'_>) -> Result<bool, Broken> {
         match work {
-            Work::Write(id, write) => self.write_fails(cluster, id, write),
-            Work::Sync(id) => self.sync_fails(cluster, id),
+            Work::Write(id) => self.write_fails(cluster, id),
+            Work::Sync(id) => Ok(self.sync_fails(cluster, id)),
             _ => Ok(false),
         }
     }
@@ -203,7 +195,7 @@ impl Fault for HardwareFaults {
             after = cluster
                 .chance
                 .duration(cluster.plan.sync.1, Duration::from_secs(4));
-            let node = cluster.nodes.get(&id);
+            let node = cluster.group.nodes.get(&id);
             if node.is_some_and(|node| after > node.config.disk_stall_timeout) {
                 cluster.meet(Situation::DiskStalled);
             }
@@ -214,13 +206,12 @@ impl Fault for HardwareFaults {
 
 /// The disk of a node is nearly full for this time.
 fn fill_disk(cluster: &mut Cluster, id: NodeId, length: Duration) -> CheckResult {
-    let Some(node) = cluster.nodes.get(&id).filter(|node| node.raft().is_some()) else {
+    if cluster.process(id).is_none() {
         return Ok(());
-    };
-    let process = node.process;
+    }
     cluster.count("nearly full disks");
     cluster.meet_if_leads(id, Situation::LeaderWithFullDisk);
-    cluster.schedule(length, Happening::Own(id, process, Own::DiskHasRoom));
+    cluster.in_process(id, length, OfServer::DiskHasRoom);
     cluster.set_disk_full(id, true)
 }
 

@@ -67,7 +67,8 @@ impl LateMessages {
     /// Delivers the messages that are due, at once or within an election timeout.
     fn release(&self, cluster: &mut Cluster) {
         let is_due = |late: &mut Late| {
-            late.awaits.count(cluster, late.message.to) >= late.due
+            late.message.group == cluster.group.id
+                && late.awaits.count(cluster, late.message.to) >= late.due
                 && !cluster.is_down(late.message.to)
         };
         let due: Vec<Late> = self.held.borrow_mut().extract_if(.., is_due).collect();
@@ -88,9 +89,9 @@ impl LateMessages {
 
 impl Awaited {
     fn count(self, cluster: &Cluster, receiver: NodeId) -> u64 {
-        let node = cluster.nodes.get(&receiver);
+        let node = cluster.group.nodes.get(&receiver);
         match self {
-            Self::TwoElections => cluster.checks.elections(),
+            Self::TwoElections => cluster.group.checks.elections(),
             Self::Restart => node.map_or(0, |node| node.process),
             Self::NewDisk => node.map_or(0, |node| node.former_disks.len() as u64),
         }

@@ -3,6 +3,7 @@
 
 mod actions;
 pub(crate) mod corrupt_messages;
+mod corruption;
 mod deposed;
 pub(crate) mod directories;
 mod hardware;
@@ -11,6 +12,7 @@ pub(crate) mod late_messages;
 mod moments;
 mod overtaking;
 mod random;
+mod servers;
 mod stalled_sync;
 pub(crate) mod tampering;
 mod targeted;
@@ -18,25 +20,29 @@ pub(crate) mod tolerated;
 
 use std::rc::Rc;
 
+use self::corruption::Corruption;
 use self::deposed::DeposedLeaders;
 use self::hardware::HardwareFaults;
 use self::healing::Healing;
 use self::moments::Moments;
 use self::overtaking::Overtaking;
 use self::random::RandomFaults;
+use self::servers::ServerFaults;
 use self::stalled_sync::StalledSync;
 use self::tampering::Tampering;
 use self::targeted::TargetedFaults;
 use crate::operator::Operator;
+use crate::operator::groups::GroupOperator;
 use crate::operator::moving::Moves;
 use crate::operator::restoring::Restorer;
 use crate::operator::settings::Settings;
 use crate::operator::upgrades::Upgrades;
 use crate::plan::Plan;
+use crate::plan::hosting::Hosting;
 use crate::world::Fault;
 
 /// All faults of a plan, and its operator. Their order is a part of the run that a seed gives.
-pub(crate) fn of_plan(plan: &Plan) -> Vec<Rc<dyn Fault>> {
+pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
     let seed = plan.seed;
     let moves = Moves::new(seed);
     let operator = Rc::new(Operator::new(plan, moves.is_some()));
@@ -62,6 +68,17 @@ pub(crate) fn of_plan(plan: &Plan) -> Vec<Rc<dyn Fault>> {
         active(Some(moments)),
         active(moves),
         active(Upgrades::new(seed)),
+        active(Some(ServerFaults::new(seed))),
+        active(
+            hosting
+                .has_hosts()
+                .then(|| Corruption::new(seed, operator.clone())),
+        ),
+        active(
+            hosting
+                .has_hosts()
+                .then(|| GroupOperator::new(seed, operator.clone())),
+        ),
         Some(operator),
         active(Some(Restorer::new(seed))),
     ];

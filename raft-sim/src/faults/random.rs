@@ -4,12 +4,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
-use raft_core::consensus::{Event, TransferTarget};
+use raft_core::consensus::{Event, Raft, TransferTarget};
+use raft_core::id::NodeId;
+use raft_core::membership::Priority;
 
 use super::actions::{burst_at, crash_and_restart};
 use super::healing::Healing;
 use crate::check::CheckResult;
-use crate::world::{Cluster, Fault, Occasion};
+use crate::node::Condition;
+use crate::world::{Cluster, FIRST_GROUP, Fault, Occasion};
 
 /// Active in every run, at the rates of the plan.
 pub(super) struct RandomFaults {
@@ -22,10 +25,10 @@ impl Fault for RandomFaults {
         let Some(victim) = cluster.any_node(random) else {
             return Ok(());
         };
-        if cluster.chance.happens(cluster.plan.crash) {
+        if cluster.chance.is_time_for(cluster.plan.crash) {
             crash_and_restart(cluster, victim);
         }
-        if cluster.chance.happens(cluster.plan.partition) {
+        if cluster.chance.is_time_for(cluster.plan.partition) {
             let ids = cluster.ids();
             let one_way = cluster.network.cut_some(&ids);
             cluster.count(if one_way {
@@ -41,16 +44,16 @@ impl Fault for RandomFaults {
                 .duration(Duration::ZERO, 10 * cluster.plan.config.election_timeout);
             self.healing.heal_after(cluster, heals);
         }
-        if cluster.chance.happens(cluster.plan.pause) {
+        if cluster.chance.is_time_for(cluster.plan.pause) {
             let length = cluster
                 .chance
                 .duration(Duration::ZERO, 5 * cluster.plan.config.election_timeout);
             cluster.pause(victim, length);
         }
-        if cluster.chance.happens(cluster.plan.churn) {
+        if cluster.chance.is_time_for(cluster.plan.churn) {
             change_membership(cluster)?;
         }
-        if cluster.chance.happens(cluster.plan.transfer)
+        if cluster.chance.is_time_for(cluster.plan.transfer)
             && let Some(leader) = cluster.any_leader()
         {
             let to = if cluster.chance.coin() {
@@ -60,7 +63,7 @@ impl Fault for RandomFaults {
             };
             cluster.request_transfer(leader, to)?;
         }
-        if cluster.chance.happens(cluster.plan.election_kick) {
+        if cluster.chance.is_time_for(cluster.plan.election_kick) {
             cluster.count("elections kicked");
             cluster.step(victim, Event::CampaignRequested)?;
         }
@@ -85,16 +88,22 @@ fn change_membership(cluster: &mut Cluster) -> CheckResult {
         return Ok(());
     };
     let raft = cluster.raft(leader);
-    let Some(membership) = raft.map(|raft| raft.status().membership) else {
+    let Some(membership) = raft.map(Raft::membership) else {
         return Ok(());
     };
     let mut members = membership.members().keys();
-    if members.any(|id| cluster.is_impaired(*id)) {
+    // A host replaces a replica without its operator, and the new one has no vote at first.
+    let is_replaced = |id| {
+        !cluster.is_lone(id)
+            && membership.is_voter(id)
+            && !cluster.group.is_recorded(id, &membership)
+    };
+    if cluster.group.is_doomed() || members.any(|id| cluster.is_impaired(*id) || is_replaced(*id)) {
         return Ok(()); // The operator first replaces that node.
     }
-    // A node that has lost data gets no vote.
+
     let mut ids = cluster.ids();
-    ids.retain(|id| !cluster.is_impaired(*id));
+    ids.retain(|id| may_join(cluster, *id));
     let mut change = MembershipChange::new();
     for _ in 0..cluster.chance.between(1, 3) {
         let Some(node) = cluster.chance.pick(&ids).copied() else {
@@ -104,6 +113,10 @@ fn change_membership(cluster: &mut Cluster) -> CheckResult {
         change = match (membership.contains(node), membership.is_voter(node)) {
             (false, _) if choice => change.add_voter(node, address),
             (false, _) => change.add_learner(node, address),
+            (true, _) if cluster.asks.below(10) == 0 => {
+                let priority = u8::try_from(50 * cluster.asks.below(4)).unwrap_or(0);
+                change.set_priority(node, Priority::new(priority))
+            }
             (true, false) if choice => change.promote(node),
             (true, true) if choice => change.demote(node),
             (true, true) if cluster.asks.below(4) == 0 => {
@@ -116,6 +129,16 @@ fn change_membership(cluster: &mut Cluster) -> CheckResult {
         change = MembershipChange::abort();
     }
     cluster.request_change(leader, change)
+}
+
+/// A node that has lost data gets no vote. A host may have no replica yet, and a lone node has only one group.
+fn may_join(cluster: &Cluster, id: NodeId) -> bool {
+    if cluster.is_lone(id) {
+        return cluster.group.id == FIRST_GROUP && !cluster.is_impaired(id);
+    }
+    let node = cluster.group.nodes.get(&id);
+    let is_empty = node.is_some_and(|it| !it.is_stored() && it.condition == Condition::Sound);
+    !cluster.is_impaired(id) || (is_empty && cluster.process(id).is_some())
 }
 
 /// In one run in thirteen, a leader accepts some writes for which no client waits.
@@ -131,7 +154,7 @@ fn burst(cluster: &mut Cluster) -> CheckResult {
 
 /// A caller may request a snapshot.
 fn ask_for_snapshot(cluster: &mut Cluster) -> CheckResult {
-    if !cluster.asks.happens(cluster.plan.snapshot_requests) {
+    if !cluster.asks.is_time_for(cluster.plan.snapshot_requests) {
         return Ok(());
     }
     let random = cluster.asks.number();

@@ -95,13 +95,18 @@ impl Fault for StalledSync {
             return self.go_on_returning(cluster, returning);
         }
         let is_free = self.healing.holds(cluster.now).is_none();
-        if !self.happens || !self.chance.happens(RETURNS) || !is_free {
+        if !self.happens || !self.chance.is_time_for(RETURNS) || !is_free {
             return Ok(());
         }
         let Some((_, leader)) = cluster.newest_leadership() else {
             return Ok(());
         };
-        let others = cluster.nodes.keys().copied().filter(|id| *id != leader);
+        let others = cluster
+            .group
+            .nodes
+            .keys()
+            .copied()
+            .filter(|id| *id != leader);
         let others: Vec<NodeId> = others.collect();
         let Some(follower) = self.chance.pick(&others).copied() else {
             return Ok(());

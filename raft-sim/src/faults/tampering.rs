@@ -15,7 +15,7 @@ use crate::operator::{Operator, lose};
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
 use crate::rng::SharedChance;
-use crate::world::{Cluster, Failure, Fault, Happening};
+use crate::world::{Cluster, Failure, Fault, Group, Happening};
 
 /// Active at the plan's rate of [tampering](crate::Plan::tampering).
 pub(super) struct Tampering {
@@ -44,7 +44,7 @@ impl fmt::Display for Tampered {
 
 impl Fault for Tampering {
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
-        if !cluster.asks.happens(cluster.plan.tampering) {
+        if !cluster.asks.is_time_for(cluster.plan.tampering) {
             return Ok(());
         }
         let ids = cluster.ids();
@@ -56,26 +56,39 @@ impl Fault for Tampering {
             return Ok(());
         };
         let swaps = victim != other && cluster.asks.coin();
-        if !swaps && copies(cluster, victim) {
+        let node = cluster.group.nodes.get(&victim);
+        if !swaps && node.is_some_and(|it| it.disk.apart.copy.is_none()) {
+            copy_again(cluster, victim);
             return Ok(());
         }
         // A node that finds another disk waits for its successor.
         if !self.operator.may_lose(cluster, victim)
             || cluster.is_impaired(other)
+            || !cluster.group.is_stored_on(victim)
             || !self.operator.has_spare_name(cluster)
         {
             return Ok(());
         }
         let restores_all = cluster.plan.restores_old_copies && !swaps;
-        if restores_all && !may_get_its_copy(cluster, victim) {
+        let is_apt = match restores_all {
+            true => may_get_its_copy(cluster, victim),
+            false => swaps || is_copy_of_same_replica(&cluster.group, victim),
+        };
+        if !is_apt {
             copy_again(cluster, victim);
             return Ok(());
         }
         let theirs = cluster
+            .group
             .nodes
             .get(&other)
             .map(|node| node.disk.durable().clone());
-        let Some(disk) = cluster.nodes.get_mut(&victim).map(|node| &mut node.disk) else {
+        let Some(disk) = cluster
+            .group
+            .nodes
+            .get_mut(&victim)
+            .map(|node| &mut node.disk)
+        else {
             return Ok(());
         };
         let tampered = if swaps {
@@ -98,7 +111,14 @@ impl Fault for Tampering {
             Tampered::Swapped(_) => "disks swapped",
         });
         cluster.mark(victim, tampered);
-        self.operator.stop_and_reopen(cluster, victim, "is stopped")
+        self.operator
+            .stop_and_reopen(cluster, victim, "is stopped")?;
+        // The groups of a host share the database, so none of them may count on it before its next start.
+        for disk in cluster.nodes_on(victim).map(|node| &mut node.disk) {
+            let image = Box::new(disk.durable().clone());
+            disk.apart.replaced_by.get_or_insert(image);
+        }
+        Ok(())
     }
 
     fn explains(
@@ -111,6 +131,7 @@ impl Fault for Tampering {
             return Ok(false);
         };
         let was_replaced = cluster
+            .group
             .nodes
             .get(&id)
             .is_some_and(|node| node.disk.is_replaced());
@@ -147,7 +168,7 @@ impl Reverts {
 
 impl Fault for Reverts {
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
-        if !self.chance.happens(REVERTS) {
+        if !self.chance.is_time_for(REVERTS) {
             return Ok(());
         }
         let may_revert = |id: &NodeId| {
@@ -176,21 +197,36 @@ impl Fault for Reverts {
 
 /// Replaces the whole disk by its copy at the next start. Nothing on the disk shows that there was more data.
 fn put_copy_back(cluster: &mut Cluster, id: NodeId) {
-    let Some(node) = cluster.nodes.get_mut(&id) else {
-        return;
-    };
-    let copy = node.disk.apart.copy.take();
-    node.disk.apart.floor = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
-    node.disk.apart.replaced_by = copy;
-    let had = (node.incarnation, node.disk.durable().clone());
-    node.overwritten.push(had);
+    for node in cluster.nodes_on(id).filter(|node| node.is_stored()) {
+        let copy = node.disk.apart.copy.take();
+        node.disk.apart.floor = copy.as_ref().map_or(0, |copy| copy.stamp.syncs);
+        node.disk.apart.replaced_by = copy;
+        node.has_machine = false;
+        let had = (node.incarnation, node.disk.durable().clone());
+        node.overwritten.push(had);
+    }
+}
+
+/// Whether there is a copy, and the replica was neither created nor deleted since.
+fn is_copy_of_same_replica(group: &Group, id: NodeId) -> bool {
+    group.nodes.get(&id).is_some_and(|node| {
+        let copy = node.disk.apart.copy.as_ref();
+        copy.is_some_and(|copy| copy.filing == node.disk.durable().filing)
+    })
+}
+
+fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
+    cluster.groups().all(|group| {
+        is_copy_of_same_replica(group, victim)
+            && (!group.is_stored_on(victim) || bears_copy(group, victim))
+    })
 }
 
 /// Whether Raft's guarantees hold if the whole disk of `victim` is replaced by its copy. No node can notice
 /// that before the next heartbeat, so the copy must have the same term and vote, and there must be other voters,
 /// which all have the entries that are lost. That goes for the memberships of the copy, too.
-fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
-    let Some(disk) = cluster.nodes.get(&victim).map(|node| &node.disk) else {
+fn bears_copy(group: &Group, victim: NodeId) -> bool {
+    let Some(disk) = group.nodes.get(&victim).map(|node| &node.disk) else {
         return false;
     };
     let present = disk.durable();
@@ -198,14 +234,14 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
         return false;
     };
     let has_all = |voter: &NodeId| {
-        let node = cluster
+        let node = group
             .nodes
             .get(voter)
-            .filter(|_| !cluster.is_impaired(*voter));
+            .filter(|_| !group.is_impaired(*voter));
         node.is_some_and(|node| node.disk.durable().holds(last))
     };
     let kept = copy.bounds().last.id.index;
-    let memberships = cluster.appended.that_may_count_from(kept, &cluster.checks);
+    let memberships = group.appended.that_may_count_from(kept, &group.checks);
     let mut voters = memberships
         .iter()
         .flat_map(|it| it.voters().union(it.outgoing()));
@@ -216,24 +252,9 @@ fn may_get_its_copy(cluster: &Cluster, victim: NodeId) -> bool {
     copy.hard_state == present.hard_state && voters.all(has_all) && !halves.any(is_alone)
 }
 
-/// Replaces the copy of this database by a new one.
+/// Makes a new copy of the whole disk of a server, as far as it is intact.
 fn copy_again(cluster: &mut Cluster, id: NodeId) {
-    if let Some(node) = cluster.nodes.get_mut(&id) {
-        node.disk.apart.copy = None;
+    for disk in cluster.nodes_on(id).map(|node| &mut node.disk) {
+        disk.apart.copy = (!disk.is_damaged()).then(|| Box::new(disk.durable().clone()));
     }
-    copies(cluster, id);
-}
-
-/// Copies this database, unless there is a copy. Returns whether it did.
-fn copies(cluster: &mut Cluster, id: NodeId) -> bool {
-    let Some(disk) = cluster.nodes.get_mut(&id).map(|node| &mut node.disk) else {
-        return true;
-    };
-    if disk.apart.copy.is_some() {
-        return false;
-    }
-    if !disk.is_damaged() {
-        disk.apart.copy = Some(Box::new(disk.durable().clone()));
-    }
-    true
 }

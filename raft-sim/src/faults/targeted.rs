@@ -87,14 +87,14 @@ impl TargetedFaults {
             return Ok(());
         }
         let (group, term, body) = if is_of_group {
-            (GroupId::default(), brief.term, Body::TimeoutNow)
+            (cluster.group.id, brief.term, Body::TimeoutNow)
         } else {
             let heartbeat = Body::Heartbeat {
                 round: Round(1),
                 commit: raft.link_at(brief.last.index).unwrap_or_default(),
                 acknowledged: None,
             };
-            (GroupId::new(7), brief.term.next(), heartbeat)
+            (GroupId::new(u64::MAX), brief.term.next(), heartbeat)
         };
         cluster.count("messages of strangers");
         let message = Message {
@@ -128,23 +128,23 @@ impl TargetedFaults {
 impl Fault for TargetedFaults {
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let plan = cluster.plan.adversary.clone();
-        if self.chance.happens(plan.cut) && self.healing.holds(cluster.now).is_none() {
+        if self.chance.is_time_for(plan.cut) && self.healing.holds(cluster.now).is_none() {
             self.cut_off(cluster)?;
         }
-        if self.chance.happens(plan.leader_pause)
+        if self.chance.is_time_for(plan.leader_pause)
             && let Some((_, leader)) = cluster.newest_leadership()
         {
             let timeout = cluster.plan.config.election_timeout;
             let length = self.chance.duration(timeout, 6 * timeout);
             cluster.pause(leader, length);
         }
-        if self.chance.happens(plan.kick)
+        if self.chance.is_time_for(plan.kick)
             && let Some(node) = cluster.any_node(self.chance.number())
         {
             cluster.count("elections kicked");
             cluster.step(node, Event::CampaignRequested)?;
         }
-        if self.chance.happens(plan.strangers) {
+        if self.chance.is_time_for(plan.strangers) {
             self.send_strange(cluster, &cluster.ids())?;
         }
         Ok(())
@@ -224,12 +224,14 @@ fn resume(cluster: &mut Cluster, id: NodeId) -> CheckResult {
             ask_at(cluster, client, id)?;
         }
         let step = Duration::from_micros(20);
-        for (happening, at) in held.into_iter().zip(1_u32..) {
-            if matches!(happening, Happening::Own(..)) {
-                cluster.schedule(Duration::ZERO, happening); // The node's own events stay in order.
+        for ((group, happening), at) in held.into_iter().zip(1_u32..) {
+            // The node's own events stay in order.
+            let is_own = matches!(happening, Happening::Own(..) | Happening::OfServer(..));
+            let after = if is_own { Duration::ZERO } else { step * at };
+            cluster.focused(group, |cluster| cluster.schedule(after, happening));
+            if is_own {
                 continue;
             }
-            cluster.schedule(step * at, happening);
             let client = u64::from(at) % clients.max(1);
             cluster.after(step * at + step / 2, move |cluster| {
                 ask_at(cluster, client, id)
@@ -245,8 +247,8 @@ fn resume(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 /// A client that waits for nothing sends a read to this node.
 fn ask_at(cluster: &mut Cluster, client: u64, node: NodeId) -> CheckResult {
     // The clients of a user's workload choose their reads themselves.
-    if cluster.clients.waiting.contains_key(&client)
-        || cluster.subject.is_some()
+    if cluster.group.clients.waiting.contains_key(&client)
+        || cluster.group.subject.is_some()
         || !cluster.is_up(node)
     {
         return Ok(());

@@ -26,6 +26,7 @@ impl Fault for Slowness {
         let most = match work {
             Work::Sync(id) if is_slow(id) => self.sync,
             Work::Send(message) if is_slow(message.from) || is_slow(message.to) => self.link,
+            Work::Heartbeat(from, to) if is_slow(from) || is_slow(to) => self.link,
             _ => return usual,
         };
         usual + self.chance.duration(most / 2, most)

@@ -72,11 +72,6 @@ impl<Caller: Copy, Answer> Lines<Caller, Answer> {
         reply
     }
 
-    /// The callers that still wait.
-    pub(crate) fn waiting(&self) -> impl Iterator<Item = &Caller> {
-        self.0.iter().map(|(caller, _)| caller)
-    }
-
     /// Returns the callers that were answered, with their answers. The answer is `None` if there will be
     /// none.
     pub(crate) fn heard(&mut self) -> Vec<(Caller, Option<Answer>)> {
@@ -108,6 +103,14 @@ impl Calls {
                 proposer.client = None;
             }
         }
+    }
+
+    pub(crate) fn are_any_open(&self) -> bool {
+        !(self.proposals.0.is_empty()
+            && self.reads.0.is_empty()
+            && self.changes.0.is_empty()
+            && self.transfers.0.is_empty()
+            && self.snapshots.0.is_empty())
     }
 
     pub(crate) fn answers(&mut self) -> Answers {

@@ -9,6 +9,8 @@ use raft_core::id::{LogId, LogIndex};
 /// The damaged parts of a disk.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Damage {
+    /// Whether a host cannot even open the stores of the replica.
+    pub(crate) store: bool,
     pub(crate) hard_state: bool,
     pub(crate) records: BTreeSet<LogIndex>,
     /// The last entries of the snapshots with damaged data.
@@ -63,7 +65,8 @@ impl Damage {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        !self.hard_state
+        !self.store
+            && !self.hard_state
             && self.records.is_empty()
             && self.data.is_empty()
             && self.descriptions.is_empty()

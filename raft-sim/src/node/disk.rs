@@ -4,15 +4,16 @@
 //! database as a [watermark](raft_core::store::Watermark). A database with a smaller count is older than it
 //! should be.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
 
+use bytes::Bytes;
 use raft_core::consensus::{Event, IndexRange, Reader, Sequence, Write};
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::LogBounds;
-use raft_core::{FormerIncarnations, HardState};
+use raft_core::{FormerIncarnations, HardState, Identity};
 
 use super::damage::{Damage, Damaged, Rot};
 use super::machine::Machine;
@@ -23,8 +24,6 @@ use crate::rng::Chance;
 pub(crate) struct Disk {
     durable: Image,
     queue: VecDeque<Write>,
-    /// The number of queued writes in the sync in progress.
-    syncing: usize,
     pub(crate) apart: Apart,
 }
 
@@ -41,13 +40,33 @@ pub(crate) struct Image {
     /// The damaged parts.
     pub(crate) damage: Damage,
     pub(crate) stamp: Stamp,
+    pub(crate) filing: Box<Filing>,
+}
+
+/// The records that say whose data an image has. Like the stamp, they are not compared by the model check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Filing {
+    /// `None` if there is no replica.
+    pub(crate) identity: Option<Identity>,
+    /// The group's record in the catalog of a host.
+    pub(crate) record: Option<Bytes>,
+    /// The stable records that no checker reads, by their names.
+    pub(super) others: BTreeMap<&'static str, Vec<u8>>,
+}
+
+/// Lets only the first calls of the stores take effect, as when the power fails during them.
+#[derive(Clone, Copy, Debug, Default)]
+struct Fuse {
+    /// The number of calls that take effect. Each appended entry counts as one.
+    lasts: u64,
+    calls: u64,
 }
 
 /// The database's record of itself. It is not part of the state that is compared, because the number of
 /// syncs does not change the contents.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stamp {
-    owner: Option<NodeId>,
+    pub(super) owner: Option<NodeId>,
     pub(crate) syncs: u64,
 }
 
@@ -61,6 +80,16 @@ pub(crate) struct Apart {
     pub(crate) replaced_by: Option<Box<Image>>,
     /// A snapshot that cannot be read for another node, until it is stored again.
     pub(crate) spoilt: Option<LogId>,
+    /// The data that a host has just erased.
+    pub(super) erased: Option<Box<Image>>,
+    fuse: Option<Fuse>,
+}
+
+/// The most calls that the catalog jobs of one group make in a commit.
+const CATALOG_CALLS: usize = 4;
+
+impl Hash for Filing {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl Hash for Stamp {
@@ -69,7 +98,7 @@ impl Hash for Stamp {
 
 impl Hash for Disk {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (&self.durable, self.syncing, self.queue.len()).hash(state);
+        (&self.durable, self.queue.len()).hash(state);
         for write in &self.queue {
             // The core knows the number of the write relative to the newest one.
             let Write {
@@ -118,16 +147,9 @@ impl Disk {
         &mut self.durable
     }
 
-    /// Adds a write. Returns whether the disk was idle, so that a sync can begin.
-    pub(crate) fn write(&mut self, write: Write) -> bool {
+    /// Adds a write that is not durable yet.
+    pub(crate) fn write(&mut self, write: Write) {
         self.queue.push_back(write);
-        self.syncing == 0
-    }
-
-    /// Begins a sync of up to `count` queued writes, the oldest first. Returns false if there are none.
-    pub(crate) fn begin_sync(&mut self, count: usize) -> bool {
-        self.syncing = count.min(self.queue.len());
-        self.syncing > 0
     }
 
     /// Whether no write is waiting.
@@ -135,10 +157,56 @@ impl Disk {
         self.queue.is_empty()
     }
 
-    /// Ends the sync, and returns its writes for the caller to store.
-    pub(crate) fn take_synced(&mut self) -> Vec<Write> {
-        let count = std::mem::take(&mut self.syncing);
-        self.queue.drain(..count).collect()
+    /// The stores have made the writes through this one durable.
+    pub(crate) fn confirm(&mut self, through: Sequence) {
+        if self.apart.fuse.is_none() {
+            self.queue.retain(|write| write.sequence > through);
+            self.stamp();
+        }
+    }
+
+    /// The image for one call of a store. `None` if the call takes no effect.
+    pub(super) fn writable(&mut self) -> Option<&mut Image> {
+        if let Some(fuse) = &mut self.apart.fuse {
+            fuse.calls += 1;
+            if fuse.calls > fuse.lasts {
+                return None;
+            }
+        }
+        Some(&mut self.durable)
+    }
+
+    /// Removes the replica, and keeps its record in the catalog.
+    pub(super) fn erase(&mut self) {
+        if let Some(image) = self.writable() {
+            let erased = std::mem::replace(image, Self::new().durable);
+            image.filing.record.clone_from(&erased.filing.record);
+            image.stamp = erased.stamp;
+            self.apart.erased.get_or_insert(Box::new(erased));
+        }
+    }
+
+    /// From now until the crash, only a `random` number of calls take effect, and every sync fails.
+    pub(crate) fn light_fuse(&mut self, random: u64) {
+        let calls_of = |write: &Write| {
+            let parts = [
+                write.hard_state.is_some(),
+                write.truncate_from.is_some(),
+                write.purge_through.is_some(),
+                write.repaired,
+            ];
+            write.append.len() + parts.into_iter().map(usize::from).sum::<usize>()
+        };
+        let calls = match self.queue.iter().map(calls_of).sum() {
+            0 => CATALOG_CALLS,
+            calls => calls + usize::from(self.durable.filing.record.is_some()),
+        };
+        let lasts = random % (calls as u64 + 1);
+        self.apart.fuse.get_or_insert(Fuse { lasts, calls: 0 });
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.apart.fuse.is_some()
     }
 
     /// The writes that are not durable, the oldest first.
@@ -161,48 +229,32 @@ impl Disk {
 
     /// The power fails. Returns the writes that are lost.
     pub(crate) fn lose_unsynced(&mut self) -> Vec<Write> {
-        self.syncing = 0;
         self.queue.drain(..).collect()
     }
 
-    /// The power fails. Some prefix of the unsynced writes may have reached the disk, cut between any two
-    /// records. Term and vote of a write may be there without its entries.
-    pub(crate) fn crash(&mut self, chance: &mut Chance) -> Lost {
-        let mut lost = self.lose_unsynced();
-        let before = lost.len();
-        let mut told = Lost {
-            had_entries: lost.iter().any(|write| !write.append.is_empty()),
-            had_replaced_tail: lost.iter().any(|write| write.truncate_from.is_some()),
-            had_vote: lost
-                .iter()
-                .any(|write| write.hard_state.is_some_and(|state| state.vote.is_some())),
-            ..Lost::default()
-        };
-        lost.truncate(usize::try_from(chance.below(lost.len() as u64 + 1)).unwrap_or(0));
-        if chance.coin()
-            && let Some(hard_state) = lost.iter().rev().find_map(|write| write.hard_state)
-        {
-            self.durable.hard_state = hard_state;
-            self.durable.damage.hard_state = false;
-            told.has_early_hard_state = lost.len() > 1;
-            for write in &mut lost {
-                write.hard_state = None;
-            }
-        }
-        if let Some(torn) = lost.last_mut() {
-            let kept = chance.below(torn.append.len() as u64 + 1);
-            told.is_torn = kept > 0 && kept < torn.append.len() as u64;
-            torn.append.truncate(usize::try_from(kept).unwrap_or(0));
-        }
-        told.kept_writes = lost.len();
-        told.lost_writes = before - lost.len();
-        if told.kept_writes > 0 {
+    /// The process has ended. Returns what has become of its unsynced writes.
+    pub(crate) fn crash(&mut self) -> Lost {
+        let Fuse { lasts, calls } = self.apart.fuse.take().unwrap_or_default();
+        let writes = self.lose_unsynced();
+        let has_kept = lasts.min(calls) > 0;
+        if has_kept {
             self.stamp_unsynced();
         }
-        for write in lost {
-            self.durable.perform(&write);
+        let image = &self.durable;
+        let holds = |entry: Option<&Entry>| entry.is_none_or(|it| image.holds(it.link()));
+        let has_vote = |write: &Write| write.hard_state.is_some_and(|it| it.vote.is_some());
+        let mut from_first_loss = writes.iter().skip_while(|it| holds(it.append.last()));
+        Lost {
+            had_entries: writes.iter().any(|write| !write.append.is_empty()),
+            had_replaced_tail: writes.iter().any(|write| write.truncate_from.is_some()),
+            had_vote: writes.iter().any(has_vote),
+            is_torn: from_first_loss
+                .next()
+                .is_some_and(|it| holds(it.append.first())),
+            has_early_hard_state: from_first_loss.any(|it| it.hard_state == Some(image.hard_state)),
+            has_kept,
+            has_lost: calls > lasts,
         }
-        told
     }
 
     /// Whether anything is damaged, noticed or not.
@@ -358,10 +410,9 @@ impl Disk {
             return Ok(None);
         }
         let mut bytes = 0;
-        let entries = image
-            .entries
-            .iter()
-            .filter(|entry| range.contains(&entry.index()));
+        let before = image.entries.partition_point(|it| it.index() < range.start);
+        let entries = image.entries.iter().skip(before);
+        let entries = entries.take_while(|entry| entry.index() < range.end);
         let fits = entries.take_while(|entry| {
             let fits = bytes == 0 || bytes + entry.record_bytes() <= bytes_max;
             bytes += entry.record_bytes();
@@ -443,6 +494,12 @@ impl Image {
         let listed =
             |(meta, _): &&(SnapshotMeta, Machine)| !self.damage.descriptions.contains(&meta.id());
         self.snapshots.iter().filter(listed)
+    }
+
+    /// The approximate size of the log. Only its first entry is measured, because a host asks after every commit.
+    pub(super) fn log_bytes(&self) -> u64 {
+        let first = self.entries.first().map_or(0, Entry::record_bytes);
+        (first * self.entries.len()) as u64
     }
 
     /// The last purged entry.
@@ -565,8 +622,8 @@ pub(crate) struct Lost {
     pub(crate) had_vote: bool,
     pub(crate) is_torn: bool,
     pub(crate) has_early_hard_state: bool,
-    pub(crate) kept_writes: usize,
-    pub(crate) lost_writes: usize,
+    pub(crate) has_kept: bool,
+    pub(crate) has_lost: bool,
 }
 
 /// The entries that a truncation removes.

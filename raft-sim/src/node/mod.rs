@@ -1,27 +1,30 @@
-//! One simulated node: its disk, clock and state machine, and the parts of the real node that run on them.
+//! The replica of one group on one server: its data, its state machine, and the work of its threads.
 
 pub(crate) mod calls;
 pub(crate) mod clock;
 pub(crate) mod damage;
 pub(crate) mod disk;
+pub(crate) mod host_store;
 pub(crate) mod machine;
 pub(crate) mod own_machine;
 pub(crate) mod partial_snapshot;
 pub(crate) mod start;
 pub(crate) mod stores;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use raft_core::config::Config;
 use raft_core::consensus::Raft;
-use raft_core::id::{ChainLink, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::{Applier, Frozen, Job, LogWriter, NodeSnapshots, Progress, Replica};
+use raft_core::id::{ChainLink, GroupId, Incarnation, LogIndex, NodeId, RecoveryEpoch, Term};
+use raft_core::internal::{
+    self, Applier, Brief, Completion, Fetch, Frozen, Job, LOST_RECORD, NodeSnapshots, Progress,
+    Recovered, Replica, ReplicaKey, SnapshotGate,
+};
 use raft_core::membership::Membership;
-use raft_core::node::{ReadPoint, StartError, StopReason};
-use raft_core::snapshot::SnapshotMeta;
+use raft_core::node::{StartError, StopReason};
 use raft_core::state_machine::StateMachine;
-use raft_core::store::{SnapshotStore, Stores};
+use raft_core::store::{LogReader, SnapshotStore, Stores};
 use raft_core::time::Timestamp;
 use raft_core::transport::Inbox;
 use raft_core::{FormerIncarnations, Identity};
@@ -31,23 +34,34 @@ use self::clock::Clock;
 use self::disk::{Disk, Image};
 use self::machine::Machine;
 use self::own_machine::OwnMachine;
-use self::partial_snapshot::{INBOX_BYTES, Parts};
+use self::partial_snapshot::Parts;
 use self::start::Backup;
 use self::stores::LentDisk;
-use crate::plan::Plan;
 use crate::report::coverage::Situation;
-use crate::rng::Chance;
 
-/// One node: its core while it is running, and its disk, which remains.
-#[derive(Debug)]
+/// The part of one server in one group. A host may have no replica of the group, and then the disk is empty.
 pub(crate) struct SimNode {
     pub(crate) id: NodeId,
+    pub(crate) group: GroupId,
     /// Changes each time its stores are rebuilt.
     pub(crate) incarnation: Incarnation,
     /// The last recovery of the group in which it has taken part. Transports reject the nodes of a different one.
     pub(crate) epoch: RecoveryEpoch,
-    /// The core and its bookkeeping, while the node is running.
+    /// The state of the core after its last step. `None` unless the replica runs.
+    pub(crate) brief: Option<Brief>,
+    /// Whether the core runs, and knows of no repair in progress.
+    pub(crate) is_known_whole: bool,
+    /// The key of the running replica.
+    pub(crate) key: Option<ReplicaKey>,
+    /// The key of its writes, which may be stored after it has stopped.
+    pub(crate) log_key: Option<ReplicaKey>,
+    /// The replica of a scenario, while it runs.
+    #[cfg(test)]
     pub(crate) replica: Option<Replica>,
+    /// Whether its host may delete it: it was discarded, or found corrupt.
+    pub(crate) is_given_up: bool,
+    /// Whether a state machine has run, and was neither deleted nor lost with its disk.
+    pub(crate) has_machine: bool,
     /// The initial membership at each start. It is used only if the stores are empty.
     pub(crate) initial_membership: Option<Membership>,
     /// The backup with which an initial membership begins.
@@ -60,73 +74,74 @@ pub(crate) struct SimNode {
     pub(crate) former_disks: Vec<(Incarnation, Image)>,
     /// The state of its state machine, and its position in the log.
     pub(crate) machine: Machine,
-    /// Writes the log while the node is running.
-    pub(crate) writer: Option<LogWriter>,
+    /// Writes the log of a scenario.
+    #[cfg(test)]
+    pub(crate) writer: Option<internal::LogWriter>,
+    pub(crate) reader: Option<Box<dyn LogReader>>,
     /// Feeds the state machine while the node is running.
     pub(crate) applier: Option<Applier>,
     /// The state machine, if it is the simulator's own.
     pub(crate) own_machine: Option<OwnMachine>,
     /// The disk, as the applier uses it.
     pub(crate) lent: LentDisk,
+    /// The number of starts of the replica.
     pub(crate) process: u64,
-    pub(crate) paused_until: Timestamp,
     /// The callers that wait for an answer.
     pub(crate) calls: Calls,
+    /// A copy of its server's clock.
     pub(crate) clock: Clock,
     /// The time of its last election, in any of its processes.
     pub(crate) elected_at: Option<Timestamp>,
-    /// The time at which the sync in progress began.
-    pub(crate) syncing_since: Option<Timestamp>,
     /// The contents of its disks when old copies took their place, each with its incarnation.
     pub(crate) overwritten: Vec<(Incarnation, Image)>,
     /// The time of a crash while a replaced tail was on its way to the disk.
     pub(crate) tail_lost_at: Option<Timestamp>,
     /// The configuration of the last start.
     pub(crate) config: Config,
-    pub(crate) hardware: Hardware,
-    pub(crate) woken_at: Option<Timestamp>,
+
     /// The jobs of the state machine, in order. Each part has a time of its own.
     pub(crate) jobs: VecDeque<Vec<Job>>,
+    /// The number of the first jobs that the event loop does itself, in the present turn.
+    pub(crate) jobs_in_place: usize,
+    /// The reports of the state machine that the replica has not got yet.
+    pub(crate) unheard_reports: u64,
     /// The time until which the state machine is busy.
     pub(crate) busy_until: Timestamp,
     /// The greatest index that local reads have returned in this process.
     pub(crate) shown: LogIndex,
     /// Whether its state machine keeps its state in a directory.
     pub(crate) has_directory: bool,
-    /// The snapshots of a running node that has a directory. They may be placeholders and checkpoints.
+    /// Stands between a host's transport and the snapshots.
+    pub(crate) gate: Option<Arc<SnapshotGate>>,
+    /// The snapshots of a running replica, except in a scenario. They may be placeholders and checkpoints.
     pub(crate) snapshots: Option<Arc<NodeSnapshots>>,
     /// The view that is to be stored in `snapshots`.
     pub(crate) frozen: Option<Frozen>,
     /// Receives snapshots. Parts of them survive a restart, like the disk.
     pub(crate) inbox: Inbox,
     pub(crate) parts: Parts,
-    /// The addresses that other nodes have given this process when they connected. `None` in runs in which no node moves.
-    pub(crate) callers: Option<BTreeMap<NodeId, String>>,
     /// The sender of the last snapshot.
     pub(crate) sender: Option<NodeId>,
 }
 
 impl SimNode {
-    /// A new node. Only a founder has an initial membership.
-    pub(crate) fn new(id: NodeId, plan: &Plan, initial_membership: Option<Membership>) -> Self {
-        let mut chance = Chance::new(plan.seed, 1_000 + id.get());
-        let drift = i64::try_from(chance.below(2 * plan.drift + 1)).unwrap_or(0)
-            - i64::try_from(plan.drift).unwrap_or(0);
-        let clock = Clock::new(chance.below(1 << 40), drift);
-        Self {
-            initial_membership,
-            ..Self::empty(id, plan.config_of(id, 0), clock)
-        }
-    }
-
     /// A node that is down, with a new disk and no initial membership.
     pub(crate) fn empty(id: NodeId, config: Config, clock: Clock) -> Self {
-        let parts = Parts::default();
+        let lent = LentDisk::default();
+        let parts = lent.parts.clone();
         Self {
             id,
+            group: GroupId::default(),
             incarnation: Incarnation::new(id.get()),
             epoch: RecoveryEpoch::default(),
+            brief: None,
+            is_known_whole: false,
+            key: None,
+            log_key: None,
+            #[cfg(test)]
             replica: None,
+            is_given_up: false,
+            has_machine: false,
             initial_membership: None,
             initial_state: None,
             disk: Disk::new(),
@@ -134,21 +149,25 @@ impl SimNode {
             command_version: 0,
             former_disks: Vec::new(),
             machine: Machine::default(),
+            #[cfg(test)]
             writer: None,
+            reader: None,
             applier: None,
             own_machine: None,
-            lent: LentDisk::default(),
+            lent,
             process: 0,
-            paused_until: Timestamp::ZERO,
+
             calls: Calls::default(),
             elected_at: None,
-            syncing_since: None,
+
             overwritten: Vec::new(),
             tail_lost_at: None,
             config,
             clock,
-            hardware: Hardware::default(),
-            woken_at: None,
+
+            jobs_in_place: 0,
+            unheard_reports: 0,
+            gate: None,
             jobs: VecDeque::new(),
             busy_until: Timestamp::ZERO,
             shown: LogIndex::ZERO,
@@ -158,71 +177,100 @@ impl SimNode {
             inbox: parts.inbox(),
             parts,
             sender: None,
-            callers: None,
         }
     }
 
-    /// Starts a process on the disk, with an empty `machine`. Returns the snapshot that the machine has restored,
-    /// and the rare situations of this start.
-    pub(crate) fn start(
+    /// Reads the disk as a lone node does, with an empty `machine`. Also returns the rare situations of this start.
+    pub(crate) fn recover(
         &mut self,
         machine: Box<dyn StateMachine>,
-        seed: u64,
-        now: Timestamp,
-    ) -> Result<(Option<LogId>, Vec<Situation>), StartError> {
-        let identity = self.identity();
-        self.lent.parts = self.parts.clone();
-        let (started, situations) = self.lent.start(
-            self.initial_state.clone(),
-            &mut self.disk,
-            (identity, self.initial_membership.clone()),
-            &self.config,
-            machine,
-        )?;
+    ) -> Result<(Recovered, Vec<Situation>), StartError> {
+        let spec = (self.identity(), self.initial_membership.clone());
+        let backup = self.initial_state.clone();
+        self.lent
+            .start(backup, &mut self.disk, spec, &self.config, machine)
+    }
+
+    /// The replica begins to run.
+    pub(crate) fn begin(
+        &mut self,
+        replica: &Replica,
+        applier: Applier,
+        reader: Box<dyn LogReader>,
+    ) {
         self.process += 1;
         self.jobs.clear();
-        self.busy_until = now;
+        self.jobs_in_place = 0;
+        self.unheard_reports = 0;
+        self.busy_until = Timestamp::ZERO;
         self.shown = LogIndex::ZERO;
-        let restored = started.newest_snapshot.as_ref().map(SnapshotMeta::id);
         self.calls = Calls::default();
-        self.woken_at = None;
-        let setup = started.setup(&self.config, seed);
-        let (index, time) = (started.applied, started.applier.position.time);
-        self.replica = Some(Replica::new(
-            started.identity,
-            setup,
-            started.recovery,
-            ReadPoint { index, time },
-            started.newest_snapshot,
-            self.local(now),
-        ));
-        self.applier = Some(started.applier);
-        self.writer = Some(LogWriter::new(started.log, started.stable));
-        if self.has_directory {
-            self.inbox = Inbox::new(INBOX_BYTES, Arc::clone(&started.snapshots) as _).0;
-            self.snapshots = Some(started.snapshots);
-        }
-        Ok((restored, situations))
+        self.is_given_up = false;
+        self.has_machine = true;
+        self.applier = Some(applier);
+        self.reader = Some(reader);
+        self.look_at_core(replica.raft());
+        self.look_at_machine();
     }
 
-    /// Ends the process, and returns its replica. The caller decides what becomes of the unsynced writes.
-    pub(crate) fn stop(&mut self) -> Option<Replica> {
+    /// Records the state of the core, and returns it.
+    pub(crate) fn look_at_core(&mut self, raft: &Raft) -> Brief {
+        self.is_known_whole = !raft.is_repairing();
+        *self.brief.insert(raft.status_brief())
+    }
+
+    /// The replica no longer runs. The caller decides what becomes of the unsynced writes.
+    pub(crate) fn stop(&mut self) {
+        self.brief = None;
+        self.is_known_whole = false;
+        self.key = None;
         self.applier = None;
-        self.writer = None;
+        self.reader = None;
         self.snapshots = None;
+        self.gate = None;
         self.frozen = None;
-        self.replica.take()
     }
 
-    /// The core. `None` while the node is down.
+    pub(crate) fn runs(&self) -> bool {
+        self.brief.is_some()
+    }
+
+    /// Whether the disk has a replica.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.disk.durable().filing.identity.is_some()
+    }
+
+    /// Whether corruption has taken the replica's record in the catalog.
+    pub(crate) fn has_lost_record(&self) -> bool {
+        self.disk.durable().filing.record.as_deref() == Some(LOST_RECORD)
+    }
+
+    /// Ends a loan of the disk, during which a host may have erased or created the replica.
+    pub(crate) fn take_disk_back(&mut self) {
+        self.lent.exchange(&mut self.disk);
+        if let Some(erased) = self.disk.apart.erased.take() {
+            self.end_incarnation(*erased);
+            self.forget_parts();
+        }
+        let image = self.disk.durable_mut();
+        image.stamp.owner = Some(self.id);
+        if let Some(identity) = image.filing.identity {
+            self.incarnation = identity.incarnation;
+            self.epoch = identity.epoch;
+        }
+    }
+
+    /// The core of a scenario. `None` while the node is down.
+    #[cfg(test)]
     pub(crate) fn raft(&self) -> Option<&Raft> {
         self.replica.as_ref().map(Replica::raft)
     }
 
-    /// Whether the state machine still has to restore a snapshot.
-    pub(crate) fn is_installing_snapshot(&self) -> bool {
-        let replica = self.replica.as_ref();
-        replica.is_some_and(Replica::is_installing_snapshot)
+    /// Runs the node's own reader. `None` if the node is down.
+    pub(crate) fn fetch(&mut self, fetch: Fetch) -> Option<Completion> {
+        let reader = self.reader.as_deref_mut()?;
+        self.lent
+            .during(&mut self.disk, || internal::fetch(reader, fetch))
     }
 
     /// Runs the node's own applier. `None` if the node is down.
@@ -239,7 +287,8 @@ impl SimNode {
 
     /// Runs an offline tool on the stores.
     pub(crate) fn on_stores<T>(&mut self, tool: impl FnOnce(&mut Stores) -> T) -> T {
-        let mut stores = self.lent.stores(self.identity());
+        self.disk.durable_mut().filing.identity = Some(self.identity());
+        let mut stores = self.lent.stores();
         self.lent.during(&mut self.disk, || tool(&mut stores))
     }
 
@@ -256,14 +305,16 @@ impl SimNode {
     }
 
     /// Whether a snapshot is in progress, and does not wait for the end of a restore.
-    pub(crate) fn is_taking_snapshot(&self) -> bool {
-        let replica = self.replica.as_ref();
-        replica.is_some_and(Replica::is_taking_snapshot) && !self.holds_snapshots_up()
+    pub(crate) fn is_taking_snapshot(&self, replica: &Replica) -> bool {
+        replica.is_taking_snapshot() && !self.holds_snapshots_up()
     }
 
     /// Tells the receiving end of snapshots the term and the commit index of the core.
     pub(crate) fn update_inbox(&self) {
-        if let Some((term, committed)) = self.raft().map(Raft::term_and_commit) {
+        if let Some(Brief {
+            term, committed, ..
+        }) = self.brief
+        {
             self.inbox.set_term_and_commit(term, committed);
         }
     }
@@ -302,6 +353,7 @@ impl SimNode {
     /// The identity in its stores.
     pub(crate) fn identity(&self) -> Identity {
         Identity {
+            group: self.group,
             epoch: self.epoch,
             ..start::identity(self.id, self.incarnation)
         }
@@ -309,8 +361,7 @@ impl SimNode {
 
     /// Whether the stores were rebuilt and, as far as the node knows, its data is not complete yet.
     pub(crate) fn is_repairing(&self) -> bool {
-        let knows = self.raft().is_none_or(Raft::is_repairing);
-        self.disk.is_repairing() && knows
+        self.disk.is_repairing() && !self.is_known_whole
     }
 
     /// The disk of each incarnation: the present disk, and the former ones as they were when they were damaged
@@ -337,18 +388,25 @@ impl SimNode {
     /// their snapshots belong to no node.
     pub(crate) fn rebuild(&mut self, reason: &str, is_readable: bool, keeps: bool) {
         let image = self.disk.durable();
-        let identity = Some(start::identity(self.id, self.incarnation)).filter(|_| is_readable);
+        let identity = Some(self.identity()).filter(|_| is_readable);
         let before = image.former.clone().filter(|_| is_readable);
         let former = FormerIncarnations::new(identity, before, reason);
+        let record = image.filing.record.clone();
         self.renew(image.rebuilt(former, is_readable && keeps));
+        self.disk.durable_mut().filing.record = record;
+        self.disk.durable_mut().filing.identity = Some(self.identity());
     }
 
     /// The next incarnation begins on this disk.
     fn renew(&mut self, disk: Disk) {
         let lost = std::mem::replace(&mut self.disk, disk);
-        let former = self.incarnation;
-        self.former_disks.push((former, lost.durable().clone()));
-        self.incarnation = Incarnation::new(former.get() + LIVES_APART);
+        self.end_incarnation(lost.durable().clone());
+    }
+
+    fn end_incarnation(&mut self, last: Image) {
+        self.former_disks.push((self.incarnation, last));
+        self.incarnation = Incarnation::new(self.incarnation.get().wrapping_add(LIVES_APART));
+        self.is_given_up = false;
     }
 
     /// Empties the disk, so that nothing on it shows that there was data.
@@ -357,7 +415,13 @@ impl SimNode {
         if !keeps_initial_membership {
             self.initial_membership = None;
         }
+        self.has_machine = false;
+        self.forget_parts();
+    }
+
+    fn forget_parts(&mut self) {
         self.parts = Parts::default();
+        self.lent.parts = self.parts.clone();
         self.inbox = self.parts.inbox();
     }
 
@@ -366,6 +430,7 @@ impl SimNode {
     pub(crate) fn is_impaired(&self) -> bool {
         let lacks = |(_, had): &(_, Image)| self.machine.applied() < had.last();
         self.condition != Condition::Sound
+            || self.is_given_up
             || self.disk.is_damaged()
             || self.is_repairing()
             || self.overwritten.iter().any(lacks)
@@ -383,19 +448,6 @@ pub(crate) enum Condition {
     },
     /// It never runs again, because its disk is lost or was found corrupt.
     Lost,
-}
-
-/// The hardware of a node, except for the contents of its disk.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Hardware {
-    /// The disk is full until this time.
-    pub(crate) full_until: Timestamp,
-    /// Every sync is slow until this time.
-    pub(crate) slow_until: Timestamp,
-    /// A sync that begins before this time ends at this time, and writes wait for it.
-    pub(crate) gathers_until: Timestamp,
-    /// A later sync that begins before this time ends at this time.
-    pub(crate) stands_until: Timestamp,
 }
 
 /// The difference between the numbers of two incarnations of a node.

@@ -18,10 +18,12 @@ use crate::report::coverage::Situation;
 /// The description and the bytes of a backup.
 pub(crate) type Backup = (BackupMeta, Bytes);
 
-/// The identity of a node in its present incarnation. There is one cluster with one group.
+pub(crate) const CLUSTER: ClusterId = ClusterId::new(0);
+
+/// The identity of a node of the first group.
 pub(crate) fn identity(node: NodeId, incarnation: Incarnation) -> Identity {
     Identity {
-        cluster: ClusterId::new(0),
+        cluster: CLUSTER,
         group: GroupId::default(),
         node,
         incarnation,
@@ -47,7 +49,9 @@ impl LentDisk {
             initial_membership,
             epoch: identity.epoch,
         };
-        let stores = self.stores(identity);
+        // The start would draw an incarnation that no seed determines.
+        disk.durable_mut().filing.identity = Some(identity);
+        let stores = self.stores();
         let (newest, purged) = (disk.newest_stored(), disk.durable().purged());
         let found = self.during(disk, || {
             internal::recover_with_state(&who, config, stores, machine, backup)

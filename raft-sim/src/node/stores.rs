@@ -37,20 +37,22 @@ const PLACE: &str = "the simulated disk";
 impl LentDisk {
     /// Lends `disk` while `work` runs.
     pub(crate) fn during<T>(&self, disk: &mut Disk, work: impl FnOnce() -> T) -> T {
-        std::mem::swap(disk, &mut *self.disk());
+        self.exchange(disk);
         let done = work();
-        std::mem::swap(disk, &mut *self.disk());
+        self.exchange(disk);
         done
     }
 
-    /// The stores of a disk that belongs to this node.
-    pub(crate) fn stores(&self, identity: Identity) -> Stores {
+    /// Lends `disk`, or takes it back.
+    pub(crate) fn exchange(&self, disk: &mut Disk) {
+        std::mem::swap(disk, &mut *self.disk());
+    }
+
+    /// The stores on the disk.
+    pub(crate) fn stores(&self) -> Stores {
         Stores {
             log: Box::new(self.clone()),
-            stable: Box::new(Records {
-                disk: self.clone(),
-                identity,
-            }),
+            stable: Box::new(self.clone()),
             snapshots: Arc::new(self.clone()),
         }
     }
@@ -60,8 +62,13 @@ impl LentDisk {
     }
 }
 
-fn damaged(Damaged(what): Damaged) -> StoreError {
+/// The error for a part of the disk that is corrupt.
+pub(crate) fn corruption(what: &str) -> StoreError {
     StoreError::damaged(PLACE, what, &"it is not what was written")
+}
+
+fn damaged(Damaged(what): Damaged) -> StoreError {
+    corruption(&what)
 }
 
 impl SnapshotStore for LentDisk {
@@ -110,22 +117,40 @@ impl LogStore for LentDisk {
     }
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        self.disk().durable_mut().append(entries);
+        let mut disk = self.disk();
+        for entry in entries.chunks(1) {
+            if let Some(image) = disk.writable() {
+                image.append(entry);
+            }
+        }
         Ok(())
     }
 
     fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
-        self.disk().durable_mut().truncate(from);
+        if let Some(image) = self.disk().writable() {
+            image.truncate(from);
+        }
         Ok(())
     }
 
     fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
-        self.disk().durable_mut().purge(through);
+        if let Some(image) = self.disk().writable() {
+            image.purge(through);
+        }
         Ok(())
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
+        if self.disk().is_failing() {
+            return Err(StoreError::io(PLACE, "fsync")(io::Error::other(
+                "a simulated failure",
+            )));
+        }
         Ok(()) // Everything is durable already.
+    }
+
+    fn stage(&mut self) -> Result<(), StoreError> {
+        Ok(())
     }
 
     fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
@@ -133,16 +158,9 @@ impl LogStore for LentDisk {
     }
 }
 
-/// Term and vote, and the node's other records.
-#[derive(Debug)]
-struct Records {
-    disk: LentDisk,
-    identity: Identity,
-}
-
-impl StableStore for Records {
+impl StableStore for LentDisk {
     fn get(&self, key: StableKey) -> Result<Option<Vec<u8>>, StoreError> {
-        let disk = self.disk.disk();
+        let disk = self.disk();
         let image = disk.durable();
         match key {
             StableKey::HardState if image.damage.hard_state => {
@@ -150,18 +168,25 @@ impl StableStore for Records {
             }
             StableKey::HardState if image.hard_state == HardState::default() => Ok(None),
             StableKey::HardState => image.hard_state.to_record().map(Some),
-            StableKey::Identity => self.identity.to_record().map(Some),
+            StableKey::Identity => image.filing.identity.map(|it| it.to_record()).transpose(),
             StableKey::FormerIncarnations => {
                 let former = image.former.as_ref();
                 former.map(StableRecord::to_record).transpose()
             }
-            _ => Ok(None), // Records of other programs, or of a protective stop.
+            _ => Ok(image.filing.others.get(key.name()).cloned()),
         }
     }
 
     fn set(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
-        let mut disk = self.disk.disk();
-        let image = disk.durable_mut();
+        self.set_with_log(key, value)?;
+        self.sync()
+    }
+
+    fn set_with_log(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
+        let mut disk = self.disk();
+        let Some(image) = disk.writable() else {
+            return Ok(());
+        };
         match key {
             StableKey::HardState => {
                 image.hard_state = HardState::from_record(value)?;
@@ -170,13 +195,8 @@ impl StableStore for Records {
             StableKey::FormerIncarnations => {
                 image.former = Some(FormerIncarnations::from_record(value)?);
             }
-            StableKey::Identity => self.identity = Identity::from_record(value)?,
-            _ => {
-                return Err(StoreError::Misuse {
-                    place: PLACE.to_owned(),
-                    detail: format!("the simulator does not store {}", key.name()),
-                });
-            }
+            StableKey::Identity => image.filing.identity = Some(Identity::from_record(value)?),
+            _ => drop(image.filing.others.insert(key.name(), value.to_vec())),
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Disaster recovery: a group that has lost its quorum is recovered from its survivors by the real
 //! [`raft_core::recover`], or a new group is bootstrapped from a backup.
 
+use raft_core::host::StoredGroup;
 use raft_core::id::{ChainLink, NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 use raft_core::node::BackupMeta;
@@ -10,7 +11,7 @@ use raft_core::store::Stores;
 use crate::check::{Broken, CheckResult};
 use crate::node::Condition;
 use crate::rng::Chance;
-use crate::world::{Cluster, Happening};
+use crate::world::{Cluster, FIRST_GROUP, Happening};
 
 /// All nodes crash, and all but a minority lose their disks. The operator forces a new membership on the survivor
 /// with the greatest log. Returns the entry with that membership, or `None` if no minority is fit to survive.
@@ -19,10 +20,11 @@ pub(crate) fn lose_quorum(
     chance: &mut Chance,
 ) -> Result<Option<ChainLink>, Broken> {
     let mut sound = cluster.ids();
-    sound.retain(|id| !cluster.is_impaired(*id));
+    sound.retain(|id| !cluster.is_impaired(*id) && !stays_lost(cluster, *id));
     for id in cluster.ids() {
         cluster.crash(id);
     }
+    sound.retain(|id| cluster.group.is_stored_on(*id));
     let mut forced = None;
     if let Some(plan) = plan_recovery(cluster, chance, &sound)? {
         cluster.fence()?;
@@ -53,7 +55,7 @@ fn plan_recovery(
             found
                 .membership
                 .founding()
-                .is_some_and(|founding| cluster.checks.is_founded_as(founding))
+                .is_some_and(|founding| cluster.group.checks.is_founded_as(founding))
         };
         survivors.extend(found.filter(is_of_group).map(|found| (found.last.id, id)));
     }
@@ -61,7 +63,8 @@ fn plan_recovery(
     survivors.dedup();
     let mut kept: Vec<NodeId> = survivors.into_iter().map(|(_, id)| id).collect();
     let mut others = cluster.ids();
-    others.retain(|id| !kept.contains(id));
+    let may_join = |id| !cluster.is_lone(id) || cluster.group.id == FIRST_GROUP;
+    others.retain(|id| !kept.contains(id) && may_join(*id) && !stays_lost(cluster, *id));
     let mut new_disks: Vec<NodeId> = (0..chance.below(3))
         .filter_map(|_| chance.pick(&others).copied())
         .collect();
@@ -72,8 +75,12 @@ fn plan_recovery(
         let mut plan = plan.with_new_disks(new_disks.clone());
         if !plan.kept_can_decide {
             // The real plan draws its epoch from the system's entropy, far above the terms in use.
-            let terms = cluster.nodes.values().map(|node| node.latest_term().get());
-            let used = terms.fold(cluster.checks.newest_term().get(), u64::max);
+            let terms = cluster
+                .group
+                .nodes
+                .values()
+                .map(|node| node.latest_term().get());
+            let used = terms.fold(cluster.group.checks.newest_term().get(), u64::max);
             plan.epoch = RecoveryEpoch::new(used + chance.between(1, 1_000));
             return Ok(Some(plan));
         }
@@ -103,29 +110,36 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
             replace_disk(cluster, id);
         }
     }
-    for node in cluster.nodes.values_mut() {
+    for node in cluster.group.nodes.values_mut() {
         node.epoch = plan.epoch;
+        if let Some(record) = &mut node.disk.durable_mut().filing.record
+            && let Ok(Some(recovered)) =
+                StoredGroup::record_in_epoch(node.group, record, plan.epoch)
+        {
+            *record = recovered;
+        }
         node.disk.apart.copy = None; // A copy of the former epoch could not connect.
     }
     let disk = &cluster
+        .group
         .nodes
         .get(&best)
         .expect("the plan was made on it")
         .disk;
-    let kept = cluster.checks.rewind_to(disk.durable());
-    cluster.clients.forget_after(kept);
+    let kept = cluster.group.checks.rewind_to(disk.durable());
+    cluster.group.clients.forget_after(kept);
     let forced = disk.durable().bounds().last;
     let entries = disk.read(forced.id.index..forced.id.index.next(), usize::MAX);
     let entries = entries.ok().flatten().unwrap_or_default();
-    cluster.checks.appended(&entries)?;
-    cluster.appended.note(&entries);
+    cluster.group.checks.appended(&entries)?;
+    cluster.group.appended.note(&entries);
     Ok(forced)
 }
 
 /// All disks are lost. The first nodes bootstrap a new group, with the state that any node had as their backup.
 pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
     let ids = cluster.ids();
-    let source = chance.pick(&ids).and_then(|id| cluster.nodes.get(id));
+    let source = chance.pick(&ids).and_then(|id| cluster.group.nodes.get(id));
     let Some(mut backup) = source.map(|node| node.machine.clone()) else {
         return Ok(());
     };
@@ -140,7 +154,7 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
     }
     cluster.fence()?;
     cluster.forget_group();
-    cluster.clients.forget_after(backup.applied());
+    cluster.group.clients.forget_after(backup.applied());
     cluster.count("new groups from a backup");
     cluster.mark(None, format_args!("a new group begins with {snapshot}"));
     let membership = of_voters(cluster, (1..=cluster.plan.nodes).map(NodeId::new));
@@ -148,20 +162,36 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
         cluster: None,
         snapshot,
     };
-    for (id, node) in &mut cluster.nodes {
+    for (id, node) in &mut cluster.group.nodes {
         node.initial_membership = membership.contains(*id).then(|| membership.clone());
         node.initial_state = Some((meta.clone(), bytes.clone()));
     }
     let first = NodeId::new(1);
     cluster.start(first)?;
-    if let Some(node) = cluster.nodes.get(&first) {
-        cluster.checks.begin_with(first, &node.machine, &backup)?;
+    if let Some(node) = cluster.group.nodes.get(&first) {
+        cluster
+            .group
+            .checks
+            .begin_with(first, &node.machine, &backup)?;
     }
     start_all(cluster)
 }
 
+/// A lost server gets a new disk after a disaster, unless other groups may be replacing it.
+fn stays_lost(cluster: &Cluster, id: NodeId) -> bool {
+    let mut nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
+    cluster.hosting.has_hosts() && (cluster.is_lost(id) || nodes.any(|it| it.disk.is_replaced()))
+}
+
+/// The server loses everything of the group.
 fn replace_disk(cluster: &mut Cluster, id: NodeId) {
-    if let Some(node) = cluster.nodes.get_mut(&id) {
+    if stays_lost(cluster, id) {
+        return super::lose(cluster, id);
+    }
+    if let Some(server) = cluster.servers.get_mut(&id) {
+        server.is_lost = false;
+    }
+    if let Some(node) = cluster.group.nodes.get_mut(&id) {
         // The configuration stays as it was, with the initial membership.
         node.forget_everything(true);
         node.overwritten.clear();
@@ -186,6 +216,7 @@ fn on_stores<T>(
     tool: impl FnOnce(&mut Stores) -> Result<T, RecoverError>,
 ) -> Result<T, Broken> {
     let node = cluster
+        .group
         .nodes
         .get_mut(&id)
         .expect("the id is that of a node");

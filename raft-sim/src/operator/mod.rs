@@ -3,10 +3,12 @@
 //! from disasters.
 
 pub(crate) mod disaster;
+pub(crate) mod groups;
 pub(crate) mod moving;
 mod repair;
 pub(crate) mod restoring;
 pub(crate) mod settings;
+pub(crate) mod tidying;
 mod tolerance;
 pub(crate) mod upgrades;
 mod wiped;
@@ -21,7 +23,7 @@ use raft_core::id::NodeId;
 use raft_core::membership::Membership;
 
 use crate::check::{Broken, CheckResult};
-use crate::node::{Condition, SimNode};
+use crate::node::Condition;
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
@@ -56,6 +58,9 @@ pub(crate) struct Operator {
 
 /// The interval at which the operator checks the group.
 const LOOKS: Duration = Duration::from_millis(200);
+
+/// A host repairs no replica more often while it runs.
+const REPAIRS_MAX: usize = 3;
 
 /// The largest number of new nodes in a run.
 const RESERVE: u64 = 4;
@@ -99,14 +104,15 @@ impl Operator {
     fn look_after(self: Rc<Self>, cluster: &mut Cluster, after: Duration) {
         cluster.after(after, move |cluster| {
             Rc::clone(&self).look_after(cluster, LOOKS);
-            self.operate(cluster)
+            self.replace_next(cluster);
+            cluster.each_group(|cluster| self.operate(cluster))
         });
     }
 
     /// Checks the group, and repairs it if necessary.
     fn operate(&self, cluster: &mut Cluster) -> CheckResult {
-        self.replace_next(cluster);
-        let Some((leader, membership)) = cluster.led_membership() else {
+        let led = cluster.led_membership();
+        let Some((leader, membership)) = led.filter(|_| !cluster.group.is_doomed()) else {
             return Ok(());
         };
         let astray = cannot_be_found(cluster, leader, &membership);
@@ -150,11 +156,7 @@ impl Operator {
         }
         let successor = self.reserve.borrow_mut().pop()?;
         self.successors.borrow_mut().insert(lost, successor);
-        let mut node = SimNode::new(successor, &cluster.plan, None);
-        let epochs = cluster.nodes.values().map(|other| other.epoch);
-        node.epoch = epochs.max().unwrap_or_default();
-        cluster.nodes.insert(successor, node);
-        cluster.schedule(Duration::ZERO, Happening::Restart(successor));
+        cluster.add_server(successor);
         Some(successor)
     }
 
@@ -175,6 +177,7 @@ impl Operator {
     pub(crate) fn has_spare_name(&self, cluster: &Cluster) -> bool {
         let successors = self.successors.borrow();
         let lost = cluster
+            .group
             .nodes
             .keys()
             .filter(|id| cluster.is_to_be_replaced(**id));
@@ -199,51 +202,56 @@ impl Fault for Operator {
         id: NodeId,
         failure: Failure<'_>,
     ) -> Result<bool, Broken> {
-        match failure {
-            Failure::CorruptAtStart(damaged) => self.on_damage_at_start(cluster, id, damaged)?,
-            // If the corruption is still there when the node is started again, the node does not start.
-            Failure::CorruptWhileRunning(damaged) => {
-                cluster.mark(id, format_args!("{} is corrupt", damaged.0));
-                cluster.meet(Situation::DamageFoundWhileRunning);
-                self.stop_and_reopen(cluster, id, "reads corrupt data, and stops")?;
-            }
-            _ => return Ok(false),
-        }
+        let Failure::CorruptAtStart(damaged) = failure else {
+            return Ok(false);
+        };
+        self.on_damage_at_start(cluster, id, damaged)?;
         Ok(true)
     }
 
     /// After the last fault, restarts the nodes with damage so that they notice it. Then the operator
     /// continues until every lost node is replaced.
     fn end(&self, cluster: &mut Cluster) -> CheckResult {
-        let damaged = cluster
-            .nodes
-            .iter()
-            .filter(|(_, node)| node.disk.is_damaged());
-        for id in damaged.map(|(id, _)| *id).collect::<Vec<_>>() {
-            cluster.stop(id, "is restarted to verify its disk")?;
-            cluster.schedule(Duration::ZERO, Happening::Restart(id));
+        for id in cluster.ids() {
+            if !cluster.groups_where(|it| needs_restart(it, id)).is_empty() {
+                cluster.stop(id, "is restarted to verify its disk")?;
+                cluster.schedule(Duration::ZERO, Happening::Restart(id));
+            }
         }
         Ok(())
     }
 }
 
-/// Marks a node that never runs again, because it must not act without the data that it has lost.
-pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
-    if let Some(node) = cluster
+/// Whether a replica has corruption that its host has not found, or cannot repair while it runs.
+fn needs_restart(cluster: &Cluster, id: NodeId) -> bool {
+    cluster
+        .group
         .nodes
-        .get_mut(&id)
-        .filter(|node| node.condition != Condition::Lost)
-    {
-        node.condition = Condition::Lost;
-        cluster.mark(id, "is lost permanently");
-    }
+        .get(&id)
+        .is_some_and(|node| match node.is_given_up {
+            // A lone leader creates no replica.
+            true => cluster.has_lone_nodes() || node.former_disks.len() >= REPAIRS_MAX,
+            false => node.disk.is_damaged(),
+        })
 }
 
-/// A running member that has moved, and knows only nodes that have left the group since. No node could
+/// Marks a server that never runs again, because it must not act without the data that it has lost.
+pub(crate) fn lose(cluster: &mut Cluster, id: NodeId) {
+    if let Some(server) = cluster.servers.get_mut(&id) {
+        server.is_lost = true;
+    }
+    for node in cluster.nodes_on(id) {
+        node.condition = Condition::Lost;
+    }
+    cluster.mark(id, "is lost permanently");
+}
+
+/// A running lone node that has moved, and knows only nodes that have left the group since. No node could
 /// tell the leader where it is.
 fn cannot_be_found(cluster: &Cluster, leader: NodeId, membership: &Membership) -> Option<NodeId> {
     let mut members = membership.members().keys().copied();
-    let is_astray = |id: &NodeId| cluster.raft(*id).is_some() && !cluster.finds(leader, *id);
+    let is_astray =
+        |id: &NodeId| cluster.is_lone(*id) && !cluster.is_down(*id) && !cluster.finds(leader, *id);
     members.find(|id| !cluster.faults_go_on() && *id != leader && is_astray(id))
 }
 

@@ -1,7 +1,10 @@
 //! Members that move to other addresses, some of them while others are down.
 
+use std::rc::Rc;
+
 use raft_core::consensus::Raft;
 use raft_core::id::NodeId;
+use raft_core::transport::Inbound;
 
 use crate::check::CheckResult;
 use crate::report::coverage::Situation;
@@ -24,30 +27,49 @@ impl Moves {
 }
 
 impl Fault for Moves {
-    /// A node has started, perhaps at a new address.
+    fn begin(self: Rc<Self>, cluster: &mut Cluster) {
+        cluster.servers_move = true;
+    }
+
+    /// A lone node has started, perhaps at a new address. A host has its address before it reads any membership, so it is
+    /// moved when it stops (`faults::servers`).
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         let Occasion::Started(id) = occasion else {
             return Ok(());
         };
+        if !cluster.is_lone(id) {
+            return Ok(());
+        }
         let may_move = cluster.faults_go_on() && knows_all(cluster, id);
         if may_move && self.chance.happens(MOVES) {
             cluster.meet(Situation::MemberMoved);
-            let mut others = cluster.nodes.iter().filter(|(other, _)| **other != id);
-            let is_away = others.any(|(_, node)| node.raft().is_none());
+            let mut others = cluster
+                .group
+                .nodes
+                .iter()
+                .filter(|(other, _)| **other != id);
+            let is_away = others.any(|(_, node)| !node.runs());
             cluster.meet_if(is_away, Situation::MovedWhileAnotherIsAway);
             let address = format!("node-{id}.{}", cluster.now);
             cluster.mark(id, format_args!("is reached at {address}"));
-            cluster.moved.insert(id, address);
+            cluster.move_to(id, address);
         }
         return_to_known_place(cluster, id);
-        cluster.track_addresses(id)
+        let address = cluster.address(id);
+        cluster.receive(id, Inbound::AddressStated { node: id, address })
     }
 }
 
 /// A node without data knows no member that it could tell its address. So its operator starts it at an
 /// address that the others know.
 fn return_to_known_place(cluster: &mut Cluster, id: NodeId) {
-    let rafts = || cluster.nodes.values().filter_map(|node| node.raft());
+    let rafts = || {
+        cluster
+            .group
+            .nodes
+            .keys()
+            .filter_map(|id| cluster.raft(*id))
+    };
     let own = cluster.raft(id);
     if own.is_none_or(|raft| !raft.membership().members().is_empty()) {
         return;
@@ -56,7 +78,7 @@ fn return_to_known_place(cluster: &mut Cluster, id: NodeId) {
     let membership = newest.map(Raft::membership);
     let member = membership.as_ref().and_then(|all| all.members().get(&id));
     if let Some(address) = member.map(|member| member.address.clone()) {
-        cluster.moved.insert(id, address);
+        cluster.move_to(id, address);
     }
 }
 

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use raft_core::id::NodeId;
 
+use super::tidying::give_up;
 use super::{Operator, lose};
 use crate::check::CheckResult;
 use crate::node::damage::Damaged;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
-use crate::world::{Cluster, Happening};
+use crate::world::{Cluster, FIRST_GROUP, Happening};
 
 impl Operator {
     /// A node loses its whole disk.
@@ -31,9 +32,17 @@ impl Operator {
     ) -> CheckResult {
         cluster.meet(Situation::DamageFoundAtStart);
         cluster.mark(id, format_args!("{} is corrupt", damaged.0));
-        if !self.lets_rebuild(cluster) {
-            lose(cluster, id);
-            return Ok(());
+        if cluster.is_lone(id) {
+            if !self.lets_rebuild(cluster) {
+                lose(cluster, id);
+                return Ok(());
+            }
+        } else if cluster.has_lone_nodes() || (self.rebuilds && cluster.faults_go_on()) {
+            // Some stores find the corruption when they are opened, and rebuild the replica before the host starts.
+            cluster.crash(id);
+        } else {
+            give_up(cluster, id);
+            return Ok(()); // The host repairs it, with the help of its leader.
         }
         self.rebuild(cluster, id, &damaged.0);
         cluster.start(id)
@@ -51,8 +60,13 @@ impl Operator {
                 false => lose(cluster, id),
             };
         }
-        if let Some(node) = cluster.nodes.get_mut(&id) {
-            node.rebuild("the disk is lost", false, false);
+        // The new disk of a host does not know which groups the old one had.
+        let is_lone = cluster.is_lone(id);
+        for node in cluster.nodes_on(id) {
+            match is_lone && node.group == FIRST_GROUP {
+                true => node.rebuild("the disk is lost", false, false),
+                false => node.forget_everything(false),
+            }
         }
         cluster.mark(id, "gets another disk");
         let after = self.new_disk_takes();
@@ -74,7 +88,7 @@ impl Operator {
     fn rebuild(&self, cluster: &mut Cluster, id: NodeId, reason: &str) {
         let chance = &self.repairs;
         let (is_readable, keeps) = (chance.below(4) > 0, chance.coin());
-        let Some(node) = cluster.nodes.get_mut(&id) else {
+        let Some(node) = cluster.group.nodes.get_mut(&id) else {
             return;
         };
         let again = node.is_repairing();

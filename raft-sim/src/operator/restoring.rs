@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::id::{LogId, NodeId};
+use raft_core::id::{GroupId, LogId, NodeId};
 use raft_core::internal::{Demand, OpenedBackup, Replica, RestoreOrder, RestoreResult};
 use raft_core::node::{BackupDescription, Outcome, RestoreError, RestorePhase};
 use raft_core::snapshot::SnapshotMeta;
@@ -26,19 +26,22 @@ pub(crate) struct Restorer {
     chance: SharedChance,
     call: Cell<Option<Call>>,
     /// The backup of each call, by the first entry that the call could append. `None` if it must never take effect.
-    allowed: RefCell<BTreeMap<LogId, Option<SnapshotMeta>>>,
+    allowed: RefCell<BTreeMap<Place, Option<SnapshotMeta>>>,
     /// The keys in `allowed` of the calls that have taken effect.
-    completed: RefCell<BTreeSet<LogId>>,
+    completed: RefCell<BTreeSet<Place>>,
     /// Whether it restores the backups that callers have taken of a user's machine.
     is_for_user: bool,
-    /// The latest of those backups.
-    taken: RefCell<Option<Bytes>>,
+    /// The latest of those backups in each group.
+    taken: RefCell<BTreeMap<GroupId, Bytes>>,
 }
+
+/// An entry of one group.
+type Place = (GroupId, LogId);
 
 /// A restore in progress.
 struct Call {
     leader: NodeId,
-    first: LogId,
+    first: Place,
     backup: SnapshotMeta,
     unread: Bytes,
     demands: mpsc::UnboundedReceiver<Demand>,
@@ -72,7 +75,7 @@ impl Restorer {
 
     /// Whether its backups are states of the cluster's machines.
     fn fits(&self, cluster: &Cluster) -> bool {
-        self.is_for_user == cluster.subject.is_some()
+        self.is_for_user == cluster.group.subject.is_some()
     }
 
     /// Continues the call, or begins the next one.
@@ -85,9 +88,9 @@ impl Restorer {
         let begins = chance.below(if self.is_for_user { 4 } else { 20 }) == 0;
         match self.call.take() {
             None if !cluster.faults_go_on() => return Ok(()),
-            None if begins => self.begin_call(cluster)?,
+            None if begins => cluster.within(cluster.target, |it| self.begin_call(it))?,
             None => {}
-            Some(call) => self.continue_call(cluster, call)?,
+            Some(call) => cluster.within(call.first.0, |it| self.continue_call(it, call))?,
         }
         cluster.after(pause, |cluster| self.restore_turn(cluster));
         Ok(())
@@ -97,9 +100,9 @@ impl Restorer {
     fn begin_call(&self, cluster: &mut Cluster) -> CheckResult {
         let nodes = cluster.ids();
         let source = self.chance.pick(&nodes).copied();
-        let machine = source.and_then(|id| cluster.nodes.get(&id));
+        let machine = source.and_then(|id| cluster.group.nodes.get(&id));
         let bytes = match self.is_for_user {
-            true => self.taken.borrow().clone(),
+            true => self.taken.borrow().get(&cluster.group.id).cloned(),
             false => machine.map(|node| node.machine.encode()),
         };
         let leader = cluster.any_leader().filter(|id| cluster.is_up(*id));
@@ -107,14 +110,15 @@ impl Restorer {
             return Ok(());
         };
         let status = raft.status();
-        let first = LogId::new(status.leadership.term, status.last.index.next());
+        let next = LogId::new(status.leadership.term, status.last.index.next());
+        let first = (cluster.group.id, next);
         // Some backups are ahead of the log.
         let index = status.applied.plus(self.chance.below(4));
         let mut backup = match BackupDescription::of_raw(unread.as_ref(), index) {
             Ok(description) => description.snapshot,
             Err(error) => return broken(PROPERTY, error.to_string()),
         };
-        let times = cluster.nodes.values().map(|node| node.machine.time);
+        let times = cluster.group.nodes.values().map(|node| node.machine.time);
         backup.header.time = times.max().unwrap_or_default();
         self.allowed
             .borrow_mut()
@@ -146,10 +150,7 @@ impl Restorer {
         }
         let leader = call.leader;
         if !cluster.faults_go_on() || self.chance.below(200) == 0 {
-            let replica = cluster
-                .nodes
-                .get(&leader)
-                .and_then(|it| it.replica.as_ref());
+            let replica = cluster.replica(leader);
             let status = replica.and_then(Replica::restore_status);
             if status.is_some_and(|it| it.phase != RestorePhase::Switching) {
                 self.forbid(call.first)?;
@@ -213,26 +214,28 @@ impl Restorer {
     }
 
     /// Records that a call must never take effect.
-    fn forbid(&self, first: LogId) -> CheckResult {
+    fn forbid(&self, first: Place) -> CheckResult {
         self.allowed.borrow_mut().insert(first, None);
         match self.completed.borrow().contains(&first) {
-            true => broken(PROPERTY, format!("restore {first} fails after its end")),
+            true => broken(PROPERTY, format!("restore {first:?} fails after its end")),
             false => Ok(()),
         }
     }
 
     /// A backup has become the state. Checks that it is that of the latest call, which has not failed.
-    fn judge_replaced(&self, node: NodeId, found: &SnapshotMeta) -> CheckResult {
+    fn judge_replaced(&self, group: GroupId, node: NodeId, found: &SnapshotMeta) -> CheckResult {
         let allowed = self.allowed.borrow();
         let end = found.id();
-        let of_term = |first: &LogId| first.term == end.term;
-        let call = allowed.range(..=end).rfind(|(first, _)| of_term(first));
+        let of_term = |(of, first): &Place| *of == group && first.term == end.term;
+        let call = allowed
+            .range(..=(group, end))
+            .rfind(|(first, _)| of_term(first));
         let Some((first, Some(backup))) = call else {
             let detail = format!("node {node} completes a restore at {end} that has failed");
             return broken(PROPERTY, detail);
         };
         if found.size != backup.size || found.checksum != backup.checksum {
-            let detail = format!("node {node} completes restore {first} with {found}");
+            let detail = format!("node {node} completes restore {first:?} with {found}");
             return broken(PROPERTY, detail);
         }
         self.completed.borrow_mut().insert(*first);
@@ -251,10 +254,12 @@ impl Fault for Restorer {
         match occasion {
             Occasion::RestoredBackup(id, meta) if self.fits(cluster) => {
                 cluster.meet(Situation::StateReplacedByBackup);
-                self.judge_replaced(id, meta)
+                self.judge_replaced(cluster.group.id, id, meta)
             }
             Occasion::BackupTaken(backup) => {
-                self.taken.replace(Some(backup.clone()));
+                self.taken
+                    .borrow_mut()
+                    .insert(cluster.group.id, backup.clone());
                 Ok(())
             }
             _ => Ok(()),

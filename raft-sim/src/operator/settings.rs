@@ -33,7 +33,7 @@ impl Fault for Settings {
     /// A running node may get different settings. It keeps them until it restarts.
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let chance = &self.chance;
-        if !chance.happens(CHANGES) {
+        if !chance.is_time_for(CHANGES) {
             return Ok(());
         }
         let ids = cluster.ids();
@@ -63,11 +63,11 @@ impl OddSettings {
 impl Fault for OddSettings {
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
         let chance = &self.chance;
-        if !chance.happens(2 * CHANGES) {
+        if !chance.is_time_for(2 * CHANGES) {
             return Ok(());
         }
         let id = chance.pick(&cluster.ids()).copied();
-        let Some((id, node)) = id.and_then(|id| Some((id, cluster.nodes.get(&id)?))) else {
+        let Some((id, node)) = id.and_then(|id| Some((id, cluster.group.nodes.get(&id)?))) else {
             return Ok(());
         };
         let mut config = node.config.clone();
@@ -80,16 +80,19 @@ impl Fault for OddSettings {
 
     fn end(&self, cluster: &mut Cluster) -> CheckResult {
         let mut ids = cluster.ids().into_iter();
-        ids.try_for_each(|id| restore_settings(cluster, id))
+        ids.try_for_each(|id| cluster.each_group(|cluster| restore_settings(cluster, id)))
     }
 }
 
 /// Undoes [`OddSettings`], as soon as the node is not paused.
 fn restore_settings(cluster: &mut Cluster, id: NodeId) -> CheckResult {
-    let Some(node) = cluster.nodes.get(&id) else {
+    let Some(node) = cluster.group.nodes.get(&id) else {
         return Ok(());
     };
-    let paused_for = node.paused_until.since(cluster.now);
+    let paused_for = cluster
+        .servers
+        .get(&id)
+        .map_or(Duration::ZERO, |it| it.paused_until.since(cluster.now));
     if paused_for > Duration::ZERO {
         cluster.after(paused_for, move |cluster| restore_settings(cluster, id));
         return Ok(());
@@ -101,25 +104,30 @@ fn restore_settings(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 }
 
 /// Changes the settings of a running node.
-pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, config: Config) -> CheckResult {
-    let now = cluster.now;
-    let Some(node) = cluster.nodes.get_mut(&id) else {
+pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, mut config: Config) -> CheckResult {
+    if !cluster.is_up(id) {
+        return Ok(());
+    }
+    // The waiting input is checked against the former settings.
+    cluster.take_turn(id, |_| ())?;
+    let Some((node, raft)) = cluster.group.nodes.get(&id).zip(cluster.raft(id)) else {
         return Ok(());
     };
-    let local = node.local(now);
-    let Some(raft) = node.raft().filter(|_| node.paused_until <= now) else {
-        return Ok(());
-    };
+    if !cluster.is_lone(id) {
+        // A host rejects a change of these, because its links rely on them.
+        config.heartbeat_interval = node.config.heartbeat_interval;
+        config.election_timeout = node.config.election_timeout;
+    }
     let changes = node.config.changes_to(&config);
     if changes.is_empty() {
         return Ok(());
     }
-    cluster
-        .watched
-        .entry(id)
-        .or_default()
-        .settings_change(id, raft, local);
-    node.config = config.clone();
+    let mut watched = cluster.group.watched.get(&id).cloned().unwrap_or_default();
+    watched.settings_change(id, raft, node.local(cluster.now));
+    cluster.group.watched.insert(id, watched);
+    if let Some(node) = cluster.group.nodes.get_mut(&id) {
+        node.config = config.clone();
+    }
     cluster.count("settings changed");
     cluster.tell(Some(id), Mark::Fault, || {
         let changes: Vec<String> = changes.iter().map(ToString::to_string).collect();

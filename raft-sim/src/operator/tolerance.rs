@@ -5,33 +5,63 @@ use raft_core::membership::Membership;
 
 use super::Operator;
 use crate::node::SimNode;
-use crate::world::Cluster;
+use crate::world::{Cluster, Group};
 
 impl Operator {
+    /// Whether the whole disk of a server may be lost now.
+    pub(crate) fn may_lose(&self, cluster: &Cluster, victim: NodeId) -> bool {
+        let bears_it = |group: &Group| {
+            if group.is_doomed() {
+                // The disk may have the only tombstone.
+                return !has_remains(cluster, group);
+            }
+            let is_stranger = !group.is_stored_on(victim)
+                && group.is_settled()
+                && !group.membership().contains(victim);
+            is_stranger || self.can_spare(cluster, group, victim)
+        };
+        self.harms_left.get() > 0 && !cluster.is_lost(victim) && cluster.groups().all(bears_it)
+    }
+
+    /// The same for its data of the group in focus.
+    pub(crate) fn may_lose_replica(&self, cluster: &Cluster, victim: NodeId) -> bool {
+        self.harms_left.get() > 0 && self.can_spare_replica(cluster, victim)
+    }
+
+    pub(crate) fn can_spare_replica(&self, cluster: &Cluster, victim: NodeId) -> bool {
+        !cluster.group.is_doomed() && self.can_spare(cluster, &cluster.group, victim)
+    }
+
     /// Whether the group can continue without this node's disk. The nodes with intact disks must be a
     /// majority of every membership that may come into force. Then every quorum that can elect a leader has
     /// a disk with each committed entry.
-    pub(crate) fn may_lose(&self, cluster: &Cluster, victim: NodeId) -> bool {
-        let node = cluster.nodes.get(&victim);
+    fn can_spare(&self, cluster: &Cluster, group: &Group, victim: NodeId) -> bool {
+        let node = group.nodes.get(&victim);
         let is_again = node.is_some_and(|node| node.is_repairing() && !node.disk.is_damaged());
-        let may_be_harmed = !cluster.is_impaired(victim) || (is_again && !cluster.is_lost(victim));
-        if self.harms_left.get() == 0 || !may_be_harmed {
+        let may_be_harmed = !group.is_impaired(victim) || (is_again && !cluster.is_lost(victim));
+        if !may_be_harmed {
             return false;
         }
-        if !is_remembered_without(cluster, victim) {
+        if !is_remembered_without(cluster, group, victim) {
             return false;
         }
         if cluster.plan.mishaps.is_beyond_contract {
             return true;
         }
-        let memberships = cluster.appended.that_may_count(&cluster.checks);
+        let memberships = group.appended.that_may_count(&group.checks);
         let mut all = memberships.iter();
         let is_founded = !memberships.is_empty();
-        is_founded && all.all(|membership| self.is_spared_by(cluster, membership, victim))
+        is_founded && all.all(|membership| self.is_spared_by(cluster, group, membership, victim))
     }
 
     /// Whether the group can continue with this membership and without the disk of `victim`.
-    fn is_spared_by(&self, cluster: &Cluster, membership: &Membership, victim: NodeId) -> bool {
+    fn is_spared_by(
+        &self,
+        cluster: &Cluster,
+        group: &Group,
+        membership: &Membership,
+        victim: NodeId,
+    ) -> bool {
         // A change waits for its new members, and no other node can replace one that is lost.
         let is_successor = self
             .successors
@@ -41,11 +71,13 @@ impl Operator {
         let is_awaited = membership.joining().contains(&victim)
             || (is_successor && !membership.is_voter(victim));
         // The vote of a node whose incarnation is not recorded counts in no later election.
+        // Nor does a host count whose move is not recorded: it states its address only to the members that it knows, and
+        // those may all be gone.
+        let misplaced = cluster.misplaced(membership);
         let is_met = |id: NodeId| {
-            let incarnation = cluster.nodes.get(&id).map(|node| node.incarnation);
-            incarnation.is_some() && membership.incarnation(id) == incarnation
+            group.is_recorded(id, membership) && (cluster.is_lone(id) || !misplaced.contains(&id))
         };
-        let is_intact = |id: &&NodeId| **id != victim && !cluster.is_impaired(**id) && is_met(**id);
+        let is_intact = |id: &&NodeId| **id != victim && !group.is_impaired(**id) && is_met(**id);
         let halves = [membership.voters(), membership.outgoing()];
         let mut halves = halves.iter().filter(|half| !half.is_empty());
         // A leader completes a change whichever voters of the goal remain. One that the change removes and adds
@@ -53,7 +85,7 @@ impl Operator {
         let spares_goal = membership.goal().is_none_or(|goal| {
             let is_recorded = |id| goal.members.get(id).and_then(|it| it.incarnation).is_some();
             let votes = |id| is_recorded(id) || !membership.is_voter(*id);
-            let is_sound = |id: &&NodeId| **id != victim && !cluster.is_impaired(**id);
+            let is_sound = |id: &&NodeId| **id != victim && !group.is_impaired(**id);
             let sound = goal.voters.iter().filter(is_sound).filter(|id| votes(*id));
             sound.count() * 2 > goal.voters.len()
         });
@@ -67,15 +99,27 @@ impl Operator {
 /// had a leader. One founder must never run again, or must have a disk that shows that the group
 /// exists. Otherwise, if all founders had new disks and could not reach the other members, none of them
 /// could know that the group exists.
-fn is_remembered_without(cluster: &Cluster, victim: NodeId) -> bool {
-    let founding = cluster.checks.first_index();
+fn is_remembered_without(cluster: &Cluster, group: &Group, victim: NodeId) -> bool {
+    let founding = group.checks.first_index();
     let remembers = |id: NodeId, node: &SimNode| {
         let is_sound = !node.disk.is_damaged() && node.disk.durable().last() > founding;
         id != victim && is_sound
     };
-    let is_founder = |id: NodeId| id.get() <= cluster.plan.nodes;
-    let mut founders = cluster.nodes.iter().filter(|(id, _)| is_founder(**id));
-    !is_founder(victim)
-        || !cluster.checks.has_begun()
+    let is_founder = |id: NodeId| group.initial.is_voter(id);
+    let mut founders = group.nodes.iter().filter(|(id, _)| is_founder(**id));
+    // The catalog of a host records the bootstrap, and a host with a new disk bootstraps nothing.
+    group.founder.is_some()
+        || !is_founder(victim)
+        || !group.checks.has_begun()
         || founders.any(|(id, node)| cluster.is_lost(*id) || remembers(*id, node))
+}
+
+fn has_remains(cluster: &Cluster, group: &Group) -> bool {
+    let is_listed = |id| {
+        cluster
+            .host(id)
+            .is_some_and(|it| it.summary(group.id).is_some())
+    };
+    let mut ids = group.nodes.keys().copied();
+    ids.any(|id| group.is_stored_on(id) || is_listed(id))
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_core::entry::Entry;
-use raft_core::id::{LogId, NodeId};
+use raft_core::id::{GroupId, LogId, NodeId};
 use raft_core::node::StopReason;
 
 use crate::check::{Broken, CheckResult};
@@ -24,7 +24,7 @@ use crate::world::{Cluster, Failure, Fault, Happening, Occasion};
 pub(crate) struct Upgrades {
     chance: SharedChance,
     /// The members of the group when a leader accepted the first new command.
-    members: RefCell<BTreeMap<LogId, BTreeSet<NodeId>>>,
+    members: RefCell<BTreeMap<(GroupId, LogId), BTreeSet<NodeId>>>,
 }
 
 /// The version of the commands that only the newer program knows.
@@ -49,15 +49,15 @@ impl Upgrades {
         cluster.meet_if(self.members.borrow().is_empty(), Situation::NewCommandsUsed);
         self.members
             .borrow_mut()
-            .entry(first.id())
+            .entry((cluster.group.id, first.id()))
             .or_insert(members);
     }
 
     /// Whether the node was not a member at some time before this entry when the new commands came into use.
-    fn has_joined_late(&self, id: NodeId, entry: LogId) -> bool {
+    fn has_joined_late(&self, group: GroupId, id: NodeId, entry: LogId) -> bool {
         self.members
             .borrow()
-            .range(..=entry)
+            .range((group, LogId::ORIGIN)..=(group, entry))
             .any(|(_, members)| !members.contains(&id))
     }
 }
@@ -73,8 +73,8 @@ impl Fault for Upgrades {
                 for id in &ids {
                     upgrade(cluster, *id);
                 }
-                self.members
-                    .replace(BTreeMap::from([(LogId::ORIGIN, ids.into_iter().collect())]));
+                let mut members = self.members.borrow_mut();
+                members.retain(|(group, _), _| *group != cluster.group.id);
             }
             _ => {}
         }
@@ -97,7 +97,7 @@ impl Fault for Upgrades {
         let Failure::Stopped(StopReason::ProgramTooOld { entry, .. }) = failure else {
             return Ok(false);
         };
-        if is_upgraded(cluster, id) || !self.has_joined_late(id, *entry) {
+        if is_upgraded(cluster, id) || !self.has_joined_late(cluster.group.id, id, *entry) {
             return Ok(false);
         }
         upgrade(cluster, id);
@@ -111,13 +111,14 @@ impl Fault for Upgrades {
 
 fn is_upgraded(cluster: &Cluster, id: NodeId) -> bool {
     cluster
+        .group
         .nodes
         .get(&id)
         .is_some_and(|node| node.command_version == NEWER)
 }
 
 fn upgrade(cluster: &mut Cluster, id: NodeId) {
-    if let Some(node) = cluster.nodes.get_mut(&id) {
+    if let Some(node) = cluster.group.nodes.get_mut(&id) {
         node.command_version = NEWER;
     }
 }

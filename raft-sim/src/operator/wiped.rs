@@ -18,7 +18,7 @@ use crate::node::Condition;
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
 use crate::rng::Chance;
-use crate::world::{Cluster, Happening};
+use crate::world::{Cluster, FIRST_GROUP, Happening};
 
 impl Operator {
     /// The node restarts empty. Either it is added again with the same id, or another node replaces it.
@@ -26,8 +26,12 @@ impl Operator {
         let after = self.new_disk_takes();
         // A founder that is started as before tries to found the group again. A single one would need no other vote.
         let founds_again = self.wipes.coin() && cluster.plan.nodes > 1;
-        if let Some(node) = cluster.nodes.get_mut(&id) {
-            node.condition = Condition::Wiped { is_added_again };
+        let is_lone = cluster.is_lone(id);
+        for node in cluster.nodes_on(id) {
+            if node.is_stored() || (is_lone && node.group == FIRST_GROUP) {
+                node.condition = Condition::Wiped { is_added_again };
+            }
+
             node.forget_everything(founds_again);
         }
         cluster.count("disks wiped");
@@ -44,7 +48,7 @@ impl Operator {
         membership: &Membership,
     ) -> Result<bool, Broken> {
         for id in cluster.ids() {
-            let Some(node) = cluster.nodes.get_mut(&id) else {
+            let Some(node) = cluster.group.nodes.get_mut(&id) else {
                 continue;
             };
             let Condition::Wiped { is_added_again } = node.condition else {

@@ -3,6 +3,7 @@
 
 pub(crate) mod adversary;
 pub(crate) mod bandwidth;
+pub(crate) mod hosting;
 pub(crate) mod mishaps;
 
 use std::time::Duration;

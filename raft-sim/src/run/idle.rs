@@ -24,7 +24,7 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> CheckResult {
     if cluster.plan.mishaps.is_beyond_contract {
         return Ok(());
     }
-    cluster.clients.are_silent = true;
+    cluster.are_clients_silent = true;
     know_all(cluster, "the last write")?;
     let mut chance = Chance::new(cluster.plan.seed, 51);
     let members = cluster.members();
@@ -45,27 +45,19 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> CheckResult {
 /// committed.
 pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> CheckResult {
     let timeout = cluster.plan.config.election_timeout;
-    let end =
-        cluster.now + TIMEOUTS * timeout + time_to_catch_up(cluster)(cluster.checks.committed());
+    let end = cluster.now
+        + TIMEOUTS * timeout
+        + time_to_catch_up(cluster)(cluster.group.checks.committed());
     while cluster.now < end {
         cluster.run_until(cluster.now + timeout)?;
         if is_all_known(cluster) {
             return Ok(());
         }
     }
-    let nodes = cluster.nodes.iter().map(|(id, node)| match node.raft() {
-        Some(raft) => format!(
-            "{id}, applied {}: {:?}",
-            node.machine.applied(),
-            raft.status()
-        ),
-        None => format!("{id}: down"),
-    });
-    let nodes: Vec<String> = nodes.collect();
-    let known = cluster.checks.committed();
+    let known = cluster.group.checks.committed();
     let detail = format!(
         "there are no writes after {after}, and not every member knows that {known} is committed:\n{}",
-        nodes.join("\n")
+        cluster.describe_replicas()
     );
     broken(PROPERTY, detail)
 }
@@ -73,13 +65,13 @@ pub(super) fn know_all(cluster: &mut Cluster, after: &str) -> CheckResult {
 fn is_all_known(cluster: &Cluster) -> bool {
     let last = cluster.newest_leader().map(Raft::last_index);
     last.is_some_and(|last| {
-        cluster.checks.committed() == last && cluster.is_applied_everywhere(last)
+        cluster.group.checks.committed() == last && cluster.is_applied_everywhere(last)
     })
 }
 
 /// Checks that every member answers a read.
 pub(super) fn read_everywhere(cluster: &mut Cluster) -> CheckResult {
-    if cluster.subject.is_some() {
+    if cluster.group.subject.is_some() {
         return Ok(()); // A user's clients choose their reads themselves.
     }
     // A leader may transfer its leadership to a node with a higher priority at this moment. In that
@@ -100,7 +92,7 @@ pub(super) fn read_everywhere(cluster: &mut Cluster) -> CheckResult {
 pub(super) fn are_all_answered(cluster: &mut Cluster, first: u64) -> Result<bool, Broken> {
     let (members, before) = (cluster.members(), cluster.report.reads);
     for (id, client) in members.iter().zip(first..) {
-        cluster.begin(client, *id, Kind::Read, cluster.checks.floor());
+        cluster.begin(client, *id, Kind::Read, cluster.group.checks.floor());
         cluster.read_at(*id, client, ReadMode::Linearizable)?;
     }
     cluster.run_until(cluster.now + TIMEOUTS * cluster.plan.config.election_timeout)?;

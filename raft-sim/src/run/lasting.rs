@@ -28,7 +28,7 @@ const WATCHED_TIMEOUTS: u32 = 150;
 /// At the end of one run in three with enough voters. Returns whether this is such a run.
 pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken> {
     let mut chance = Chance::new(cluster.plan.seed, 60);
-    let is_apt = !cluster.plan.mishaps.is_beyond_contract && cluster.subject.is_none();
+    let is_apt = !cluster.plan.mishaps.is_beyond_contract && cluster.group.subject.is_none();
     if !is_apt || chance.below(3) > 0 {
         return Ok(false);
     }
@@ -50,7 +50,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
     // This happens in place of broken links.
     if chance.below(3) == 0
         && let Some(wanted) = wanted.filter(|wanted| *wanted != leader)
-        && let Some(node) = cluster.nodes.get_mut(&wanted)
+        && let Some(node) = cluster.group.nodes.get_mut(&wanted)
     {
         node.busy_until = cluster.now + 2 * WATCHED_TIMEOUTS * timeout;
         cluster.count("state machines busy for minutes");

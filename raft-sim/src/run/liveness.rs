@@ -4,24 +4,58 @@ use std::time::Duration;
 
 use raft_core::id::LogIndex;
 
-use crate::check::{CheckResult, broken};
+use super::outage::bear_an_outage;
+use super::settling::{living_groups, settle};
+use crate::check::{Broken, CheckResult, broken};
+use crate::rng::Chance;
 use crate::world::Cluster;
 
 /// The number of election timeouts in which a healed cluster must elect a leader, catch up, and answer.
 const RECOVERY_TIMEOUTS: u32 = 60;
 
+/// Ends the faults, and checks the recovery. Then the target group is in focus, and has applied a new entry everywhere.
+/// Returns false if no group is left.
+pub(super) fn heal(cluster: &mut Cluster, chance: &mut Chance) -> Result<bool, Broken> {
+    cluster.end_faults()?;
+    // Messages that were delayed before may still arrive.
+    let calm_at = cluster.now + 10 * cluster.plan.config.election_timeout + Duration::from_secs(4);
+    // The clients of lone nodes usually go on. Hosts must not wait for a client, because their idle groups have no timers.
+    let settles = cluster.hosting.has_hosts() || chance.below(4) == 0;
+    if settles && !cluster.plan.mishaps.is_beyond_contract {
+        cluster.are_clients_silent = true;
+        cluster.run_until(calm_at)?;
+        settle(cluster)?;
+        if chance.coin() {
+            bear_an_outage(cluster, chance)?;
+        }
+        let Some(target) = chance.pick(&living_groups(cluster)).copied() else {
+            return Ok(false);
+        };
+        cluster.target = target;
+        cluster.are_clients_silent = false;
+    }
+    cluster.run_until(calm_at.max(cluster.now))?;
+    cluster.focus(cluster.target);
+    cluster.within(cluster.target, recover).map(|()| true)
+}
+
 /// After the last fault, there must be one leader. It commits new entries, all members apply them, and
 /// all callers are answered, within a limited time.
-pub(super) fn recover(cluster: &mut Cluster) -> CheckResult {
-    // Messages that were delayed before may still arrive.
-    let straggling = 10 * cluster.plan.config.election_timeout + Duration::from_secs(4);
-    cluster.run_until(cluster.now + straggling)?;
-    let (before, asked) = (cluster.checks.committed(), cluster.clients.asked);
+fn recover(cluster: &mut Cluster) -> CheckResult {
+    let (before, asked) = (
+        cluster.group.checks.committed(),
+        cluster.group.clients.asked,
+    );
     let goal = before.next();
     let began = cluster.now;
     // Each of these disks was replaced by a node, or an incarnation, that has to catch up first.
-    let renewed = cluster.nodes.values().map(|node| node.former_disks.len());
+    let renewed = cluster
+        .group
+        .nodes
+        .values()
+        .map(|node| node.former_disks.len());
     let lost = cluster
+        .group
         .nodes
         .keys()
         .filter(|id| cluster.is_lost(**id))
@@ -37,7 +71,7 @@ pub(super) fn recover(cluster: &mut Cluster) -> CheckResult {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         let is_promised = !cluster.plan.mishaps.is_beyond_contract;
         // The clients go on writing, and a follower that catches up needs their entries as well.
-        patience = patience_for(cluster.checks.committed()).min(most);
+        patience = patience_for(cluster.group.checks.committed()).min(most);
         let end = began + patience;
         if !is_promised
             && cluster.now + RECOVERY_TIMEOUTS * cluster.plan.config.election_timeout > end
@@ -45,6 +79,7 @@ pub(super) fn recover(cluster: &mut Cluster) -> CheckResult {
             return Ok(());
         }
         let owed = cluster
+            .group
             .futures
             .all_end(cluster.now, request_patience(cluster));
         if owed.is_ok() && have_all_applied(cluster, goal) && is_everyone_answered(cluster) {
@@ -52,6 +87,7 @@ pub(super) fn recover(cluster: &mut Cluster) -> CheckResult {
         }
     }
     cluster
+        .group
         .futures
         .all_end(cluster.now, request_patience(cluster))?;
     // The only write may have come at the last moment.
@@ -60,22 +96,17 @@ pub(super) fn recover(cluster: &mut Cluster) -> CheckResult {
         return Ok(());
     }
     // The clients may have no more requests for a long time.
-    let is_idle = cluster.clients.asked == asked && is_everyone_answered(cluster);
+    let is_idle = cluster.group.clients.asked == asked && is_everyone_answered(cluster);
     if is_idle && have_all_applied(cluster, before) {
         return Ok(());
     }
-    let states = cluster.nodes.iter().map(|(id, node)| match node.raft() {
-        Some(raft) => format!("{id}: {:?}", raft.status()),
-        None => format!("{id}: down"),
-    });
-    let states: Vec<String> = states.collect();
     broken(
         "liveness",
         format!(
             "{patience:?} after the last fault, entry {goal} is not applied everywhere, or a client \
              waits: {:?}\n{}",
-            cluster.clients.waiting,
-            states.join("\n")
+            cluster.group.clients.waiting,
+            cluster.describe_replicas()
         ),
     )
 }
@@ -107,7 +138,7 @@ pub(super) fn request_patience(cluster: &Cluster) -> Duration {
 
 fn is_everyone_answered(cluster: &Cluster) -> bool {
     let patience = answer_patience(cluster);
-    let waiting = cluster.clients.waiting.values();
+    let waiting = cluster.group.clients.waiting.values();
     waiting
         .into_iter()
         .all(|operation| cluster.now.since(operation.since) < patience)

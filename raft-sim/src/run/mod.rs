@@ -4,11 +4,16 @@
 mod idle;
 mod lasting;
 mod liveness;
+mod outage;
+mod patience;
 mod quiescence;
 mod second_round;
 mod serving;
+mod settling;
 mod tolerated;
+mod watch;
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::id::NodeId;
@@ -16,19 +21,20 @@ use raft_core::time::Timestamp;
 
 use self::idle::be_idle;
 use self::lasting::bear_a_lasting_fault;
-use self::liveness::recover;
+use self::liveness::heal;
 use self::quiescence::stay_calm;
 use self::second_round::{make_mistakes, repeat_faults};
 use self::tolerated::serve_during_a_fault;
-use crate::check::{Broken, CheckResult, Checks, panic_text};
+use self::watch::watch_hosts;
+use crate::check::{Broken, CheckResult, Checks, broken, panic_text};
 use crate::faults::of_plan;
 use crate::operator::Operator;
 use crate::plan::Plan;
+use crate::plan::hosting::Hosting;
 use crate::report::trace::Story;
 use crate::report::{Report, Violation};
 use crate::rng::Chance;
-use crate::user_machine::Subject;
-use crate::world::Cluster;
+use crate::world::{Cluster, Subjects};
 
 /// A cluster with the faults of its plan.
 pub(crate) struct Run {
@@ -38,20 +44,20 @@ pub(crate) struct Run {
 }
 
 /// The number of events that a violation shows.
-pub(crate) const TRACE_LINES: usize = 400;
+const TRACE_LINES: usize = 400;
 
 impl Run {
-    pub(crate) fn new(plan: Plan) -> Self {
-        let faults = of_plan(&plan);
+    pub(crate) fn new(plan: Plan, hosting: Hosting) -> Self {
+        let faults = of_plan(&plan, &hosting);
         Self {
-            cluster: Cluster::new(plan, faults),
+            cluster: Cluster::new(plan, hosting, faults),
             call: |seed| format!("raft_sim::replay_seed({seed})"),
         }
     }
 
     /// The same run with a user's state machines.
-    pub(crate) fn with(mut self, subject: Box<dyn Subject>) -> Self {
-        self.cluster.subject = Some(subject);
+    pub(crate) fn with(mut self, subjects: Subjects) -> Self {
+        self.cluster.set_subjects(subjects);
         self
     }
 
@@ -64,7 +70,7 @@ impl Run {
     pub(crate) fn simulate(build: impl Fn() -> Self) -> Result<Report, Box<Violation>> {
         let mut run = build();
         let Err(found) = run.run_guarded() else {
-            return Ok(run.cluster.report);
+            return Ok(*run.cluster.report);
         };
         match build().run_told(TRACE_LINES).0 {
             Err(told) => Err(told),
@@ -86,12 +92,12 @@ impl Run {
         if self.cluster.plan.mishaps.do_harm() {
             nodes.extend(Operator::reserved_ids(&self.cluster.plan));
         }
-        self.cluster.story = Some(Story::new(nodes.clone(), lines_max));
+        self.cluster.story = Some(Box::new(Story::new(nodes.clone(), lines_max)));
         let outcome = self.run_guarded();
         let story = self.cluster.story.take();
-        let story = story.unwrap_or_else(|| Story::new(nodes, lines_max));
+        let story = story.map_or_else(|| Story::new(nodes, lines_max), |story| *story);
         let outcome = match outcome {
-            Ok(()) => Ok(self.cluster.report),
+            Ok(()) => Ok(*self.cluster.report),
             Err(mut violation) => {
                 let skipped = story.lines.len().saturating_sub(TRACE_LINES);
                 let last = story.lines.iter().skip(skipped);
@@ -109,7 +115,7 @@ impl Run {
                 complete_report(&mut self.cluster);
                 return Ok(());
             }
-            Ok(Err(broken)) => broken,
+            Ok(Err(broken)) => self.cluster.name_group(self.cluster.group.id, broken),
             Err(panic) => Broken {
                 property: "no panic",
                 detail: panic_text(&*panic),
@@ -127,15 +133,24 @@ impl Run {
 }
 
 fn run_phases(cluster: &mut Cluster) -> CheckResult {
-    let end = Timestamp::ZERO + cluster.plan.length;
-    cluster.run_until(end)?;
-    let (think, had_crashes) = (
-        cluster.plan.think,
-        cluster.report.counts.contains_key("crashes"),
-    );
-    cluster.end_faults()?;
-    let healed = cluster.checks.committed();
-    recover(cluster)?;
+    cluster.mark(None, format_args!("{:?}", cluster.hosting.clone()));
+    if let Err(error) = cluster.hosting.limits.validate() {
+        return broken("the plan is valid", error.to_string());
+    }
+    if cluster.hosting.has_hosts() {
+        watch_hosts(cluster, BTreeMap::new());
+    }
+    cluster.run_until(Timestamp::ZERO + cluster.plan.length)?;
+    let think = cluster.plan.think;
+    let had_crashes = cluster.report.counts.contains_key("crashes");
+    let committed: BTreeMap<_, _> = cluster
+        .groups()
+        .map(|it| (it.id, it.checks.committed()))
+        .collect();
+    if !heal(cluster, &mut Chance::new(cluster.plan.seed, 85))? {
+        return Ok(());
+    }
+    let healed = committed.get(&cluster.target).copied().unwrap_or_default();
     stay_calm(cluster, healed)?;
     be_idle(cluster)?;
     // The phases below come last and have random numbers of their own, so they do not change what a seed finds in
@@ -143,17 +158,21 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     if !bear_a_lasting_fault(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
         let mut chance = Chance::new(cluster.plan.seed, 70);
         match chance.below(4) {
-            0 if cluster.subject.is_none() => serve_during_a_fault(cluster, &mut chance)?,
+            0 if cluster.group.subject.is_none() => serve_during_a_fault(cluster, &mut chance)?,
             // A plan without crashes may be meant to be gentle.
             1 | 2 if had_crashes => repeat_faults(cluster, &mut chance, think)?,
-            3 if had_crashes && cluster.subject.is_none() => {
+            3 if had_crashes && cluster.group.subject.is_none() => {
                 make_mistakes(cluster, &mut chance, think)?;
             }
             _ => {}
         }
     }
-    for (id, node) in &cluster.nodes {
-        if let Some(raft) = node.raft().filter(|_| node.disk.is_idle()) {
+    cluster.each_group(|cluster| know_their_past(cluster))
+}
+
+fn know_their_past(cluster: &Cluster) -> CheckResult {
+    for (id, node) in &cluster.group.nodes {
+        if let Some(raft) = cluster.raft(*id).filter(|_| node.disk.is_idle()) {
             Checks::knows_its_past(*id, raft, &node.disk)?;
         }
     }
@@ -162,8 +181,11 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
 
 fn complete_report(cluster: &mut Cluster) {
     cluster.report.time = cluster.now.since(Timestamp::ZERO);
-    cluster.report.committed = cluster.checks.committed().get();
-    cluster.report.elections += cluster.checks.elections();
+    cluster.report.committed = cluster.groups().map(|it| it.checks.committed().get()).sum();
+    cluster.report.elections += cluster
+        .groups()
+        .map(|it| it.checks.elections())
+        .sum::<u64>();
     let network = &cluster.network;
     for (what, count) in [
         ("messages lost", network.lost),
@@ -176,8 +198,9 @@ fn complete_report(cluster: &mut Cluster) {
     if cluster.report.faults() > 0 {
         cluster.report.faulty_time += cluster.plan.length.min(cluster.report.time);
     }
-    if let Some(subject) = &cluster.subject {
-        let trips = subject.round_trips();
+    if cluster.group.subject.is_some() {
+        let subjects = cluster.groups().filter_map(|it| it.subject.as_ref());
+        let trips = subjects.map(|it| it.round_trips()).sum();
         cluster.report.counts.insert("snapshot round trips", trips);
     }
 }

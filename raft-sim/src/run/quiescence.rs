@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use raft_core::consensus::{Event, Raft};
+use raft_core::consensus::Event;
 use raft_core::id::{LogIndex, NodeId, Term};
 
 use crate::check::{CheckResult, broken};
@@ -23,15 +23,15 @@ pub(super) fn stay_calm(cluster: &mut Cluster, healed: LogIndex) -> CheckResult 
     }
     let timeout = cluster.plan.config.election_timeout;
     cluster.run_until(cluster.now + 2 * timeout)?;
-    let committed = cluster.checks.committed();
+    let committed = cluster.group.checks.committed();
     state_machines_catch_up(cluster)?;
     end_of_hand_over(cluster)?;
     let leadership = cluster.newest_leadership();
     let calm = cluster.members();
-    cluster.calm = calm.iter().copied().collect();
+    cluster.group.calm = calm.iter().copied().collect();
     cluster.run_until(cluster.now + CALM_TIMEOUTS * timeout)?;
     have_taken_snapshots(cluster, &calm, healed..committed)?;
-    cluster.calm.clear();
+    cluster.group.calm.clear();
     end_of_hand_over(cluster)?;
     is_still_led_by(cluster, leadership)?;
     for member in cluster.ids() {
@@ -50,16 +50,22 @@ pub(super) fn have_taken_snapshots(
     commits: Range<LogIndex>,
 ) -> CheckResult {
     let (healed, committed) = (commits.start, commits.end);
-    for (id, node) in cluster.nodes.iter().filter(|(id, _)| members.contains(id)) {
-        let Some(status) = node.raft().map(Raft::status) else {
+    for (id, node) in cluster
+        .group
+        .nodes
+        .iter()
+        .filter(|(id, _)| members.contains(id))
+    {
+        let Some(replica) = cluster.replica(*id) else {
             continue;
         };
+        let status = replica.raft().status();
         let newest = status
             .snapshot
             .map_or(healed, |last| last.index.max(healed));
         let since = committed.min(status.applied).distance_from(newest);
         // A slow state machine may still be taking it, which has a deadline of its own.
-        if since >= node.config.snapshot_entries && !node.is_taking_snapshot() {
+        if since >= node.config.snapshot_entries && !node.is_taking_snapshot(replica) {
             let detail = format!("node {id} has applied {since} entries without a snapshot");
             return broken("bounded log", detail);
         }
@@ -70,7 +76,7 @@ pub(super) fn have_taken_snapshots(
 /// Waits until all members have applied what is committed now. A new member may have received a long log
 /// shortly before. If it leads and its state machine needs too long, it transfers its leadership.
 fn state_machines_catch_up(cluster: &mut Cluster) -> CheckResult {
-    let committed = cluster.checks.committed();
+    let committed = cluster.group.checks.committed();
     let end = cluster.now + CATCH_UP_TIMEOUTS * cluster.plan.config.election_timeout;
     while cluster.now < end && !cluster.is_applied_everywhere(committed) {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;

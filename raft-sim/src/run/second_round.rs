@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::idle::be_idle;
-use super::liveness::recover;
+use super::liveness::heal;
 use crate::check::CheckResult;
 use crate::faults::corrupt_messages::CorruptMessages;
 use crate::faults::late_messages::LateMessages;
@@ -28,16 +28,23 @@ pub(super) fn repeat_faults(
     suffer(cluster, chance)?;
     let mut forced = None;
     // The reference for a user's state machine cannot forget what it has applied.
-    if cluster.subject.is_none() {
+    if cluster.group.subject.is_none() && !cluster.group.is_doomed() {
         match chance.below(4) {
             0 | 1 => forced = lose_quorum(cluster, chance)?,
-            2 => restore_into_new_group(cluster, chance)?,
+            // Only a lone node has an initial state. A hosted group gets a backup through its log.
+            2 if !cluster.hosting.has_hosts() => restore_into_new_group(cluster, chance)?,
             _ => {}
         }
     }
     suffer(cluster, chance)?;
-    heal(cluster)?;
-    forced.map_or(Ok(()), |forced| cluster.checks.has_recovered(forced))
+    let group = cluster.group.id;
+    calm_down(cluster, chance)?;
+    cluster.within(group, |cluster| {
+        match forced.filter(|_| !cluster.group.is_doomed()) {
+            Some(forced) => cluster.group.checks.has_recovered(forced),
+            None => Ok(()),
+        }
+    })
 }
 
 /// As [`repeat_faults`], with reverted machines and settings that differ among the nodes.
@@ -50,19 +57,20 @@ pub(super) fn make_mistakes(
     cluster.add_fault(Rc::new(OddSettings::new(cluster.plan.seed)));
     resume(cluster, think);
     suffer(cluster, chance)?;
-    heal(cluster)
+    calm_down(cluster, chance)
 }
 
 fn resume(cluster: &mut Cluster, think: Duration) {
     cluster.plan.think = think;
-    cluster.clients.are_silent = false;
+    cluster.are_clients_silent = false;
     cluster.resume_faults();
 }
 
-fn heal(cluster: &mut Cluster) -> CheckResult {
-    cluster.end_faults()?;
-    recover(cluster)?;
-    be_idle(cluster)
+fn calm_down(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+    match heal(cluster, chance)? {
+        true => be_idle(cluster),
+        false => Ok(()),
+    }
 }
 
 fn suffer(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {

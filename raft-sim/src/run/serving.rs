@@ -22,7 +22,7 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Ch
     // A write is sent and synced, and may have to wait for others if the limits are small.
     let way = 4 * (cluster.plan.sync.1 + cluster.plan.latency.1) + Duration::from_millis(10);
     let (end, pause_max) = (cluster.now + lasts * timeout, pause_max * timeout + way);
-    let began = cluster.checks.committed();
+    let began = cluster.group.checks.committed();
     let (mut served, mut served_at) = (state_of_leader(cluster), cluster.now);
     while cluster.now < end {
         write_at_leader(cluster)?;
@@ -34,8 +34,8 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Ch
         }
         let stands = cluster.now.since(served_at);
         if stands > pause_max {
-            let nodes = cluster.nodes.iter();
-            let known = nodes.filter_map(|(id, node)| Some((id, node.raft()?.leadership())));
+            let nodes = cluster.group.nodes.keys();
+            let known = nodes.filter_map(|id| Some((id, cluster.raft(*id)?.leadership())));
             let known: Vec<_> = known.collect();
             let detail = format!("no command was applied by a leader for {stands:?}: {known:?}");
             return broken(PROPERTY, detail);
@@ -44,7 +44,7 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Ch
     have_taken_snapshots(
         cluster,
         &cluster.members(),
-        began..cluster.checks.committed(),
+        began..cluster.group.checks.committed(),
     )
 }
 
@@ -53,7 +53,7 @@ pub(super) fn write_at_leader(cluster: &mut Cluster) -> CheckResult {
     let Some((_, leader)) = cluster.newest_leadership() else {
         return Ok(());
     };
-    let write = Write::of(cluster.clients.command(), 0).proposed_by(None);
+    let write = Write::of(cluster.group.clients.command(), 0).proposed_by(None);
     cluster.propose(leader, Conditions::default(), (vec![write], None))
 }
 
@@ -61,7 +61,7 @@ pub(super) fn write_at_leader(cluster: &mut Cluster) -> CheckResult {
 fn state_of_leader(cluster: &Cluster) -> (LogIndex, u32) {
     let leader = cluster
         .newest_leadership()
-        .and_then(|(_, id)| cluster.nodes.get(&id));
+        .and_then(|(_, id)| cluster.group.nodes.get(&id));
     leader.map_or((LogIndex::ZERO, 0), |leader| {
         (leader.machine.applied(), leader.machine.hash)
     })

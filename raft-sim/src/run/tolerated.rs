@@ -34,8 +34,10 @@ pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -
     match chance.below(4) {
         0 if !minority.is_empty() => fill_disks(cluster, &minority),
         1 if !minority.is_empty() => slow_down(cluster, chance, minority),
-        // A lease relies on the election timeout, so that cannot change.
-        2 if !cluster.plan.config.lease_reads => shorten_timeouts(cluster),
+        // A lease relies on the election timeout, so that cannot change. Nor can it on a running host.
+        2 if !cluster.hosting.has_hosts() && !cluster.plan.config.lease_reads => {
+            shorten_timeouts(cluster)
+        }
         _ => lose_single_messages(cluster, chance),
     }
 }
@@ -77,7 +79,7 @@ fn shorten_timeouts(cluster: &mut Cluster) -> CheckResult {
     let interval = cluster.plan.latency.1 + cluster.plan.sync.1;
     cluster.count("short timeouts");
     for id in cluster.ids() {
-        let Some(mut config) = cluster.nodes.get(&id).map(|node| node.config.clone()) else {
+        let Some(mut config) = cluster.group.nodes.get(&id).map(|node| node.config.clone()) else {
             continue;
         };
         config.heartbeat_interval = interval
@@ -115,11 +117,11 @@ fn keeps_working(cluster: &mut Cluster, pause_max: u32) -> CheckResult {
         .newest_leader()
         .map(Raft::last_index)
         .unwrap_or_default();
-    let queued = u32::try_from(last.distance_from(cluster.checks.committed())).unwrap_or(0);
+    let queued = u32::try_from(last.distance_from(cluster.group.checks.committed())).unwrap_or(0);
     let patience = request_patience(cluster);
     cluster
         .run_until(cluster.now + patience + 4 * queued * cluster.plan.config.election_timeout)?;
-    cluster.futures.all_end(cluster.now, patience)
+    cluster.group.futures.all_end(cluster.now, patience)
 }
 
 #[cfg(test)]
@@ -131,13 +133,16 @@ mod tests {
     use super::*;
     use crate::faults::of_plan;
     use crate::plan::Plan;
+    use crate::plan::hosting::Hosting;
 
     /// Three voters with a leader, and no faults.
     fn idle_group() -> Cluster {
         let mut plan = Plan::light(9);
         plan.config.snapshot_entries = 20;
-        let mut cluster = Cluster::new(plan.clone(), of_plan(&plan));
-        cluster.clients.are_silent = true;
+        let hosting = Hosting::lone(&plan);
+        let faults = of_plan(&plan, &hosting);
+        let mut cluster = Cluster::new(plan, hosting, faults);
+        cluster.are_clients_silent = true;
         cluster.end_faults().unwrap();
         cluster.run_until(Timestamp::from_millis(5_000)).unwrap();
         cluster

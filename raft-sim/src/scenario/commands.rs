@@ -218,8 +218,8 @@ impl Harness {
         script.config.validate().unwrap();
         self.each(command, |script, node| {
             let config = script.config.clone();
-            if let Some(raft) = script.cluster.nodes[&node].raft() {
-                let watched = script.cluster.watched.entry(node).or_default();
+            if let Some(raft) = script.cluster.group.nodes[&node].raft() {
+                let watched = script.cluster.group.watched.entry(node).or_default();
                 watched.settings_change(node, raft, script.cluster.now);
             }
             script.node(node).config = config.clone();
@@ -242,7 +242,10 @@ impl Harness {
     /// Shows one line about each node.
     fn show(&mut self, command: &Command<'_>, line: fn(&SimNode, &SharedList) -> Option<String>) {
         self.each(command, |script, node| {
-            let line = line(&script.cluster.nodes[&node], &script.members[&node].list);
+            let line = line(
+                &script.cluster.group.nodes[&node],
+                &script.members[&node].list,
+            );
             let line = line.unwrap_or("down".to_owned());
             script.see(format!("{node}: {line}"));
         });
@@ -283,7 +286,7 @@ impl Harness {
                 ("priority", list) => wanted = priorities(list),
                 ("learners", nodes) => learners = list(nodes),
                 ("seeds", "fresh") => script.starts = Some(0),
-                ("peers", "faulty") => script.cluster.rigor = Rigor::Node,
+                ("peers", "faulty") => script.cluster.group.rigor = Rigor::Node,
                 ("incarnations", "unknown") => is_founded = false,
                 (field, value) => configure(&mut script.config, field, value),
             }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::consensus::{Effect, Event, Reader};
+use raft_core::consensus::{Effect, Reader};
 use raft_core::id::NodeId;
+use raft_core::internal::Completion;
 
 use super::print::{self, Parcel};
 use super::script::{Note, Script, due, sync};
@@ -37,7 +38,7 @@ impl Script {
                 return self.follow_ups.push_back((
                     node,
                     Box::new(move |cluster| {
-                        let waiting = cluster.nodes[&node].disk.unsynced();
+                        let waiting = cluster.group.nodes[&node].disk.unsynced();
                         let count = waiting.partition_point(|write| write.sequence <= through);
                         sync(cluster, node, count)
                     }),
@@ -59,18 +60,16 @@ impl Script {
         // The result of some work comes next or, if that is slow, by the command `fetch`.
         let mut is_slow = None;
         match &mut own {
-            // `on_effect` has decided when a sync ends, and a stream takes no time.
-            Own::Synced | Own::SnapshotProgressed(..) => return,
+            // A stream takes no time.
+            Own::SnapshotProgressed(..) => return,
             Own::Work if self.slow_machine => return,
             Own::Fetch(.., later) => *later = LATER,
-            Own::Read(event) => {
-                if let Event::Fetched { from, entries, .. } = &**event {
-                    assert!(!entries.is_empty(), "{from} is not durable on {node}");
+            Own::Read(read) => match &**read {
+                Completion::Fetched(reader, ..) | Completion::FetchPurged(reader) => {
+                    is_slow = Some(self.is_slow(*reader));
                 }
-                if let Event::Fetched { reader, .. } | Event::FetchPurged { reader } = **event {
-                    is_slow = Some(self.is_slow(reader));
-                }
-            }
+                _ => panic!("{node} reads entries that are not durable"),
+            },
             Own::SnapshotWritten(_) if self.no_snapshots => {
                 self.see(format!("{node}: takes no snapshot"));
                 let failed = Err("the scenario says so".to_owned());

@@ -70,7 +70,7 @@ fn rebuild(
     former: FormerIncarnations,
 ) {
     // A copy that was put back has an earlier incarnation. No incarnation is used twice.
-    let lost = script.cluster.nodes.get(&node);
+    let lost = script.cluster.group.nodes.get(&node);
     let disks = lost.into_iter().flat_map(SimNode::disks);
     let latest = disks.map(|(of, _)| of.get()).fold(node.get(), u64::max);
     let membership = voters.as_ref().or(script.membership.as_ref());

@@ -14,10 +14,10 @@ use crate::world::{Rigor, Way};
 pub(crate) fn deliver(script: &mut Script, command: &Command<'_>) {
     let parcel = parcel(command, script);
     let term = Term::new(command.number("term").unwrap_or_default());
-    let receiver = script.cluster.nodes.get(&parcel.to());
+    let receiver = script.cluster.group.nodes.get(&parcel.to());
     let is_stale = receiver.is_some_and(|it| term < it.disk.durable().hard_state.term);
     if !is_stale {
-        script.cluster.rigor = script.cluster.rigor.min(Rigor::Safety);
+        script.cluster.group.rigor = script.cluster.group.rigor.min(Rigor::Safety);
     }
     script.deliver(parcel);
 }
@@ -27,7 +27,7 @@ fn parcel(command: &Command<'_>, script: &Script) -> Parcel {
         return Parcel::Message(message(command, script));
     }
     let node = |key| NodeId::new(command.number(key).unwrap_or_default());
-    let sender = &script.cluster.nodes[&node("from")];
+    let sender = &script.cluster.group.nodes[&node("from")];
     let (from, process, to) = (sender.id, sender.process, node("to"));
     let term = Term::new(command.number("term").unwrap_or_default());
     let newest = sender.newest_snapshot().expect("the sender has a snapshot");
@@ -122,7 +122,7 @@ fn committed(command: &Command<'_>, script: &Script) -> ChainLink {
         return ChainLink { id, checksum: 0 };
     }
     let receiver = NodeId::new(command.number("to").unwrap_or_default());
-    let log = written(&script.cluster.nodes[&receiver].disk);
+    let log = written(&script.cluster.group.nodes[&receiver].disk);
     let index = LogIndex::new(command.number("commit").unwrap_or_default());
     log.entry(index).map_or(log.purged(), Entry::link)
 }
@@ -131,7 +131,7 @@ fn committed(command: &Command<'_>, script: &Script) -> ChainLink {
 fn append(command: &Command<'_>, script: &Script) -> Body {
     let previous = command.log_id("prev");
     let receiver = NodeId::new(command.number("to").unwrap_or_default());
-    let log = written(&script.cluster.nodes[&receiver].disk);
+    let log = written(&script.cluster.group.nodes[&receiver].disk);
     let mut link = log.entry(previous.index).map_or(log.purged(), Entry::link);
     link.id = previous;
     let membership = script.membership.as_ref().expect("nodes come first");

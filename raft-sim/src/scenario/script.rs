@@ -158,26 +158,26 @@ impl Script {
     pub(crate) fn new() -> Self {
         let mut script = Self::default();
         script.cluster.scheduler = Some(Rc::clone(&script.journal) as _);
-        script.cluster.rigor = Rigor::Protocol;
+        script.cluster.group.rigor = Rigor::Protocol;
         script
     }
 
     /// Whether messages and disks may lie. Raft then promises nothing about the group, so its history is
     /// not checked. Each node must still keep its own invariants, and must not panic.
     pub(crate) fn has_faulty_peers(&self) -> bool {
-        self.cluster.rigor == Rigor::Node
+        self.cluster.group.rigor == Rigor::Node
     }
 
     /// Starts a node. It replaces the one with the same id, which has lost its disk.
     pub(crate) fn put(&mut self, mut node: SimNode) {
         let id = node.id;
-        if let Some(lost) = self.cluster.nodes.remove(&id) {
+        if let Some(lost) = self.cluster.group.nodes.remove(&id) {
             node.process = lost.process;
             node.former_disks = lost.former_disks;
             let disk = (lost.incarnation, lost.disk.durable().clone());
             node.former_disks.push(disk);
         }
-        self.cluster.nodes.insert(id, node);
+        self.cluster.group.nodes.insert(id, node);
         self.members.insert(id, Member::default());
         self.members[&id].list.reset(self.in_sessions);
         self.start(id);
@@ -198,9 +198,15 @@ impl Script {
 
     /// Ends the process of a node. The unsynced writes stay in their queue.
     pub(crate) fn stop(&mut self, id: NodeId) {
-        let node = self.cluster.nodes.get_mut(&id).expect("it has started");
+        let node = self
+            .cluster
+            .group
+            .nodes
+            .get_mut(&id)
+            .expect("it has started");
         let member = self.members.get_mut(&id).expect("it has started");
-        if let Some(mut replica) = node.stop() {
+        node.stop();
+        if let Some(mut replica) = node.replica.take() {
             replica.finish(&StopReason::Shutdown);
         }
         node.jobs.clear();
@@ -238,17 +244,17 @@ impl Script {
         node: NodeId,
         act: impl FnOnce(&mut Cluster) -> CheckResult,
     ) -> Vec<Note> {
-        let Some(epoch) = self.cluster.nodes.get(&node).map(|node| node.epoch) else {
+        let Some(epoch) = self.cluster.group.nodes.get(&node).map(|node| node.epoch) else {
             return Vec::new();
         };
         if self.has_faulty_peers() {
-            self.cluster.checks = Checks::default();
+            self.cluster.group.checks = Checks::default();
             require(act(&mut self.cluster));
         } else {
             let history = self.histories.entry(epoch).or_default();
-            mem::swap(&mut history.checks, &mut self.cluster.checks);
+            mem::swap(&mut history.checks, &mut self.cluster.group.checks);
             require(act(&mut self.cluster));
-            mem::swap(&mut history.checks, &mut self.cluster.checks);
+            mem::swap(&mut history.checks, &mut self.cluster.group.checks);
             history.note_commits(self.cluster.now);
         }
         self.journal.take()
@@ -401,7 +407,7 @@ impl Script {
 
     fn next_to_persist(&self) -> Option<NodeId> {
         let is_stuck = |node| self.stalled.contains(node) || self.suspended.contains(node);
-        let mut nodes = self.cluster.nodes.iter();
+        let mut nodes = self.cluster.group.nodes.iter();
         let found = nodes
             .find(|(id, node)| node.raft().is_some() && !node.disk.is_idle() && !is_stuck(*id));
         found.map(|(id, _)| *id)
@@ -466,8 +472,8 @@ impl Script {
     /// The reason why the receiver refuses the sender, by their identities.
     fn refusal(&self, parcel: &Parcel) -> Option<String> {
         let (from, to) = (
-            self.cluster.nodes.get(&parcel.from())?,
-            self.cluster.nodes.get(&parcel.to())?,
+            self.cluster.group.nodes.get(&parcel.from())?,
+            self.cluster.group.nodes.get(&parcel.to())?,
         );
         if from.epoch == to.epoch {
             return None; // There is one cluster with one group, so nothing else can differ.
@@ -480,7 +486,12 @@ impl Script {
     /// The group of `node` continues in this epoch with the contents of its disk. Committed entries beyond
     /// that are lost.
     pub(crate) fn recovered(&mut self, node: NodeId, epoch: RecoveryEpoch) {
-        let member = self.cluster.nodes.get_mut(&node).expect("it was recovered");
+        let member = self
+            .cluster
+            .group
+            .nodes
+            .get_mut(&node)
+            .expect("it was recovered");
         let former = mem::replace(&mut member.epoch, epoch);
         let history = self.histories.entry(former).or_default();
         let history = history.recovered(member.disk.durable(), self.cluster.now);
@@ -490,7 +501,7 @@ impl Script {
 
     /// The group has lost the committed entries that the disk of `node` lacks, and the checks accept that.
     pub(crate) fn forget(&mut self, node: NodeId) {
-        self.recovered(node, self.cluster.nodes[&node].epoch);
+        self.recovered(node, self.cluster.group.nodes[&node].epoch);
     }
 
     /// The history of the group of `node`.
@@ -506,12 +517,12 @@ impl Script {
 
     /// All nodes, running or not.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &SimNode> + Clone {
-        self.cluster.nodes.values()
+        self.cluster.group.nodes.values()
     }
 
     /// The node. Panics if it does not exist.
     pub(crate) fn node(&mut self, node: NodeId) -> &mut SimNode {
-        let found = self.cluster.nodes.get_mut(&node);
+        let found = self.cluster.group.nodes.get_mut(&node);
         found.unwrap_or_else(|| panic!("there is no node {node}"))
     }
 
@@ -555,12 +566,10 @@ pub(super) fn due(node: NodeId, process: u64, own: Own) -> (NodeId, Action) {
 
 /// Ends a sync of the oldest `count` writes of a node. The disk of a node that has halted completes them by itself.
 pub(super) fn sync(cluster: &mut Cluster, id: NodeId, count: usize) -> CheckResult {
-    let node = cluster.nodes.get_mut(&id).expect("it has a disk");
+    let node = cluster.group.nodes.get_mut(&id).expect("it has a disk");
     if node.raft().is_none() {
         node.disk.sync(count);
         return Ok(());
     }
-    node.disk.begin_sync(count);
-    let process = node.process;
-    cluster.synced(id, process)
+    cluster.sync_bare(id, count)
 }

@@ -12,7 +12,7 @@ use super::script::Script;
 impl Script {
     /// The state machine of `node` has done some jobs. Compares its states with those of the other nodes.
     pub(crate) fn check_state(&mut self, id: NodeId, has_applied: bool) {
-        let (node, list) = (&self.cluster.nodes[&id], &self.members[&id].list);
+        let (node, list) = (&self.cluster.group.nodes[&id], &self.members[&id].list);
         assert!(
             !node.holds_snapshots_up() || node.is_gathering(),
             "the log of {id} lost a backup"

@@ -22,8 +22,6 @@ pub(crate) struct Clients {
     /// The random numbers for runs in which clients have further requirements.
     wishes: Option<Chance>,
     values: u64,
-    /// Whether the clients have stopped sending requests.
-    pub(crate) are_silent: bool,
     /// The number of writes that leaders were asked for.
     pub(crate) asked: u64,
     /// The greatest index that any client was told, with the time of each change.
@@ -140,7 +138,7 @@ impl Clients {
             modes: Chance::new(seed, 12),
             wishes: has_wishes(seed).then(|| Chance::new(seed, 17)),
             values: 0,
-            are_silent: false,
+
             asked: 0,
             told: Vec::new(),
             seen: BTreeMap::new(),

@@ -1,96 +1,90 @@
-//! The addresses of the nodes.
+//! The addresses of the servers.
 //!
-//! A message arrives only if the sender knows the receiver's address: from its membership, or because the
-//! receiver has connected to it.
+//! In a run in which servers move, a message arrives only if the sender knows the receiver's address: from a membership, or
+//! because the receiver has connected to it.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use raft_core::consensus::Event;
 use raft_core::id::NodeId;
+use raft_core::membership::{Membership, Peer};
 use raft_core::transport::Inbound;
 
 use super::Cluster;
+use super::group::FIRST_GROUP;
+use super::server::{Input, first_address};
 use crate::check::CheckResult;
 
 impl Cluster {
-    /// The present address of a node.
+    /// The present address of a server.
     pub(crate) fn address(&self, id: NodeId) -> String {
-        address_in(&self.moved, id)
+        let server = self.servers.get(&id);
+        server.map_or_else(|| first_address(id), |server| server.address.clone())
     }
 
-    /// From now on this process of the node reaches only the addresses that it knows.
-    pub(crate) fn track_addresses(&mut self, id: NodeId) -> CheckResult {
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.callers = Some(BTreeMap::new());
+    pub(crate) fn move_to(&mut self, id: NodeId, address: String) {
+        if let Some(server) = self.servers.get_mut(&id) {
+            server.address = address;
         }
-        let address = self.address(id);
-        self.receive(id, Inbound::AddressStated { node: id, address })
     }
 
-    /// Whether `from` knows the present address of `to`. The last messages of a node that has crashed find their way.
+    pub(crate) fn is_at(&self, id: NodeId, address: &str) -> bool {
+        self.servers
+            .get(&id)
+            .is_some_and(|it| it.address == address)
+    }
+
+    /// The members that are no longer at their address in this membership.
+    pub(crate) fn misplaced(&self, membership: &Membership) -> Vec<NodeId> {
+        let members = membership.members().iter();
+        let moved = members.filter(|(id, it)| !self.is_at(**id, &it.address));
+        moved.map(|(id, _)| *id).collect()
+    }
+
+    /// Whether the replica of `from` reaches `to`, if it runs.
     pub(crate) fn finds(&self, from: NodeId, to: NodeId) -> bool {
-        let node = self.nodes.get(&from);
-        let known = node.and_then(|node| node.callers.as_ref().zip(node.replica.as_ref()));
-        let Some((callers, replica)) = known else {
-            return true;
-        };
-        let address = self.address(to);
-        callers.get(&to) == Some(&address) || replica.with_peer(to, |peer| peer.address == address)
+        let replica = self.replica(from);
+        replica.is_none_or(|it| it.with_peer(to, |peer| self.finds_peer(from, peer)))
     }
 
-    /// Drops a message to an old address.
-    pub(crate) fn lose_unless_found(
-        &mut self,
-        (from, to): (NodeId, NodeId),
-        delays: &mut Vec<Duration>,
-    ) {
-        if !self.finds(from, to) {
-            self.count("messages to former addresses");
-            delays.clear();
-        }
+    pub(super) fn finds_peer(&self, from: NodeId, to: &Peer) -> bool {
+        !self.servers_move || self.is_at(to.id, &to.address) || self.has_called(to.id, from)
     }
 
-    /// A node connects to another without sending a message.
+    /// Whether the process on `to` has had a connection from the present address of `from`.
+    fn has_called(&self, from: NodeId, to: NodeId) -> bool {
+        let stated = self.process(to).and_then(|it| it.callers.get(&from));
+        stated.is_some_and(|address| self.is_at(from, address))
+    }
+
+    /// A lone node connects without a message, and so tells who and where it is.
     pub(super) fn connect(&mut self, from: NodeId, to: NodeId) -> CheckResult {
         let is_cut = self.network.is_cut(from, to) || self.network.is_cut(to, from);
-        match !is_cut && self.is_up(to) && self.finds(from, to) {
-            true => self.is_called(from, to),
-            false => Ok(()),
-        }
-    }
-
-    /// A node that connects tells its address.
-    pub(crate) fn is_called(&mut self, node: NodeId, to: NodeId) -> CheckResult {
-        let Some(callers) = self.nodes.get_mut(&to).and_then(|to| to.callers.as_mut()) else {
-            return Ok(());
-        };
-        let address = address_in(&self.moved, node);
-        if callers.get(&node) == Some(&address) {
+        if is_cut || !self.is_awake(to) || !self.finds(from, to) {
             return Ok(());
         }
-        callers.insert(node, address.clone());
-        self.receive(to, Inbound::AddressStated { node, address })
-    }
-
-    /// Counts the events by which a replica acts on new addresses.
-    pub(super) fn count_moves(&mut self, id: NodeId, event: &Event) {
-        let replica = || self.nodes.get(&id)?.replica.as_ref();
-        match event {
-            Event::MemberMoved { .. } => self.count("members that moved told to the leader"),
-            Event::ChangeRequested(_)
-                if replica().is_some_and(|it| !it.has_unanswered_change()) =>
-            {
-                self.count("members that moved written down");
-            }
-            _ => {}
+        self.is_called(from, to)?;
+        match self.is_lone(to) {
+            true => Ok(()),
+            false => self.give(to, Input::Inbound(Inbound::LoneNode(from))),
         }
     }
-}
 
-fn address_in(moved: &BTreeMap<NodeId, String>, id: NodeId) -> String {
-    moved
-        .get(&id)
-        .cloned()
-        .unwrap_or_else(|| format!("node-{id}"))
+    /// A server that connects states its address.
+    pub(super) fn is_called(&mut self, node: NodeId, to: NodeId) -> CheckResult {
+        if !self.servers_move || self.has_called(node, to) {
+            return Ok(());
+        }
+        let is_for_one_group = self.is_lone(node);
+        // A host refuses a lone node until the replica runs, and the node dials again.
+        if is_for_one_group && self.focused(FIRST_GROUP, |it| it.is_down(to)) {
+            return Ok(());
+        }
+        let address = self.address(node);
+        if let Some(process) = self.process_mut(to) {
+            process.callers.insert(node, address.clone());
+        }
+        let stated = Inbound::AddressStated { node, address };
+        match is_for_one_group {
+            true => self.within(FIRST_GROUP, |it| it.receive(to, stated)),
+            false => self.give(to, Input::Inbound(stated)),
+        }
+    }
 }

@@ -6,11 +6,14 @@ use raft_core::id::{LogId, NodeId};
 use raft_core::internal::{Completion, Job, Progress};
 use raft_core::node::StopReason;
 
-use super::{Cluster, Failure, Happening, Occasion, Own, Rigor, Work};
+use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
 use crate::check::{Asked, Broken, CheckResult};
-use crate::node::damage::Damaged;
+use crate::node::SimNode;
 use crate::node::own_machine::OwnMachine;
 use crate::report::coverage::Situation;
+
+/// The result of some jobs. `None` if there were none, or if the state machine has failed before.
+type Worked = Option<Result<Progress, StopReason>>;
 
 impl Cluster {
     /// Adds a job for the state machine, which does one after the other.
@@ -20,19 +23,43 @@ impl Cluster {
             self.count("snapshots restored");
             after = self.time_of(Work::Restore, after);
         }
-        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.raft().is_some()) else {
+        let Some(node) = self.group.nodes.get_mut(&id) else {
             return;
         };
+        let is_free = node.jobs.len() == node.jobs_in_place
+            && node.unheard_reports == 0
+            && node.busy_until <= self.now;
+        let is_in_place = self.hosting.applies_in_place && is_free && matches!(job, Job::Apply(_));
         node.jobs.push_back(vec![job]);
+        if is_in_place {
+            node.jobs_in_place += 1;
+            return;
+        }
         node.busy_until = node.busy_until.max(self.now) + after;
-        let (at, process) = (node.busy_until, node.process);
-        self.schedule_at(at, Happening::Own(id, process, Own::Work));
+        let work = Happening::Own(id, node.process, Own::Work);
+        let at = node.busy_until;
+        self.schedule_at(at, work);
+    }
+
+    /// Within a turn: the event loop does its next job, if it has one.
+    pub(super) fn work_in_place(&mut self, id: NodeId) -> Result<Worked, Broken> {
+        let Some(node) = self
+            .group
+            .nodes
+            .get_mut(&id)
+            .filter(|it| it.jobs_in_place > 0)
+        else {
+            return Ok(None);
+        };
+        node.jobs_in_place -= 1;
+        let jobs = node.jobs.pop_front().unwrap_or_default();
+        self.do_jobs(id, jobs)
     }
 
     /// The state machine begins its next jobs. In some runs it takes all waiting jobs together, like a
     /// thread that was busy.
     pub(crate) fn work(&mut self, id: NodeId) -> CheckResult {
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(());
         };
         // Any other machine than the simulator's own is checked after each job.
@@ -44,21 +71,31 @@ impl Cluster {
         if jobs.is_empty() {
             return Ok(()); // It was done together with the jobs before.
         }
+        match self.do_jobs(id, jobs)? {
+            Some(Ok(progress)) => self.complete(id, Completion::Applied(progress)),
+            Some(Err(reason)) => self.work_failed(id, reason),
+            None => Ok(()),
+        }
+    }
+
+    fn do_jobs(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Worked, Broken> {
         let todo = Todo::of(&jobs);
-        if node.is_gathering() && todo.restored.is_some() {
+        if todo.restored.is_some() && self.group.nodes.get(&id).is_some_and(SimNode::is_gathering) {
             self.meet(Situation::RestorationLeftToSnapshot);
         }
         self.announce(Occasion::Working(id, &todo.entries))?;
-        let Some(progress) = self.perform(id, jobs)? else {
-            return Ok(());
+        let progress = match self.perform(id, jobs)? {
+            Some(Ok(progress)) => progress,
+            failed => return Ok(failed),
         };
         self.judge_work(id, &todo, &progress)?;
         if let Some(scheduler) = &self.scheduler
-            && let Some(node) = self.nodes.get(&id)
+            && let Some(node) = self.group.nodes.get(&id)
         {
             scheduler.has_worked(node, &progress);
         }
-        self.progressed(id, progress)
+        self.progressed(id, &progress)?;
+        Ok(Some(Ok(progress)))
     }
 
     fn judge_work(&mut self, id: NodeId, todo: &Todo, progress: &Progress) -> CheckResult {
@@ -66,7 +103,7 @@ impl Cluster {
         let is_applied = |entry: &&Entry| Some(entry.index()) <= through;
         let applied = todo.entries.iter().take_while(is_applied).count();
         let (applied, _) = todo.entries.split_at(applied);
-        match (&mut self.subject, todo.restored) {
+        match (&mut self.group.subject, todo.restored) {
             (Some(subject), Some(from)) => subject.restored(id, Some(from)),
             (Some(subject), None) => {
                 if let Some(replaced) = progress.replaced.last() {
@@ -82,9 +119,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs the applier. Returns `None` if it cannot continue for a valid reason.
-    fn perform(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Option<Progress>, Broken> {
-        let Some(node) = self.nodes.get_mut(&id) else {
+    /// Runs the applier.
+    fn perform(&mut self, id: NodeId, jobs: Vec<Job>) -> Result<Worked, Broken> {
+        let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(None);
         };
         let Some(done) = node.perform(jobs) else {
@@ -101,54 +138,54 @@ impl Cluster {
                     detail,
                 })
             }
-            Ok(progress) => Ok(Some(progress)),
-            Err(StopReason::Store(error)) if error.is_damage() && node.may_be_corrupt() => {
-                self.stop_for_damage(id, &Damaged(error.to_string()))?;
-                Ok(None)
+            Ok(_) => {
+                node.unheard_reports += 1;
+                Ok(Some(done))
             }
-            Err(reason) => {
-                self.fail(id, Failure::Stopped(&reason), cannot_go_on(id, &reason))?;
-                Ok(None)
+            Err(_) => {
+                node.applier = None;
+                Ok(Some(done))
             }
         }
     }
 
-    /// Checks the position of the state machine, and passes its progress to the replica.
-    fn progressed(&mut self, id: NodeId, progress: Progress) -> CheckResult {
-        let Some(node) = self.nodes.get(&id) else {
+    /// Checks the position of the state machine.
+    fn progressed(&mut self, id: NodeId, progress: &Progress) -> CheckResult {
+        let Some(node) = self.group.nodes.get(&id) else {
             return Ok(());
         };
         if let Some(through) = progress.through {
-            if self.rigor > Rigor::Node {
-                self.checks.applied_through(id, &node.machine)?;
+            if self.group.rigor > Rigor::Node {
+                self.group.checks.applied_through(id, &node.machine)?;
             }
             if node.own_machine.is_some() {
-                self.checks.state_is(id, through.index, node.machine.hash)?;
+                self.group
+                    .checks
+                    .state_is(id, through.index, node.machine.hash)?;
             }
         }
         self.meet_if(progress.is_delayed, Situation::SnapshotDelayed);
         let has_no_state = progress.frozen.iter().any(Option::is_none);
         let ends_delay = progress.replaced.iter().any(|it| it.ends_delay);
         if has_no_state || ends_delay {
-            self.futures.answer(id, Asked::SnapshotEnd);
+            self.group.futures.answer(id, Asked::SnapshotEnd);
         }
         if ends_delay {
             self.announce(Occasion::SnapshotTaken(id))?;
         }
-        self.complete(id, Completion::Applied(progress))?;
-        self.follow_snapshot(id);
+
         Ok(())
     }
 
     /// Checks the commands that the simulator's own machine has executed.
     fn judge_commands(&mut self, id: NodeId) -> CheckResult {
-        let node = self.nodes.get(&id);
+        let node = self.group.nodes.get(&id);
         let executed = node
             .and_then(|node| node.own_machine.as_ref())
             .map(OwnMachine::take_executed);
         for one in executed.into_iter().flatten() {
-            self.checks.state_is(id, one.index, one.hash)?;
-            self.checks.applied(one.value, one.index)?;
+            self.group.checks.state_is(id, one.index, one.hash)?;
+            self.group.checks.applied(one.value, one.index)?;
         }
         Ok(())
     }
@@ -179,17 +216,5 @@ impl Todo {
             }
         }
         todo
-    }
-}
-
-fn cannot_go_on(id: NodeId, reason: &StopReason) -> Broken {
-    let property = match reason {
-        StopReason::Fault(_) => "no fault among correct disks",
-        StopReason::Store(_) => "what was stored can be read",
-        _ => "the machine goes on",
-    };
-    Broken {
-        property,
-        detail: format!("node {id}: {reason}"),
     }
 }

@@ -4,7 +4,7 @@ use raft_core::change::MembershipChange;
 use raft_core::consensus::{Conditions, TransferTarget};
 use raft_core::id::NodeId;
 use raft_core::internal::{ProposeResult, Replica, Responder};
-use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode, StopReason};
+use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode};
 use raft_core::time::Timestamp;
 
 use super::Cluster;
@@ -39,7 +39,6 @@ impl Cluster {
             for (command, responder) in commands {
                 replica.propose(command, responder, conditions);
             }
-            replica.flush();
         })
     }
 
@@ -51,7 +50,6 @@ impl Cluster {
         let reply = node.calls.reads.open(Reader { call, client });
         self.turn(id, |replica| {
             replica.read(mode, reply.into());
-            replica.flush();
         })
     }
 
@@ -66,7 +64,7 @@ impl Cluster {
         };
         let reply = node.calls.changes.open(call);
         self.turn(leader, |replica| replica.change_membership(change, reply))?;
-        let replica = self.nodes.get(&leader).and_then(|it| it.replica.as_ref());
+        let replica = self.replica(leader);
         if replica.is_some_and(Replica::has_unanswered_change) {
             let detail = format!("node {leader} says nothing to a request for a change");
             return broken("a request for a change is answered at once", detail);
@@ -83,24 +81,20 @@ impl Cluster {
         self.turn(leader, |replica| replica.transfer_leadership(to, reply))
     }
 
-    /// The number of a new call. `None` if the node is down, which its callers know.
+    /// The number of a new call. `None` if the node is down or paused.
     fn begin_call(&mut self, id: NodeId, asked: fn(u64) -> Asked) -> Option<(u64, &mut SimNode)> {
-        let is_up = |node: &&mut SimNode| node.raft().is_some();
-        let node = self.nodes.get_mut(&id).filter(is_up)?;
+        if !self.is_up(id) {
+            return None;
+        }
+        let node = self.group.nodes.get_mut(&id)?;
         self.calls += 1;
-        self.futures.ask(id, asked(self.calls), self.now);
+        self.group.futures.ask(id, asked(self.calls), self.now);
         Some((self.calls, node))
-    }
-
-    /// A node that stops answers all callers first.
-    pub(crate) fn stop_calls(&mut self, id: NodeId) -> CheckResult {
-        self.turn(id, |replica| replica.finish(&StopReason::Shutdown))?;
-        self.futures.are_all_answered(id)
     }
 
     /// Passes the answers of a node to its callers.
     pub(crate) fn hear_answers(&mut self, id: NodeId) -> CheckResult {
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(());
         };
         let answers = node.calls.answers();
@@ -113,7 +107,7 @@ impl Cluster {
             match answer {
                 Some(Ok(point)) => {
                     self.judge_time(id, reader.client, point)?;
-                    self.read_answered(id, reader.client)?;
+                    self.read_answered(id, reader.client, point.index)?;
                 }
                 Some(Err(error)) => self.read_failed(reader.client, &error),
                 None => {}
@@ -122,7 +116,7 @@ impl Cluster {
         for (call, answer) in answers.changes {
             self.end_call(id, Asked::Change(call), answer.is_some())?;
             if let Some(Ok(at)) = answer {
-                self.checks.changed(at)?;
+                self.group.checks.changed(at)?;
             }
         }
         for (call, answer) in answers.transfers {
@@ -137,7 +131,7 @@ impl Cluster {
     /// Ends a call. Fails if its channel was closed without an answer, because the caller would wait until
     /// the node stops.
     pub(crate) fn end_call(&mut self, id: NodeId, asked: Asked, is_answered: bool) -> CheckResult {
-        self.futures.answer(id, asked);
+        self.group.futures.answer(id, asked);
         match is_answered {
             true => Ok(()),
             false => broken(
@@ -152,7 +146,7 @@ impl Cluster {
         let error = match answer {
             Ok(Applied { id, response }) => {
                 if let Some(value) = value {
-                    self.checks.answered(value, id, &response)?;
+                    self.group.checks.answered(value, id, &response)?;
                 }
                 return match client {
                     Some(client) => self.write_applied(client, id, &response),
@@ -164,7 +158,7 @@ impl Cluster {
         if error.outcome() == Outcome::NeverApplied
             && let Some(value) = value
         {
-            self.checks.refused(value)?;
+            self.group.checks.refused(value)?;
         }
         self.observe_refusal(&error);
         let end = match (&error, error.outcome()) {
@@ -179,7 +173,7 @@ impl Cluster {
     }
 
     fn read_failed(&mut self, client: u64, error: &ReadError) {
-        let operation = self.clients.waiting.get(&client);
+        let operation = self.group.clients.waiting.get(&client);
         let is_awaited = operation.is_some_and(|operation| operation.awaits.is_some());
         if is_awaited && matches!(error, ReadError::TimedOut) {
             self.meet(Situation::AwaitedEntryMissed);

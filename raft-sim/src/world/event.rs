@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use raft_core::id::{NodeId, Term};
-use raft_core::internal::Completion;
+use raft_core::internal::{Completion, Report};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::transport::Inbound;
 
-use super::{Cluster, Happening, Occasion, Own, Way};
+use super::{Cluster, Happening, Input, Occasion, OfServer, Own, Way};
 use crate::check::CheckResult;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
@@ -15,29 +15,29 @@ use crate::report::coverage::Situation;
 impl Cluster {
     pub(crate) fn happen(&mut self, happening: Happening) -> CheckResult {
         if let Some(paused) = self.paused_by(&happening) {
-            self.held.entry(paused).or_default().push(happening);
+            self.held
+                .entry(paused)
+                .or_default()
+                .push((self.group.id, happening));
             return Ok(());
         }
         match happening {
-            Happening::Deliver(message) if self.is_down(message.to) => {
-                self.meet(Situation::MessageToTheDead);
-                Ok(())
-            }
-            Happening::Deliver(message) => {
-                let to = message.to;
-                self.is_called(message.from, to)?;
-                self.receive(to, Inbound::Message(message, None))
+            Happening::Deliver(message) => self.deliver(message, None),
+            Happening::Envelope(epoch, message) => self.deliver(message, Some(epoch)),
+            Happening::Heartbeat { from, to, data } => self.deliver_heartbeat(from, to, data),
+            Happening::OfServer(id, start, event) if self.is_in_process(id, start) => {
+                self.of_server(id, start, event)
             }
             Happening::Own(id, process, own) if self.is_running(id, process) => {
                 self.own(id, process, own)
             }
-            Happening::Own(..) => Ok(()), // The process of this event has ended.
+            // The process or the replica of this event has ended.
+            Happening::OfServer(..) | Happening::Own(..) => Ok(()),
             Happening::SnapshotArrives(way, term, snapshot) => {
                 self.snapshot_arrives(way, term, *snapshot)
             }
             Happening::Stream(number, stage) => self.stream_goes_on(number, stage),
-            Happening::Restart(id) if self.is_down(id) && !self.is_lost(id) => self.start(id),
-            Happening::Restart(_) => Ok(()),
+            Happening::Restart(id) => self.start(id),
             Happening::Resume(id) => {
                 self.mark(id, "resumes after a pause");
                 if self.is_up(id) {
@@ -52,40 +52,45 @@ impl Cluster {
         }
     }
 
-    /// Executes an event that a node has caused in this process.
+    fn of_server(&mut self, id: NodeId, start: u64, event: OfServer) -> CheckResult {
+        match event {
+            OfServer::Turn => self.take_planned_turn(id),
+            OfServer::Synced => self.end_commit(id),
+            OfServer::PeerLost(peer) => self.give(id, Input::Inbound(Inbound::Unreachable(peer))),
+            OfServer::DiskHasRoom => self.set_disk_full(id, false),
+            OfServer::LifecycleJob(number) => self.do_lifecycle_job(id, start, number),
+            OfServer::Released(key) => self.give(id, Input::Report(Report::Released(key))),
+        }
+    }
+
+    /// Executes an event that a replica has caused since this start.
     fn own(&mut self, id: NodeId, process: u64, own: Own) -> CheckResult {
         match own {
-            Own::Wake => self.wake(id),
-            Own::PeerLost(peer) => self.receive(id, Inbound::Unreachable(peer)),
-            Own::DiskHasRoom => self.set_disk_full(id, false),
-            Own::Synced => self.synced(id, process),
             Own::Work => self.work(id),
             Own::SnapshotWritten(snapshot) => {
-                if self.has_no_room(id) {
-                    return self.snapshot_ended(id, Err("no room".to_owned()));
-                }
                 let (meta, machine) = *snapshot;
-                if let Some(node) = self.nodes.get_mut(&id) {
+                if let Some(node) = self.group.nodes.get_mut(&id) {
                     node.disk.keep_snapshot(meta.clone(), machine);
                 }
                 self.snapshot_ended(id, Ok(meta))
             }
             Own::StoreView => self.store_view(id),
-            Own::Fetch(reader, range, bytes, later) => {
-                let node = self.nodes.get(&id);
-                let event = match node.map(|node| node.disk.fetch(reader, range, bytes)) {
-                    Some(Ok(event)) => event,
-                    Some(Err(damaged)) => return self.stop_for_damage(id, &damaged),
-                    None => return Ok(()),
-                };
-                if later.is_zero() {
-                    return self.step(id, event);
+            Own::Fetch(fetch, later) => {
+                let node = self.group.nodes.get_mut(&id);
+                match node.and_then(|node| node.fetch(fetch)) {
+                    Some(Completion::Failed(reason)) => self.work_failed(id, reason),
+                    Some(read) if later.is_zero() => self.complete(id, read),
+                    Some(read) => {
+                        self.schedule(
+                            later,
+                            Happening::Own(id, process, Own::Read(Box::new(read))),
+                        );
+                        Ok(())
+                    }
+                    None => Ok(()),
                 }
-                let read = Own::Read(Box::new(event));
-                self.schedule(later, Happening::Own(id, process, read));
-                Ok(())
             }
-            Own::Read(event) => self.step(id, *event),
+            Own::Read(read) => self.complete(id, *read),
             Own::SnapshotProgressed(to, term, confirmed) => {
                 let progressed = Inbound::SnapshotProgressed {
                     to,
@@ -122,12 +127,16 @@ impl Cluster {
     ) -> CheckResult {
         let Way { from, process, to } = way;
         self.meet_if(self.is_down(to), Situation::SnapshotToTheDead);
-        if self.is_down(to) || self.has_no_room(to) {
+        // This copy does not pass the inbox of a host, which compares the bootstrap ids.
+        let own = self.raft(to).and_then(|raft| raft.membership().founding());
+        let is_admitted =
+            self.is_lone(to) || (own.is_some() && own == meta.header.membership.founding());
+        if self.is_down(to) || !is_admitted || self.has_no_room(to) {
             let lost = Own::SnapshotOutcome(to, term, Err(meta.id()));
             self.schedule(Duration::ZERO, Happening::Own(from, process, lost));
             return Ok(());
         }
-        if let Some(node) = self.nodes.get_mut(&to) {
+        if let Some(node) = self.group.nodes.get_mut(&to) {
             node.disk.keep_snapshot(meta.clone(), machine);
         }
         let last = Ok(meta.id());
@@ -143,10 +152,11 @@ impl Cluster {
     /// A paused process receives no events until it continues. Its disk continues to work.
     fn paused_by(&self, happening: &Happening) -> Option<NodeId> {
         let id = match happening {
-            Happening::Deliver(message) => message.to,
+            Happening::Deliver(message) | Happening::Envelope(_, message) => message.to,
+            Happening::Heartbeat { to, .. } => *to,
             Happening::SnapshotArrives(way, ..) => way.to,
             Happening::Stream(number, stage) => self.streams.at_whom(*number, stage)?,
-            Happening::Own(id, ..) => *id,
+            Happening::OfServer(id, ..) | Happening::Own(id, ..) => *id,
             Happening::Action(id, _) => (*id)?,
             Happening::Restart(_)
             | Happening::Resume(_)
@@ -157,17 +167,17 @@ impl Cluster {
     }
 
     pub(crate) fn is_paused(&self, id: NodeId) -> bool {
-        self.nodes
+        self.servers
             .get(&id)
-            .is_some_and(|node| node.paused_until > self.now)
+            .is_some_and(|it| it.paused_until > self.now)
     }
 
     pub(crate) fn pause(&mut self, victim: NodeId, length: Duration) {
         self.count("pauses");
         self.mark(victim, "is paused");
         let until = self.now + length;
-        if let Some(node) = self.nodes.get_mut(&victim) {
-            node.paused_until = node.paused_until.max(until);
+        if let Some(server) = self.servers.get_mut(&victim) {
+            server.paused_until = server.paused_until.max(until);
         }
         self.observe_pause(victim);
         self.schedule_at(until, Happening::Resume(victim));
@@ -178,8 +188,8 @@ impl Cluster {
         if self.is_paused(id) {
             return;
         }
-        for happening in self.held.remove(&id).into_iter().flatten() {
-            self.schedule(Duration::ZERO, happening);
+        for event in self.held.remove(&id).into_iter().flatten() {
+            self.timeline.schedule(self.now, event);
         }
     }
 }

@@ -6,6 +6,10 @@ use raft_core::id::NodeId;
 
 use super::{Cluster, Failure, Fault, Happening, Occasion, Work};
 use crate::check::{Broken, CheckResult};
+use crate::rng::TICK;
+
+/// The rate at which the faults turn to a different group, for each millisecond, in a million.
+const TARGET_CHANGES: u64 = 1_500;
 
 impl Cluster {
     pub(crate) fn faults_go_on(&self) -> bool {
@@ -16,8 +20,22 @@ impl Cluster {
         if !self.faults_go_on() {
             return Ok(());
         }
-        self.schedule(Duration::from_millis(1), Happening::Tick);
-        self.faults().iter().try_for_each(|fault| fault.tick(self))
+        self.schedule(TICK, Happening::Tick);
+        if self.chance.is_time_for(TARGET_CHANGES) {
+            let living = self.groups_where(|it| !it.group.is_doomed());
+            self.target = self.chance.pick(&living).copied().unwrap_or(self.target);
+        }
+        self.within(self.target, |cluster| {
+            cluster
+                .faults()
+                .iter()
+                .try_for_each(|fault| fault.tick(cluster))
+        })
+    }
+
+    /// Whether a fault with this probability in a million happens now.
+    pub(crate) fn strikes(&mut self, rate: u64) -> bool {
+        self.faults_go_on() && self.chance.happens(rate)
     }
 
     pub(super) fn announce(&mut self, occasion: Occasion<'_>) -> CheckResult {
@@ -65,7 +83,7 @@ impl Cluster {
     /// Lets the faults begin again after they have ended.
     pub(crate) fn resume_faults(&mut self) {
         self.network.is_healed = false;
-        self.schedule(Duration::from_millis(1), Happening::Tick);
+        self.schedule(TICK, Happening::Tick);
         self.mark(None, "faults begin again");
     }
 

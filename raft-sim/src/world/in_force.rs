@@ -23,6 +23,17 @@ impl Appended {
         }
     }
 
+    pub(super) fn get(&self, at: LogId) -> Option<&Arc<Membership>> {
+        self.0.get(&at)
+    }
+
+    /// Whether any of them may still be committed after this entry.
+    pub(super) fn may_follow(&self, last: LogId) -> bool {
+        self.0
+            .keys()
+            .any(|at| at.index > last.index && at.term >= last.term)
+    }
+
     /// The newest committed membership, and every one that may be committed after it. Empty while the group
     /// is being founded.
     pub(crate) fn that_may_count(&self, checks: &Checks) -> Vec<Arc<Membership>> {

@@ -1,56 +1,173 @@
-//! Passes each step of a core, and its reports, to the checkers.
+//! Passes each step of a core, its writes, its messages and its reports to the checkers.
 
-use raft_core::consensus::InvalidMessage;
+use raft_core::consensus::{Effect, Effects, Event, InvalidMessage, Raft, Write};
 use raft_core::id::{LogIndex, NodeId};
+use raft_core::internal::{Brief, Replica};
+use raft_core::message::Message;
+use raft_core::time::Timestamp;
 
-use super::{Cluster, Failure};
-use crate::check::{Broken, CheckResult, Nodes, Stepped, broken};
-use crate::node::SimNode;
+use super::queries::replica_on;
+use super::{Cluster, Failure, Rigor};
+use crate::check::{Broken, CheckResult, Clocks, Cores, Moment, Nodes, Step, Watched, broken};
 use crate::report::coverage::Situation;
-
-/// The checks that apply. Each level adds to those before it, and assumes more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rigor {
-    /// The promises of each node, which hold even if messages and disks lie.
-    Node,
-    /// The safety properties of the group.
-    Safety,
-    /// The rules that assume that every message comes from a correct node.
-    Protocol,
-    /// The checks that assume that every entry was created in this run, and that the faults explain every failure.
-    Run,
-}
+use crate::report::trace::Mark;
 
 impl Cluster {
-    pub(super) fn judge(&mut self, id: NodeId, stepped: &Stepped) -> CheckResult {
-        let nodes: Nodes<'_> = &|id| self.nodes.get(&id);
-        let Some((node, step)) = nodes(id).and_then(|node| Some((node, stepped.of(node)?))) else {
-            return Ok(());
+    pub(super) fn judge_start(&mut self, id: NodeId, raft: &Raft) -> CheckResult {
+        let group = &mut *self.group;
+        let node = group.nodes.get(&id).expect("it has started");
+        group.watched.insert(id, Watched::new(node, raft, self.now));
+        group.checks.started(node, raft)
+    }
+
+    /// Gives the core of a node an event, and checks the step. `local` is the time of the node's own clock.
+    pub(super) fn check_step(
+        &mut self,
+        id: NodeId,
+        replica: &mut Replica,
+        local: Timestamp,
+        event: Event,
+        effects: &mut Effects,
+    ) -> CheckResult {
+        self.tell(Some(id), Mark::Event, || describe(&event));
+        self.note_contacts(id, replica.raft(), local);
+        let moment = Moment::new(replica.raft(), self.group.id, local, &event);
+        match &event {
+            Event::Received(message) if self.has_lanes() => self.group.sent_once.arrives(message),
+            Event::Unreachable(peer) => self.group.sent_once.is_disturbed(id, *peer),
+            _ => {}
+        }
+        let seen = self.observe_event(replica, &moment.before, &event);
+        replica.step(event, effects);
+        let raft = replica.raft();
+        let effects = effects.as_slice();
+        raft.check_state();
+        self.report.steps += 1;
+        for effect in effects {
+            self.tell(Some(id), Mark::Effect, || format!("{effect:?}"));
+        }
+        let node = self.group.nodes.get_mut(&id).expect("it has made the step");
+        let after = node.look_at_core(raft);
+        self.judge(id, replica, (&moment, &after), effects)?;
+        self.group
+            .sent_once
+            .meets_members(id, &moment.membership, effects);
+        self.observe_step(id, raft, seen, (&moment.before, &after), effects);
+        if self.group.rigor == Rigor::Run && effects.iter().any(|it| matches!(it, Effect::Rebuilt))
+        {
+            self.on_repaired(id, raft)?;
+        }
+        Ok(())
+    }
+
+    fn judge(
+        &mut self,
+        id: NodeId,
+        replica: &Replica,
+        (moment, after): (&Moment, &Brief),
+        effects: &[Effect],
+    ) -> CheckResult {
+        let group = &mut *self.group;
+        let nodes: Nodes<'_> = &|id| group.nodes.get(&id);
+        let cores: Cores<'_> = &|id| Some(replica_on(&self.servers, group.nodes.get(&id)?)?.raft());
+        let node = nodes(id).expect("it has made the step");
+        let step = Step {
+            node: id,
+            replica,
+            raft: replica.raft(),
+            config: &node.config,
+            moment,
+            after,
+            effects,
         };
-        let watched = self.watched.entry(id).or_default();
-        if self.rigor > Rigor::Node {
-            self.checks.is_safe(&step, nodes, self.now)?;
+        let watched = group.watched.entry(id).or_default();
+        if group.rigor > Rigor::Node {
+            group.checks.is_safe(&step, nodes, self.now)?;
         }
         step.keeps_its_promises(watched, node)?;
-        if self.rigor <= Rigor::Safety {
+        if group.rigor <= Rigor::Safety {
             return Ok(());
         }
         // Nodes that have missed a recovery may continue by themselves.
         let peers: Nodes<'_> = &|id| nodes(id).filter(|other| other.epoch == node.epoch);
-        self.checks
-            .follows_the_protocol(&step, watched, peers, self.now)?;
-        if self.rigor == Rigor::Protocol {
+        group
+            .checks
+            .follows_the_protocol(&step, watched, peers, cores, self.now)?;
+        if group.rigor == Rigor::Protocol {
             return Ok(());
         }
-        step.replaces_what_it_cannot_read(node)?;
+        step.replaces_what_it_cannot_read()?;
         let at = (self.now, self.report.steps);
         let clocks_jump = self.plan.mishaps.clock_jump > 0;
-        self.checks
-            .publishes_safely(&step, &self.nodes, at, clocks_jump)?;
-        if self.calm.contains(&id) {
+        group
+            .checks
+            .publishes_safely(&step, &group.nodes, cores, at, clocks_jump)?;
+        if group.calm.contains(&id) {
             step.is_calm()?;
         }
         Ok(())
+    }
+
+    /// A replica has had its last input of a turn.
+    pub(super) fn judge_turn(
+        &mut self,
+        id: NodeId,
+        replica: &Replica,
+        local: Timestamp,
+    ) -> CheckResult {
+        if !self.is_lone(id) {
+            // A host also changes a core between its steps.
+            replica.raft().check_state();
+            self.note_contacts(id, replica.raft(), local);
+        }
+        self.follow_snapshot(id, replica);
+        if let Some(late) = replica.callers_deadline().filter(|due| *due < local) {
+            let detail = format!("a caller waits at node {id} until {late}, and it is {local}");
+            return broken("a deadline is kept", detail);
+        }
+        Ok(())
+    }
+
+    fn note_contacts(&mut self, id: NodeId, raft: &Raft, local: Timestamp) {
+        if self.is_lone(id) {
+            return;
+        }
+        if let Some(watched) = self.group.watched.get_mut(&id) {
+            watched.note_contacts(raft, local);
+        }
+        if self.has_lanes() {
+            self.group.sent_once.note_contacts(id, raft);
+        }
+    }
+
+    /// Whether links are connections, on which no entry needs to be sent twice.
+    fn has_lanes(&self) -> bool {
+        self.plan.bandwidth.entries.is_some()
+    }
+
+    pub(super) fn judge_write(&mut self, write: &Write) -> CheckResult {
+        self.group.checks.appended(&write.append)?;
+        self.group.appended.note(&write.append);
+        if self.group.rigor < Rigor::Run {
+            return Ok(());
+        }
+        let clocks = Clocks {
+            drift: self.plan.drift,
+            jump: self.plan.mishaps.clock_jump > 0,
+        };
+        self.group
+            .group_time
+            .stamped(&write.append, self.now, clocks)
+    }
+
+    pub(super) fn judge_message(&mut self, message: &Message) -> CheckResult {
+        if let Some(sender) = self.group.nodes.get(&message.from) {
+            self.group.checks.leaves(message, sender.disk.durable())?;
+        }
+        match self.has_lanes() {
+            true => self.group.sent_once.leaves(message),
+            false => Ok(()),
+        }
     }
 
     /// Correct nodes never send an invalid message, but nodes of other groups may.
@@ -59,7 +176,7 @@ impl Cluster {
         id: NodeId,
         invalid_message: &InvalidMessage,
     ) -> CheckResult {
-        if self.checks.excuses(invalid_message) {
+        if self.group.checks.excuses(invalid_message) {
             return Ok(());
         }
         let violation = Broken {
@@ -71,7 +188,7 @@ impl Cluster {
 
     /// A node reports that its disk, or a follower's disk, lacks acknowledged entries.
     pub(crate) fn on_loss(&mut self, id: NodeId, acknowledged: LogIndex) -> CheckResult {
-        let node = self.nodes.get(&id);
+        let node = self.group.nodes.get(&id);
         if node.is_some_and(|node| !node.overwritten.is_empty()) {
             self.count("old copies found out");
             return Ok(());
@@ -81,14 +198,14 @@ impl Cluster {
     }
 
     /// A node has reported that its repair is complete.
-    pub(crate) fn on_repaired(&mut self, id: NodeId) -> CheckResult {
-        let raft = self.raft(id);
-        let is_voter = raft.is_some_and(|raft| raft.membership().is_voter(id));
+    fn on_repaired(&mut self, id: NodeId, raft: &Raft) -> CheckResult {
+        let membership = raft.membership();
+        let is_voter = membership.is_voter(id);
         self.count("nodes repaired");
         if is_voter {
             self.meet(Situation::DamagedVoterBack);
         }
-        if raft_has_forgotten(self.nodes.get(&id), id) {
+        if is_voter && !self.group.is_recorded(id, &membership) {
             let detail =
                 format!("node {id} counts as an incarnation that the membership does not record");
             return broken(
@@ -96,18 +213,18 @@ impl Cluster {
                 detail,
             );
         }
-        self.nodes
+        self.group
+            .nodes
             .get(&id)
-            .map_or(Ok(()), |node| self.checks.repaired(id, node))
+            .map_or(Ok(()), |node| self.group.checks.repaired(id, node, raft))
     }
 }
 
-/// Whether the group has recorded another incarnation for this voter.
-fn raft_has_forgotten(node: Option<&SimNode>, id: NodeId) -> bool {
-    let Some(raft) = node.and_then(|node| node.raft()) else {
-        return false;
-    };
-    let membership = raft.membership();
-    let own = node.map(|node| node.incarnation);
-    membership.is_voter(id) && membership.incarnation(id) != own
+fn describe(event: &Event) -> String {
+    match event {
+        Event::Received(Message {
+            from, term, body, ..
+        }) => format!("from {from} in term {term}: {body:?}"),
+        other => format!("{other:?}"),
+    }
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::id::NodeId;
-use raft_core::message::Message;
 use raft_core::time::Timestamp;
 
 use crate::plan::bandwidth::Bandwidth;
@@ -27,23 +26,24 @@ pub(crate) struct Lanes {
 }
 
 impl Lanes {
-    /// The arrival time of a message that is sent `now` and takes `delay` after it has left.
+    /// The arrival time of a message that is sent `now` and takes `delay` after it has left. `bulk` is its size,
+    /// unless it is a control message.
     pub(crate) fn travel(
         &mut self,
         bandwidth: &Bandwidth,
-        message: &Message,
+        (from, to): (NodeId, NodeId),
+        bulk: Option<usize>,
         now: Timestamp,
         delay: Duration,
     ) -> Duration {
         if bandwidth.entries.is_none() {
             return delay;
         }
-        let is_control = message.body.is_control();
-        let lane = (message.from, message.to, is_control);
+        let lane = (from, to, bulk.is_none());
         let busy_until = self.busy_until.entry(lane).or_default();
         let mut leaves = now.max(*busy_until);
-        if !is_control {
-            let bytes = message.bytes() as u64;
+        if let Some(bytes) = bulk {
+            let bytes = bytes as u64;
             self.bytes = self.bytes.saturating_add(bytes);
             leaves = leaves + bandwidth.time_of(bytes);
         }

@@ -1,4 +1,4 @@
-//! The snapshots of nodes whose state machines keep their state in a directory: placeholders, checkpoints and
+//! The stored snapshots of a replica. If its state machine keeps a directory, they include placeholders, checkpoints and
 //! backups. The code of the node's snapshot thread stores and opens them (`node::workers::snapshot_worker`).
 
 use std::io::{self, Cursor, Read};
@@ -30,7 +30,12 @@ impl Cluster {
     /// Stores the view that the node's state machine has frozen.
     pub(super) fn store_view(&mut self, id: NodeId) -> CheckResult {
         self.announce(Occasion::Storing(id))?;
-        let Some(frozen) = self.nodes.get_mut(&id).and_then(|node| node.frozen.take()) else {
+        let Some(frozen) = self
+            .group
+            .nodes
+            .get_mut(&id)
+            .and_then(|node| node.frozen.take())
+        else {
             return Ok(()); // The node has crashed.
         };
         if self.has_no_room(id) {
@@ -104,9 +109,12 @@ impl Cluster {
         id: NodeId,
         work: impl FnOnce(&mut SimNode) -> Option<T>,
     ) -> Result<Option<T>, Broken> {
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(None);
         };
+        if !node.has_directory {
+            return Ok(work(node));
+        }
         let before = node.disk.durable().clone();
         let done = work(node);
         self.announce(Occasion::Stored(id, &before))?;
@@ -115,7 +123,7 @@ impl Cluster {
 
     /// Opens the newest snapshot of any node, if it contains the entry at `reaches`.
     pub(super) fn open_newest(&mut self, id: NodeId, reaches: LogIndex) -> Result<Newest, Broken> {
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(Newest::Unreadable);
         };
         let (snapshot, data) = match node.on_snapshots(|all| keeper(all).newest(reaches)) {
@@ -158,11 +166,14 @@ impl Cluster {
     /// A caller has got the snapshot of the entry `last`. If the node has a directory, the caller reads it. A newer
     /// one may have replaced it already. Then the caller reads that, like `Node::create_backup`.
     pub(super) fn back_up(&mut self, id: NodeId, mut last: LogId) -> CheckResult {
+        if self.directories().is_none() {
+            return Ok(());
+        }
         let is_gone = |node: &&mut SimNode| {
             let mut stored = node.disk.durable().snapshots().iter();
             stored.all(|(meta, _)| meta.id() != last)
         };
-        if let Some(node) = self.nodes.get_mut(&id).filter(is_gone) {
+        if let Some(node) = self.group.nodes.get_mut(&id).filter(is_gone) {
             match node.on_snapshots(|all| keeper(all).newest(last.index)) {
                 Some(Ok(Some((newer, _)))) => last = newer.id(),
                 Some(Ok(None)) => return Ok(()), // It is a placeholder, so this backup fails.
@@ -170,7 +181,7 @@ impl Cluster {
             }
         }
         let (Some((meta, bytes)), Some(subject)) =
-            (self.read_snapshot(id, last)?, &mut self.subject)
+            (self.read_snapshot(id, last)?, &mut self.group.subject)
         else {
             return Ok(());
         };
@@ -181,7 +192,7 @@ impl Cluster {
 
     /// Counts a start with a purged log that only the state machine's directory can continue.
     pub(super) fn observe_base(&mut self, id: NodeId) {
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let Some(node) = self.group.nodes.get_mut(&id).filter(|it| it.has_directory) else {
             return;
         };
         let purged = node.disk.durable().purged().id;
@@ -196,7 +207,7 @@ impl Cluster {
 
     /// Whether the node is within a restore whose beginning is no longer in its log.
     fn is_within_purged_restore(&self, id: NodeId) -> bool {
-        self.nodes.get(&id).is_some_and(|node| {
+        self.group.nodes.get(&id).is_some_and(|node| {
             let queued = node.disk.unsynced().iter().flat_map(|write| &write.append);
             let entries = node.disk.durable().entries.iter().chain(queued);
             let mut parts = entries.filter_map(|entry| entry.payload().as_restoration());
@@ -206,7 +217,7 @@ impl Cluster {
         })
     }
 
-    /// The whole stream of a snapshot. `None` if the node has no directory, or if a fault has corrupted the snapshot.
+    /// The whole stream of a snapshot. `None` in a scenario, or if a fault has corrupted the snapshot.
     fn read_snapshot(
         &mut self,
         id: NodeId,
@@ -218,6 +229,7 @@ impl Cluster {
             data.read_to_end(&mut bytes).map(|_| (meta, bytes.into()))
         };
         match self
+            .group
             .nodes
             .get_mut(&id)
             .and_then(|node| node.on_snapshots(read))
@@ -231,7 +243,12 @@ impl Cluster {
 
     /// Only a fault may make a snapshot unreadable. A machine does so if it changes the files of a checkpoint.
     fn explain_unreadable(&self, id: NodeId, detail: &str) -> CheckResult {
-        match self.nodes.get(&id).is_some_and(SimNode::may_be_corrupt) {
+        match self
+            .group
+            .nodes
+            .get(&id)
+            .is_some_and(SimNode::may_be_corrupt)
+        {
             true => Ok(()),
             false => broken(
                 "what was stored can be read",
@@ -243,6 +260,7 @@ impl Cluster {
     /// Whether the store has only a stub of this whole snapshot.
     fn is_checkpoint(&self, id: NodeId, whole: &SnapshotMeta) -> bool {
         let stored = self
+            .group
             .nodes
             .get(&id)
             .map(|node| node.disk.durable().snapshots());

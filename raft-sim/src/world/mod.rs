@@ -1,41 +1,55 @@
-//! The simulated world: nodes, network and clients on one timeline, and the loop that runs it.
+//! The simulated world: servers, groups, network and clients on one timeline, and the loop that runs it.
+//!
+//! Each server runs the product's `Groups`, as a lone node or as a host. Everything about a replica is written once, for
+//! the group *in focus*. An event happens with the group in focus for which it was scheduled.
 //!
 //! The network loses, repeats and delays messages at the rates of the plan. Everything else that goes wrong is a
 //! [`Fault`]. In a scenario, a [`Scheduler`] takes the place of the timeline.
 
 mod addresses;
 mod applying;
+#[cfg(test)]
+mod bare;
 mod calls;
+mod completeness;
 mod connections;
 mod driver;
 mod event;
+mod focus;
+mod group;
 mod hooks;
 mod in_force;
 mod judge;
 mod lanes;
 mod large_state;
+mod lifecycle;
 mod network;
 mod observe;
 mod operations;
+mod outputs;
 mod processes;
 mod queries;
 mod scheduler;
+mod server;
 mod snapshotting;
 mod streams;
 mod syncing;
 mod timeline;
+mod transport;
+mod turn;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::consensus::{Effect, Event, IndexRange, InvalidMessage, Reader};
+use raft_core::consensus::{Effect, InvalidMessage};
 use raft_core::entry::Entry;
-use raft_core::id::{LogId, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::Delivery;
-use raft_core::membership::{Membership, Priority};
+use raft_core::host::HostEvent;
+use raft_core::id::{GroupId, LogId, NodeId, RecoveryEpoch, Term};
+use raft_core::internal::{Completion, Delivery, Fetch, LifecycleJob, LogJob, Output, ReplicaKey};
+use raft_core::membership::Membership;
 use raft_core::message::Message;
 use raft_core::node::StopReason;
 use raft_core::snapshot::SnapshotMeta;
@@ -43,69 +57,116 @@ use raft_core::time::Timestamp;
 
 use self::connections::Streams;
 pub(crate) use self::connections::{Arrival, Stage, StreamEnd};
+pub(crate) use self::group::{DestroyState, FIRST_GROUP, Group, Rigor};
 use self::in_force::Appended;
-pub(crate) use self::judge::Rigor;
-pub(crate) use self::network::Network;
+use self::network::Network;
 pub(crate) use self::scheduler::Scheduler;
-pub(crate) use self::timeline::Timeline;
-use crate::check::{Broken, CheckResult, Checks, Futures, GroupTime, SentOnce, Watched, broken};
-use crate::node::SimNode;
+pub(crate) use self::server::{Hardware, Input};
+use self::server::{Server, first_address};
+use self::timeline::Timeline;
+use crate::check::{Broken, CheckResult, Checks, GroupTime, SentOnce, broken};
 use crate::node::damage::Damaged;
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
 use crate::plan::Plan;
+use crate::plan::hosting::{Hosting, Layout};
 use crate::report::Report;
-use crate::report::trace::{Arrow, Line, Mark, Story};
-use crate::rng::Chance;
+use crate::report::trace::{Line, Mark, Story};
+use crate::rng::{Chance, TICK};
 use crate::user_machine::{Directories, Subject};
-use crate::workload::{Clients, Write};
+use crate::workload::Write;
 
-/// A simulated cluster.
+/// A simulated cluster. Its large parts are boxed, because it moves to the driver and back in each turn.
 pub(crate) struct Cluster {
-    pub(crate) plan: Plan,
+    pub(crate) plan: Box<Plan>,
+    pub(crate) hosting: Box<Hosting>,
     pub(crate) now: Timestamp,
-    timeline: Timeline<Happening>,
-    /// If there is one, the timeline stays empty.
+    timeline: Box<Timeline<(GroupId, Happening)>>,
+    /// If there is one, the timeline stays empty, and there are no servers.
     pub(crate) scheduler: Option<Rc<dyn Scheduler>>,
-    pub(crate) nodes: BTreeMap<NodeId, SimNode>,
-    pub(crate) network: Network,
-    /// The addresses of the nodes that have moved.
-    pub(crate) moved: BTreeMap<NodeId, String>,
-    /// The events that have arrived at paused nodes.
-    pub(crate) held: BTreeMap<NodeId, Vec<Happening>>,
+    pub(crate) servers: BTreeMap<NodeId, Server<Io>>,
+    /// Whether servers may change their addresses.
+    pub(crate) servers_move: bool,
+    /// The group in focus.
+    pub(crate) group: Box<Group>,
+    /// The other groups, by their ids.
+    unfocused: Vec<Option<Box<Group>>>,
+    /// The group at which the faults, and half of the clients' requests, are aimed for now.
+    pub(crate) target: GroupId,
+    subjects: Option<Subjects>,
+    pub(crate) network: Box<Network>,
+    /// The events that have arrived at paused servers.
+    pub(crate) held: BTreeMap<NodeId, Vec<(GroupId, Happening)>>,
+    /// The work that turns have left, in order.
+    deferred: VecDeque<Deferred>,
     /// The faults, in the order in which they are consulted.
     faults: Rc<[Rc<dyn Fault>]>,
-    pub(crate) clients: Clients,
+    /// Whether the clients have stopped sending requests.
+    pub(crate) are_clients_silent: bool,
     pub(crate) chance: Chance,
     /// The random numbers of requests for snapshots.
     pub(crate) asks: Chance,
-    pub(crate) checks: Checks,
-    pub(crate) rigor: Rigor,
-    /// The checkers' information about the latest process of each node.
-    pub(crate) watched: BTreeMap<NodeId, Watched>,
-    /// The memberships that leaders have appended.
-    pub(crate) appended: Appended,
-    /// The checker of the times in entries.
-    pub(crate) group_time: GroupTime,
-    pub(crate) report: Report,
-    /// The entries that leaders have sent over links without losses.
-    pub(crate) sent_once: SentOnce,
-    /// The leader that began the last change of the membership.
-    pub(crate) changed_by: Option<NodeId>,
+    pub(crate) report: Box<Report>,
     /// The snapshots that are being sent.
-    pub(crate) streams: Streams,
-    /// The number of requests to nodes so far.
+    pub(crate) streams: Box<Streams>,
+    /// The number of requests and jobs so far.
     pub(crate) calls: u64,
-    /// The requests that nodes must answer.
-    pub(crate) futures: Futures,
-    /// A user's state machines, or machines with sessions. `None` for the simulator's own machines.
-    pub(crate) subject: Option<Box<dyn Subject>>,
     /// Records all events if somebody will read them.
-    pub(crate) story: Option<Story>,
-    /// After the last fault, the nodes that have no reason to campaign.
-    pub(crate) calm: BTreeSet<NodeId>,
+    pub(crate) story: Option<Box<Story>>,
     /// The number of events so far.
     happenings: u64,
+}
+
+/// Makes a user's state machines and workload for the group with this seed.
+pub(crate) type Subjects = Box<dyn Fn(u64) -> Box<dyn Subject>>;
+
+/// The driver of one process.
+pub(crate) struct Io {
+    id: NodeId,
+    /// The number of the process on its server.
+    start: u64,
+    /// The time of the turn, by the server's clock.
+    local: Timestamp,
+    /// The cluster during a turn, and otherwise an empty one.
+    cluster: Box<Cluster>,
+    replicas: BTreeMap<ReplicaKey, GroupId>,
+    /// The first violation in this turn.
+    held: CheckResult,
+}
+
+/// Work of one process that waits for the end of its turn.
+struct Deferred {
+    id: NodeId,
+    start: u64,
+    group: GroupId,
+    task: Task,
+}
+
+enum Task {
+    Send {
+        message: Message,
+        is_found: bool,
+    },
+    Heartbeat {
+        to: NodeId,
+        data: Bytes,
+        is_found: bool,
+    },
+    /// A core tells of an occurrence.
+    Report(Box<Effect>),
+    Perform(Output),
+    Log(LogJob),
+    Run(LifecycleJob),
+    Publish(Box<HostEvent>),
+    /// A replica has started.
+    Begin,
+    HearAnswers,
+    /// A state machine has failed on the event loop.
+    Fail(Box<StopReason>),
+    /// A replica has stopped.
+    Release,
+    /// The whole process has stopped.
+    End(Box<StopReason>),
 }
 
 /// Something that goes wrong, or that an operator does. The cluster consults its faults only through this trait.
@@ -115,7 +176,7 @@ pub(crate) trait Fault {
     /// The run begins. A fault with a timer of its own starts the timer here.
     fn begin(self: Rc<Self>, _: &mut Cluster) {}
 
-    /// Called each simulated millisecond until the faults end.
+    /// Called each [`TICK`] until the faults end, with the target group in focus.
     fn tick(&self, _: &mut Cluster) -> CheckResult {
         Ok(())
     }
@@ -125,7 +186,7 @@ pub(crate) trait Fault {
         Ok(())
     }
 
-    /// Returns whether this work fails. If so, the fault has carried out the consequences.
+    /// Returns whether this work fails. If so, the fault has carried out the consequences, except those of an fsync.
     fn prevents(&self, _: &mut Cluster, _: Work<'_>) -> Result<bool, Broken> {
         Ok(false)
     }
@@ -153,7 +214,7 @@ pub(crate) trait Fault {
 /// A moment at which a [`Fault`] may strike.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Occasion<'a> {
-    /// A process of the node is about to start.
+    /// The state machine of the node is about to be opened.
     Starting(NodeId),
     Started(NodeId),
     /// The node continues after a pause, and has not yet received the events that it has missed.
@@ -174,14 +235,16 @@ pub(crate) enum Occasion<'a> {
     SnapshotTaken(NodeId),
     /// The node's state machine is about to get its next jobs, with these entries.
     Working(NodeId, &'a [Entry]),
-    /// A node with a directory is about to store a snapshot that it has taken.
+    /// A node is about to store a snapshot that it has taken.
     Storing(NodeId),
-    /// It has stored a snapshot, taken or received, and has not told its core. Its disk had this image before.
+    /// A node with a directory has stored a snapshot, and has not told its core. Its disk had this image before.
     Stored(NodeId, &'a Image),
     /// A node with a directory has given these bytes to a caller that has asked for a snapshot.
     BackupTaken(&'a Bytes),
     /// A backup has become the node's state.
     RestoredBackup(NodeId, &'a SnapshotMeta),
+    /// A host has an event for its listeners.
+    Published(NodeId, &'a HostEvent),
     /// All nodes are down, and the group is about to be recovered or replaced by a new one.
     Disaster,
 }
@@ -189,13 +252,15 @@ pub(crate) enum Occasion<'a> {
 /// Work that a [`Fault`] may delay or prevent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work<'a> {
-    Write(NodeId, &'a raft_core::consensus::Write),
+    Write(NodeId),
     Sync(NodeId),
     /// Entries are read from a disk.
     Fetch,
     /// A state machine restores a snapshot.
     Restore,
     Send(&'a Message),
+    /// The first host sends a heartbeat to the second.
+    Heartbeat(NodeId, NodeId),
 }
 
 /// A failure of a node, which only a [`Fault`] may cause.
@@ -204,7 +269,7 @@ pub(crate) enum Failure<'a> {
     /// The disk belongs to a different node, or is below its watermark.
     WrongDisk(&'a Damaged),
     CorruptAtStart(&'a Damaged),
-    CorruptWhileRunning(&'a Damaged),
+
     /// The state machine cannot continue.
     Stopped(&'a StopReason),
     /// The node has dropped a message as invalid.
@@ -213,8 +278,18 @@ pub(crate) enum Failure<'a> {
 
 /// An event that happens at a certain time.
 pub(crate) enum Happening {
+    /// The message of a lone node arrives.
     Deliver(Message),
-    /// An event within one process of a node. It is ignored if the process has ended.
+    /// The message of a host arrives.
+    Envelope(RecoveryEpoch, Message),
+    Heartbeat {
+        from: NodeId,
+        to: NodeId,
+        data: Bytes,
+    },
+    /// An event within one process of a server. It is ignored if the process has ended.
+    OfServer(NodeId, u64, OfServer),
+    /// An event within one start of a replica. It is ignored if the replica has stopped.
     Own(NodeId, u64, Own),
     /// A copy of a whole snapshot arrives much later.
     SnapshotArrives(Way, Term, Box<(SnapshotMeta, Machine)>),
@@ -223,7 +298,7 @@ pub(crate) enum Happening {
     Restart(NodeId),
     /// A pause may have ended.
     Resume(NodeId),
-    /// A millisecond has passed, so faults may begin.
+    /// Faults may begin.
     Tick,
     ClientTurn(u64),
     /// An action of a fault. If it names a node, it waits while that node is paused.
@@ -232,23 +307,32 @@ pub(crate) enum Happening {
 
 pub(crate) type Action = Box<dyn FnOnce(&mut Cluster) -> CheckResult>;
 
-/// An event that a node causes for itself.
-#[derive(Clone, Debug)]
-pub(crate) enum Own {
-    Wake,
+/// An event that concerns a whole process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OfServer {
+    Turn,
     Synced,
-    /// The state machine does its next jobs.
-    Work,
     PeerLost(NodeId),
     /// The disk, which was nearly full, has room again.
     DiskHasRoom,
+    /// The job with this number is done.
+    LifecycleJob(u64),
+    /// The threads have dropped the parts of a replica.
+    Released(ReplicaKey),
+}
+
+/// An event that a replica causes for itself.
+pub(crate) enum Own {
+    /// The state machine does its next jobs.
+    Work,
+    /// The node of a scenario stores its snapshot.
     SnapshotWritten(Box<(SnapshotMeta, Machine)>),
-    /// A node with a directory stores its frozen view.
+    /// Any other node stores its frozen view.
     StoreView,
     /// Entries are read from the disk now, and the node gets them after this time.
-    Fetch(Reader, IndexRange, usize, Duration),
+    Fetch(Fetch, Duration),
     /// Entries that were read earlier arrive.
-    Read(Box<Event>),
+    Read(Box<Completion>),
     /// The receiver of a snapshot has this many bytes of it.
     SnapshotProgressed(NodeId, Term, u64),
     /// The result of sending a snapshot to another node.
@@ -274,65 +358,51 @@ impl Cluster {
     /// A cluster without nodes, in which nothing is scheduled.
     pub(crate) fn empty(plan: Plan, faults: Vec<Rc<dyn Fault>>) -> Self {
         let seed = plan.seed;
+        let voters = (1..=plan.nodes).map(NodeId::new);
+        let initial = Membership::of_voters(voters.map(|id| (id, first_address(id))));
+        let initial = initial.expect("there are voters, and they differ");
         Self {
+            hosting: Box::new(Hosting::plain(Layout::Lone)),
             now: Timestamp::ZERO,
-            timeline: Timeline::new(),
+            timeline: Box::new(Timeline::new()),
             scheduler: None,
-            nodes: BTreeMap::new(),
-            network: Network::new(seed),
-            moved: BTreeMap::new(),
+            servers: BTreeMap::new(),
+            servers_move: false,
+            group: Box::new(Group::new(FIRST_GROUP, seed, initial)),
+            unfocused: vec![None],
+            target: FIRST_GROUP,
+            subjects: None,
+            network: Box::new(Network::new(seed)),
             held: BTreeMap::new(),
+            deferred: VecDeque::new(),
             faults: faults.into(),
-            clients: Clients::new(seed),
+            are_clients_silent: false,
             chance: Chance::new(seed, 3),
             asks: Chance::new(seed, 14),
-            checks: Checks::default(),
-            rigor: Rigor::Run,
-            watched: BTreeMap::new(),
-            appended: Appended::default(),
-            group_time: GroupTime::default(),
-            report: Report {
+            report: Box::new(Report {
                 nodes: plan.nodes,
                 ..Report::default()
-            },
-            sent_once: SentOnce::default(),
-            changed_by: None,
-            streams: Streams::new(seed),
+            }),
+            streams: Box::new(Streams::new(seed)),
             calls: 0,
-            futures: Futures::default(),
-            subject: None,
             story: None,
-            calm: BTreeSet::new(),
             happenings: 0,
-            plan,
+            plan: Box::new(plan),
         }
     }
 
-    /// The nodes and clients of the plan, which are about to start.
-    pub(crate) fn new(plan: Plan, faults: Vec<Rc<dyn Fault>>) -> Self {
-        let ids: Vec<NodeId> = (1..=plan.nodes + plan.spares).map(NodeId::new).collect();
-        let is_first = |id: &NodeId| id.get() <= plan.nodes;
-        let members = ids.iter().filter(|id| is_first(id));
-        let members = members.map(|id| (*id, format!("node-{id}")));
-        // A cluster has at least one voter. Each voter is listed once and has an address.
-        let membership = Membership::of_voters(members).expect("there are voters, and they differ");
-        let membership = prioritised(membership, plan.seed);
-        let voters = plan.nodes;
+    /// The servers and clients of the plan, which are about to start. On hosts, the first group is still to be created.
+    pub(crate) fn new(plan: Plan, hosting: Hosting, faults: Vec<Rc<dyn Fault>>) -> Self {
         let mut cluster = Self::empty(plan, faults);
-        for id in ids {
-            // A spare node has no initial membership, and waits until it is added.
-            let founding = (id.get() <= voters).then(|| membership.clone());
-            let node = SimNode::new(id, &cluster.plan, founding);
-            if node.clock.drifts() {
-                cluster.count("drifting clocks");
-            }
-            cluster.nodes.insert(id, node);
-            cluster.schedule(Duration::ZERO, Happening::Restart(id));
+        cluster.group.founder = (hosting.layout == Layout::Hosted).then_some(NodeId::new(1));
+        *cluster.hosting = hosting;
+        for id in 1..=cluster.plan.nodes + cluster.plan.spares {
+            cluster.add_server(NodeId::new(id));
         }
         for client in 0..cluster.plan.clients {
             cluster.schedule(Duration::ZERO, Happening::ClientTurn(client));
         }
-        cluster.schedule(Duration::from_millis(1), Happening::Tick);
+        cluster.schedule(TICK, Happening::Tick);
         for fault in cluster.faults().iter() {
             Rc::clone(fault).begin(&mut cluster);
         }
@@ -341,14 +411,14 @@ impl Cluster {
 
     /// Simulates all events that are due before `end`.
     pub(crate) fn run_until(&mut self, end: Timestamp) -> CheckResult {
-        while let Some((at, happening)) = self.timeline.next_until(end) {
+        while let Some((at, (group, happening))) = self.timeline.next_until(end) {
             self.now = at;
             self.happenings += 1;
             if self.happenings > HAPPENINGS_MAX {
                 let detail = format!("{HAPPENINGS_MAX} things have happened");
                 return broken("the run ends", detail);
             }
-            self.happen(happening)?;
+            self.within(group, |cluster| cluster.happen(happening))?;
         }
         self.now = end;
         Ok(())
@@ -361,8 +431,23 @@ impl Cluster {
     pub(crate) fn schedule_at(&mut self, at: Timestamp, happening: Happening) {
         match &self.scheduler {
             Some(scheduler) => scheduler.schedule(happening),
-            None => self.timeline.schedule(at.max(self.now), happening),
+            None => self
+                .timeline
+                .schedule(at.max(self.now), (self.group.id, happening)),
         }
+    }
+
+    /// Schedules an event in the current process of a server.
+    pub(crate) fn in_process(&mut self, id: NodeId, after: Duration, event: OfServer) {
+        if let Some(server) = self.servers.get(&id) {
+            self.schedule(after, Happening::OfServer(id, server.starts, event));
+        }
+    }
+
+    /// A time of up to so many election timeouts. Short ones are more likely.
+    pub(crate) fn a_while(&mut self, timeouts: u32) -> Duration {
+        let longest = timeouts * self.plan.config.election_timeout / (1 << self.chance.below(4));
+        self.chance.duration(Duration::ZERO, longest)
     }
 
     /// Schedules an action of a fault.
@@ -381,11 +466,11 @@ impl Cluster {
 
     /// The nodes form a new group, whose terms and entries have nothing in common with those of the last one.
     pub(crate) fn forget_group(&mut self) {
-        self.report.elections += self.checks.elections();
-        self.checks = Checks::default();
-        self.appended = Appended::default();
-        self.group_time = GroupTime::default();
-        for node in self.nodes.values_mut() {
+        self.report.elections += self.group.checks.elections();
+        self.group.checks = Checks::default();
+        self.group.appended = Appended::default();
+        self.group.group_time = GroupTime::default();
+        for node in self.group.nodes.values_mut() {
             node.epoch = RecoveryEpoch::default();
         }
     }
@@ -393,10 +478,13 @@ impl Cluster {
     /// Drops the messages and snapshots that are on their way, as the handshake does with those of a different
     /// epoch or cluster.
     pub(crate) fn fence(&mut self) -> CheckResult {
-        let travels = |happening: &Happening| {
+        let travels = |(_, happening): &(GroupId, Happening)| {
             matches!(
                 happening,
-                Happening::Deliver(_) | Happening::SnapshotArrives(..) | Happening::Stream(..)
+                Happening::Deliver(_)
+                    | Happening::Envelope(..)
+                    | Happening::SnapshotArrives(..)
+                    | Happening::Stream(..)
             )
         };
         self.timeline.cancel(travels);
@@ -405,13 +493,13 @@ impl Cluster {
             held.retain(|happening| !travels(happening));
         }
         self.streams.open.clear();
-        self.sent_once = SentOnce::default();
+        self.group.sent_once = SentOnce::default();
         self.announce(Occasion::Disaster)
     }
 
     /// The directories of the state machines. `None` for machines in memory.
     pub(crate) fn directories(&mut self) -> Option<&mut Directories> {
-        self.subject.as_mut()?.directories()
+        self.group.subject.as_mut()?.directories()
     }
 
     fn faults(&self) -> Rc<[Rc<dyn Fault>]> {
@@ -422,7 +510,16 @@ impl Cluster {
         *self.report.counts.entry(what).or_default() += 1;
     }
 
+    /// Records an event of the group in focus.
     pub(crate) fn tell(&mut self, node: Option<NodeId>, mark: Mark, text: impl FnOnce() -> String) {
+        let group = self.group.id;
+        match self.story.is_some() && self.hosting.has_hosts() && node.is_some() {
+            true => self.tell_of_server(node, mark, || format!("{} [group {group}]", text())),
+            false => self.tell_of_server(node, mark, text),
+        }
+    }
+
+    fn tell_of_server(&mut self, node: Option<NodeId>, mark: Mark, text: impl FnOnce() -> String) {
         if let Some(story) = &mut self.story {
             story.tell(Line {
                 at: self.now,
@@ -438,35 +535,9 @@ impl Cluster {
         self.tell(node.into(), Mark::Fault, || what.to_string());
     }
 
-    /// Records the way of a message. It arrives after `after`, or is lost.
-    pub(crate) fn draw(&mut self, message: &Message, after: Option<Duration>) {
-        if let Some(story) = &mut self.story {
-            story.draw(Arrow {
-                from: message.from,
-                to: message.to,
-                sent: self.now,
-                arrives: after.map(|after| self.now + after),
-                name: message.body.name(),
-                text: format!("in term {}: {:?}", message.term, message.body),
-            });
-        }
+    /// Counts and records a fault, or an action of the operator.
+    pub(crate) fn note(&mut self, id: NodeId, what: &'static str) {
+        self.count(what);
+        self.mark(id, what);
     }
-}
-
-/// In some runs the members have different priorities.
-fn prioritised(mut membership: Membership, seed: u64) -> Membership {
-    let mut chance = Chance::new(seed, 8);
-    if chance.below(3) > 0 {
-        return membership;
-    }
-    let nodes: Vec<NodeId> = membership.members().keys().copied().collect();
-    for node in nodes {
-        let priority = Priority::new(u8::try_from(50 * chance.below(4)).unwrap_or(0));
-        // The node is a member.
-        membership = membership
-            .clone()
-            .with_priority(node, priority)
-            .unwrap_or(membership);
-    }
-    membership
 }

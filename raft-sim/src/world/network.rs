@@ -85,19 +85,17 @@ impl Network {
         self.is_flapped = false;
     }
 
-    /// The delays after which a message arrives. There are none, one or two of them.
-    pub(crate) fn delays(&mut self, plan: &Plan, from: NodeId, to: NodeId) -> Vec<Duration> {
+    /// The number of times that the next message arrives: never, once or twice.
+    pub(crate) fn copies(&mut self, plan: &Plan, from: NodeId, to: NodeId) -> usize {
         if self.is_cut(from, to) || (!self.is_healed && self.chance.happens(plan.loss)) {
             self.lost += 1;
-            return Vec::new();
+            return 0;
         }
-        let copies = if !self.is_healed && self.chance.happens(plan.duplication) {
+        if !self.is_healed && self.chance.happens(plan.duplication) {
             self.repeated += 1;
-            2
-        } else {
-            1
-        };
-        (0..copies).map(|_| self.delay(plan)).collect()
+            return 2;
+        }
+        1
     }
 
     /// The delay of one transmission.

@@ -2,7 +2,7 @@
 
 use raft_core::consensus::{Effect, Event, Raft, Reader, Refusal, RoleName, Write};
 use raft_core::id::{NodeId, Term};
-use raft_core::internal::Brief;
+use raft_core::internal::{Brief, Replica};
 use raft_core::message::Body;
 use raft_core::node::ProposeError;
 
@@ -32,7 +32,12 @@ impl Cluster {
     }
 
     /// A node in the state `before` is about to receive an event.
-    pub(crate) fn observe_event(&mut self, before: &Brief, event: &Event) -> Seen {
+    pub(crate) fn observe_event(
+        &mut self,
+        replica: &Replica,
+        before: &Brief,
+        event: &Event,
+    ) -> Seen {
         match event {
             Event::TimePassed => Seen::TimePassed,
             Event::Received(message) => {
@@ -74,6 +79,14 @@ impl Cluster {
                 self.meet_if(before.is_joint, Situation::SnapshotTakenInJoint);
                 Seen::Other
             }
+            Event::MemberMoved { .. } => {
+                self.count("members that moved told to the leader");
+                Seen::Other
+            }
+            Event::ChangeRequested(_) if !replica.has_unanswered_change() => {
+                self.count("members that moved written down");
+                Seen::Other
+            }
             _ => Seen::Other,
         }
     }
@@ -82,17 +95,17 @@ impl Cluster {
     pub(crate) fn observe_step(
         &mut self,
         id: NodeId,
+        raft: &Raft,
         seen: Seen,
         (before, after): (&Brief, &Brief),
         effects: &[Effect],
     ) {
         if before.role != after.role || before.term != after.term {
-            self.observe_role(id, seen, before, after);
+            self.observe_role(id, raft, seen, before, after);
         }
         if after.is_leader && after.committed > before.committed {
             self.meet_if(after.is_joint, Situation::CommittedInJoint);
-            let raft = self.raft(id);
-            let first = raft.and_then(|raft| raft.link_at(before.committed.next()));
+            let first = raft.link_at(before.committed.next());
             let is_inherited = first.is_some_and(|first| first.id.term < after.term);
             self.meet_if(is_inherited, Situation::InheritanceCommitted);
         }
@@ -108,10 +121,10 @@ impl Cluster {
         }
     }
 
-    fn observe_role(&mut self, id: NodeId, seen: Seen, before: &Brief, after: &Brief) {
+    fn observe_role(&mut self, id: NodeId, raft: &Raft, seen: Seen, before: &Brief, after: &Brief) {
         let is_later = after.term > before.term;
         match (before.role, after.role) {
-            (_, RoleName::Leader) if !before.is_leader => self.observe_election(id, after),
+            (_, RoleName::Leader) if !before.is_leader => self.observe_election(id, raft, after),
             (RoleName::Leader, RoleName::Follower) if is_later => {
                 self.meet(Situation::DeposedByTerm);
             }
@@ -134,18 +147,17 @@ impl Cluster {
         self.meet_if(campaigns && !after.is_voter, Situation::VotedOutCampaigned);
     }
 
-    fn observe_election(&mut self, id: NodeId, after: &Brief) {
+    fn observe_election(&mut self, id: NodeId, raft: &Raft, after: &Brief) {
         self.meet(Situation::LeaderElected);
         self.observe_moments(id);
-        let mut nodes = self.nodes.keys();
+        let mut nodes = self.group.nodes.keys();
         let has_rival = nodes.any(|other| *other != id && self.leads(*other));
         self.meet_if(has_rival, Situation::TwoLeaders);
         // The last entry is the new leader's own.
         let has_heritage = after.last.index.previous() > after.committed;
         self.meet_if(has_heritage, Situation::ElectedWithInheritance);
         self.meet_if(after.is_joint, Situation::ElectedInJoint);
-        let raft = self.raft(id);
-        let voters = raft.map_or(0, |raft| raft.membership().voters().len());
+        let voters = raft.membership().voters().len();
         self.meet_if(voters == 1, Situation::ElectedAlone);
     }
 
@@ -179,10 +191,14 @@ impl Cluster {
             },
             Effect::ReadFailed { .. } => self.meet(Situation::ReadFailed),
             Effect::ChangeAnswered(Err(_)) => self.meet(Situation::ChangeRefused),
-            Effect::ChangeAnswered(Ok(_)) => self.changed_by = Some(id),
+            Effect::ChangeAnswered(Ok(_)) => self.group.changed_by = Some(id),
             Effect::MembershipSettled { .. } => {
                 self.meet(Situation::ChangeSettled);
-                let is_successor = self.changed_by.take().is_some_and(|begun| begun != id);
+                let is_successor = self
+                    .group
+                    .changed_by
+                    .take()
+                    .is_some_and(|begun| begun != id);
                 self.meet_if(is_successor, Situation::ChangeInherited);
             }
             Effect::MembershipChanged { membership, .. } if membership.is_joint() => {
@@ -200,7 +216,7 @@ impl Cluster {
     }
 
     fn observe_truncation(&mut self, id: NodeId, write: &Write) {
-        let Some((from, node)) = write.truncate_from.zip(self.nodes.get(&id)) else {
+        let Some((from, node)) = write.truncate_from.zip(self.group.nodes.get(&id)) else {
             return;
         };
         let suffix = node.disk.suffix(from);
@@ -213,8 +229,13 @@ impl Cluster {
     /// A node in the state `last` has crashed, and its disk has lost something.
     pub(crate) fn observe_crash(&mut self, last: &Brief, lost: Lost) {
         let has_uncommitted = last.last.index > last.committed;
-        let down = self.nodes.keys().filter(|id| self.is_down(**id)).count();
-        let (nodes, is_candidate) = (self.nodes.len(), last.role == RoleName::Candidate);
+        let down = self
+            .group
+            .nodes
+            .keys()
+            .filter(|id| self.is_down(**id))
+            .count();
+        let (nodes, is_candidate) = (self.group.nodes.len(), last.role == RoleName::Candidate);
         if last.is_leader {
             self.meet_if(has_uncommitted, Situation::LeaderCrashedWithUncommitted);
             self.meet_if(lost.had_entries, Situation::LeaderCrashedUnsynced);
@@ -226,8 +247,8 @@ impl Cluster {
         self.meet_if(is_candidate, Situation::CandidateCrashed);
         self.meet_if(lost.had_vote, Situation::CrashedBetweenVoteAndSync);
         self.meet_if(lost.is_torn, Situation::WriteTorn);
-        self.meet_if(lost.kept_writes > 0, Situation::UnsyncedWriteSurvived);
-        self.meet_if(lost.lost_writes > 0, Situation::UnsyncedWriteLost);
+        self.meet_if(lost.has_kept, Situation::UnsyncedWriteSurvived);
+        self.meet_if(lost.has_lost, Situation::UnsyncedWriteLost);
         self.meet_if(
             lost.has_early_hard_state,
             Situation::HardStateAheadOfEntries,
@@ -264,7 +285,7 @@ impl Cluster {
 
     pub(crate) fn observe_pause(&mut self, id: NodeId) {
         let now = self.now;
-        let paused = self.nodes.values().filter(|node| node.paused_until > now);
+        let paused = self.servers.values().filter(|it| it.paused_until > now);
         let several = paused.count() > 1;
         self.meet_if(several, Situation::SeveralPaused);
         self.meet_if_leads(id, Situation::LeaderPaused);
@@ -291,7 +312,7 @@ impl Cluster {
     /// last write replaced a tail.
     pub(crate) fn observe_return(&mut self, id: NodeId) {
         let now = self.now;
-        let is_quick = self.nodes.get_mut(&id).is_some_and(|node| {
+        let is_quick = self.group.nodes.get_mut(&id).is_some_and(|node| {
             let lost_at = node.tail_lost_at.take();
             lost_at.is_some_and(|at| now.since(at) < node.config.heartbeat_interval)
         });
@@ -303,19 +324,20 @@ impl Cluster {
     fn observe_moments(&mut self, id: NodeId) {
         let now = self.now;
         let Some(before) = self
+            .group
             .nodes
             .get_mut(&id)
             .map(|node| node.elected_at.replace(now))
         else {
             return;
         };
-        let others = self.nodes.iter().filter(|(other, _)| **other != id);
-        let mut syncs = others.filter_map(|(_, node)| node.syncing_since);
+        let others = self.servers.iter().filter(|(other, _)| **other != id);
+        let mut syncs = others.filter_map(|(_, it)| it.process.as_ref()?.log.syncing_since);
         if before.is_some_and(|before| syncs.any(|since| since <= before)) {
             self.meet(Situation::LedTwiceWithinSync);
         }
         let follows = |at: &NodeId| self.raft(*at).is_some() && !self.leads(*at);
-        let mut waiting = self.clients.waiting.values();
+        let mut waiting = self.group.clients.waiting.values();
         if waiting.any(|operation| operation.is_write() && follows(&operation.node)) {
             self.meet(Situation::ElectedWhileForwarding);
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::consensus::{Conditions, Raft};
-use raft_core::id::{LogId, LogIndex, NodeId, Term};
+use raft_core::id::{GroupId, LogId, LogIndex, NodeId, Term};
 use raft_core::node::{ReadMode, ReadPoint};
 
 use super::{Cluster, Happening};
@@ -19,41 +19,53 @@ const TIME_WITHIN: Duration = Duration::from_millis(100);
 impl Cluster {
     pub(crate) fn client_turn(&mut self, client: u64) -> CheckResult {
         let pause = self.plan.think;
-        let think = self.clients.chance.duration(Duration::ZERO, 2 * pause);
+        let think = self
+            .group
+            .clients
+            .chance
+            .duration(Duration::ZERO, 2 * pause);
         self.schedule(think, Happening::ClientTurn(client));
-        if let Some(operation) = self.clients.waiting.get(&client).copied() {
+        let group = match self.chance.coin() {
+            true => self.target,
+            false => GroupId::new(self.chance.below(self.unfocused.len() as u64)),
+        };
+        self.within(group, |cluster| cluster.begin_operation(client))
+    }
+
+    fn begin_operation(&mut self, client: u64) -> CheckResult {
+        if let Some(operation) = self.group.clients.waiting.get(&client).copied() {
             // Clients wait long, so an answer that never comes is noticed at the end of the run.
             let waited = self.now.since(operation.since);
             if operation.is_write() && waited > 20 * self.plan.config.election_timeout {
-                if let Some(node) = self.nodes.get_mut(&operation.node) {
+                if let Some(node) = self.group.nodes.get_mut(&operation.node) {
                     node.calls.forget(client);
                 }
                 self.finish(client, End::GivenUp);
             }
             return Ok(());
         }
-        if self.clients.are_silent {
+        if self.are_clients_silent {
             return Ok(());
         }
-        let ids = self.ids();
         let leader = self.any_leader();
-        let anyone = self.clients.chance.pick(&ids).copied();
-        let to_leader = self.clients.chance.happens(800_000);
+        let random = self.group.clients.chance.number();
+        let anyone = self.any_node(random);
+        let to_leader = self.group.clients.chance.happens(800_000);
         let Some(node) = (if to_leader { leader.or(anyone) } else { anyone }) else {
             return Ok(());
         };
-        let is_write = self.subject.is_none() && self.clients.chance.coin();
+        let is_write = self.group.subject.is_none() && self.group.clients.chance.coin();
         if !self.is_up(node) {
             return Ok(());
         }
-        if self.subject.is_some() {
+        if self.group.subject.is_some() {
             self.own_turn(client, node)
-        } else if is_write && !self.leads(node) && self.clients.chance.coin() {
-            let command = self.clients.command();
+        } else if is_write && !self.leads(node) && self.group.clients.chance.coin() {
+            let command = self.group.clients.command();
             self.write(client, node, Write::of(command, 0), true)
         } else if is_write {
-            let command = self.clients.command();
-            let padding = usize::try_from(self.clients.chance.below(100)).unwrap_or(0);
+            let command = self.group.clients.command();
+            let padding = usize::try_from(self.group.clients.chance.below(100)).unwrap_or(0);
             self.write(client, node, Write::of(command, padding), false)
         } else {
             self.begin_read(client, node)
@@ -68,31 +80,31 @@ impl Cluster {
         mut write: Write,
         forward: bool,
     ) -> CheckResult {
-        if self.subject.is_none() {
+        if self.group.subject.is_none() {
             for fault in self.faults().iter() {
                 fault.prepares(self, node, &mut write);
             }
         }
         let leads = self.leads(node);
         if leads {
-            self.clients.asked += 1;
+            self.group.clients.asked += 1;
         }
-        self.begin(client, node, Kind::Write, self.checks.floor());
-        let wishes = self.clients.wishes();
+        self.begin(client, node, Kind::Write, self.group.checks.floor());
+        let wishes = self.group.clients.wishes();
         let mut batch = vec![write.proposed_by(Some(client))];
         // Only during the faults, because afterwards a follower that gets one entry in each round trip must
         // catch up.
-        if self.subject.is_none() && self.faults_go_on() {
+        if self.group.subject.is_none() && self.faults_go_on() {
             for _ in 0..wishes.beside {
-                let beside = Write::of(self.clients.command(), 0);
+                let beside = Write::of(self.group.clients.command(), 0);
                 batch.push(beside.proposed_by(None));
             }
         }
         let (now, term) = (self.now, wishes.term);
-        let Some(at) = self.nodes.get(&node) else {
+        let Some(at) = self.group.nodes.get(&node) else {
             return Ok(());
         };
-        let raft = at.raft();
+        let raft = self.raft(node);
         let leadership = raft.map(Raft::leadership).zip(term);
         let conditions = Conditions {
             expected_term: leadership.map(|(at, later)| Term::new(at.term.get() + later)),
@@ -108,36 +120,40 @@ impl Cluster {
             node,
             floor,
             since: self.now,
-            term: self.checks.newest_term(),
+            term: self.group.checks.newest_term(),
             kind,
             awaits: None,
             is_timed: false,
         };
-        self.clients.waiting.insert(client, operation);
+        self.group.clients.waiting.insert(client, operation);
     }
 
     pub(crate) fn begin_read(&mut self, client: u64, node: NodeId) -> CheckResult {
         let mode = self.mode_of(client);
         let floor = match mode {
-            Mode::Linearizable | Mode::Lease => self.checks.floor(),
+            Mode::Linearizable | Mode::Lease => self.group.checks.floor(),
             // The node measures by its own clock, which may be a little fast or slow. When a clock jumps
             // back, time stands still for its node, and the bound is measured by clocks.
             Mode::Bounded(_) if self.plan.mishaps.clock_jump > 0 => LogIndex::ZERO,
-            Mode::Bounded(lag) => self.clients.known_at(self.now.before(lag + lag / 4)),
+            Mode::Bounded(lag) => self.group.clients.known_at(self.now.before(lag + lag / 4)),
             Mode::AtLeast(index) => index,
             Mode::Local => return self.read_locally(client, node),
         };
         self.begin(client, node, Kind::Read, floor);
-        let applied = self.nodes.get(&node).map(|node| node.machine.applied());
+        let applied = self
+            .group
+            .nodes
+            .get(&node)
+            .map(|node| node.machine.applied());
         if let Mode::AtLeast(index) = mode
             && applied < Some(index)
-            && let Some(operation) = self.clients.waiting.get_mut(&client)
+            && let Some(operation) = self.group.clients.waiting.get_mut(&client)
         {
             operation.awaits = Some(index);
         }
         // In some runs, linearizable reads also return the group's time.
         let is_timed = matches!(mode, Mode::Linearizable) && self.plan.seed % 5 == 1;
-        if let Some(operation) = self.clients.waiting.get_mut(&client) {
+        if let Some(operation) = self.group.clients.waiting.get_mut(&client) {
             operation.is_timed = is_timed;
         }
         let mode = match mode {
@@ -161,13 +177,17 @@ impl Cluster {
         client: u64,
         point: ReadPoint,
     ) -> CheckResult {
-        let (operation, node) = (self.clients.waiting.get(&client), self.nodes.get(&node));
+        let (operation, node) = (
+            self.group.clients.waiting.get(&client),
+            self.group.nodes.get(&node),
+        );
         let timed = operation.zip(node).filter(|(asked, _)| asked.is_timed);
         let Some((operation, node)) = timed.filter(|_| self.plan.mishaps.clock_jump == 0) else {
             return Ok(());
         };
         let asked_after = operation.since.before(2 * TIME_WITHIN);
         let told = self
+            .group
             .group_time
             .told(node.machine.last, point.time, asked_after);
         self.meet(Situation::TimeRead);
@@ -175,30 +195,30 @@ impl Cluster {
     }
 
     fn mode_of(&mut self, client: u64) -> Mode {
-        let mode = self.clients.mode();
+        let mode = self.group.clients.mode();
         // A user's workload expects its reads to be linearizable.
-        if self.subject.is_some() {
+        if self.group.subject.is_some() {
             return match mode {
                 Mode::Lease => Mode::Lease,
                 _ => Mode::Linearizable,
             };
         }
-        let (known, faults_go_on) = (self.checks.floor(), self.faults_go_on());
-        let own = self.clients.own_mode(client, known, faults_go_on);
+        let (known, faults_go_on) = (self.group.checks.floor(), self.faults_go_on());
+        let own = self.group.clients.own_mode(client, known, faults_go_on);
         own.unwrap_or(mode)
     }
 
     /// Answers at once with the state that the node has applied.
     fn read_locally(&mut self, client: u64, at: NodeId) -> CheckResult {
-        let known = self.checks.floor();
-        let Some(node) = self.nodes.get_mut(&at) else {
+        let known = self.group.checks.floor();
+        let Some(node) = self.group.nodes.get_mut(&at) else {
             return Ok(());
         };
         let last = node.machine.last;
         let earlier = std::mem::replace(&mut node.shown, last.id.index);
-        self.checks.read_locally(at, &node.machine, earlier)?;
-        let has_leader = node
-            .raft()
+        self.group.checks.read_locally(at, &node.machine, earlier)?;
+        let has_leader = self
+            .raft(at)
             .is_some_and(|raft| raft.leadership().leader.is_some());
         if last.id.index < known {
             self.meet(Situation::LocalReadLags);
@@ -208,8 +228,8 @@ impl Cluster {
         }
         self.report.reads += 1;
         self.count(End::Read.name());
-        self.clients.sees(client, last.id.index);
-        self.clients.tell(self.now, self.checks.floor());
+        self.group.clients.sees(client, last.id.index);
+        self.group.clients.tell(self.now, self.group.checks.floor());
         Ok(())
     }
 
@@ -219,32 +239,43 @@ impl Cluster {
         entry: LogId,
         response: &Bytes,
     ) -> CheckResult {
-        let Some(operation) = self.clients.waiting.get(&client).copied() else {
+        let Some(operation) = self.group.clients.waiting.get(&client).copied() else {
             return Ok(());
         };
         self.report.writes += 1;
         self.ended(client, End::Write, Some((entry, response)));
-        self.checks.wrote(entry, operation.floor)?;
-        self.clients.sees(client, entry.index);
-        self.clients.tell(self.now, self.checks.floor());
+        self.group.checks.wrote(entry, operation.floor)?;
+        self.group.clients.sees(client, entry.index);
+        self.group.clients.tell(self.now, self.group.checks.floor());
         Ok(())
     }
 
-    pub(crate) fn read_answered(&mut self, node: NodeId, client: u64) -> CheckResult {
-        let index = self.nodes.get(&node).map(|node| node.machine.applied());
-        let operation = self.clients.waiting.get(&client).copied();
+    /// The replica has said that its state machine has applied the log through `told`.
+    pub(crate) fn read_answered(
+        &mut self,
+        node: NodeId,
+        client: u64,
+        told: LogIndex,
+    ) -> CheckResult {
+        let index = self
+            .group
+            .nodes
+            .get(&node)
+            .map(|node| node.machine.applied());
+        let operation = self.group.clients.waiting.get(&client).copied();
         let Some((index, operation)) = index.zip(operation) else {
             return Ok(());
         };
         self.report.reads += 1;
         self.observe_read(node, operation.term);
         self.finish(client, End::Read);
-        self.checks.read(index, operation.floor)?;
-        self.clients.sees(client, index);
+        self.group.checks.read(told, operation.floor)?;
+        self.group.checks.read(index, operation.floor)?;
+        self.group.clients.sees(client, index);
         if operation.awaits.is_some() {
             self.meet(Situation::AwaitedEntryRead);
         }
-        self.clients.tell(self.now, self.checks.floor());
+        self.group.clients.tell(self.now, self.group.checks.floor());
         self.own_read(client, node)
     }
 
@@ -253,15 +284,15 @@ impl Cluster {
     }
 
     fn ended(&mut self, client: u64, end: End, applied: Option<(LogId, &Bytes)>) {
-        self.clients.waiting.remove(&client);
+        self.group.clients.waiting.remove(&client);
         self.count(end.name());
         self.own_end(client, end, applied);
     }
 
     /// The clients that waited for an answer of this node stop waiting.
     pub(crate) fn abandon(&mut self, id: NodeId) {
-        self.futures.down(id);
-        let waiting = &self.clients.waiting;
+        self.group.futures.down(id);
+        let waiting = &self.group.clients.waiting;
         let gone: Vec<u64> = waiting
             .iter()
             .filter(|(_, op)| op.node == id)
@@ -274,7 +305,7 @@ impl Cluster {
 
     /// A client of a user's workload does its next operation on a running node.
     fn own_turn(&mut self, client: u64, node: NodeId) -> CheckResult {
-        let Some(subject) = &mut self.subject else {
+        let Some(subject) = &mut self.group.subject else {
             return Ok(());
         };
         match subject.next(client) {
@@ -287,7 +318,7 @@ impl Cluster {
 
     /// Answers a client's read from the state of a node.
     fn own_read(&mut self, client: u64, node: NodeId) -> CheckResult {
-        let Some(subject) = &mut self.subject else {
+        let Some(subject) = &mut self.group.subject else {
             return Ok(());
         };
         let answer = subject.read(node, client)?;
@@ -297,7 +328,7 @@ impl Cluster {
 
     /// Tells the workload the result of a client's operation.
     fn own_end(&mut self, client: u64, end: End, applied: Option<(LogId, &Bytes)>) {
-        let Some(subject) = &mut self.subject else {
+        let Some(subject) = &mut self.group.subject else {
             return;
         };
         match (end, applied) {

@@ -1,78 +1,110 @@
-//! Starts and stops the processes of a node.
+//! Starts and stops the processes of a server.
 
-use raft_core::consensus::Event;
+use std::time::Duration;
+
+use raft_core::config::Config;
 use raft_core::id::NodeId;
-use raft_core::node::StartError;
-use raft_core::state_machine::StateMachine;
+use raft_core::internal::{Catalog, Groups, HostLog, Replica, Report, Settings};
+use raft_core::node::{StartError, StopReason};
 use raft_core::time::Timestamp;
+use raft_core::transport::HostIdentity;
 
-use super::{Cluster, Failure, Happening, Occasion, Own};
-use crate::check::{Broken, CheckResult, Watched};
+use super::group::FIRST_GROUP;
+use super::server::{Leaving, Process};
+use super::{Cluster, Failure, Happening, Io, OfServer};
+use crate::check::{Broken, CheckResult, broken};
 use crate::node::SimNode;
-use crate::node::calls::Calls;
 use crate::node::damage::Damaged;
-use crate::node::own_machine::OwnMachine;
+use crate::node::host_store::Store;
+use crate::node::start::CLUSTER;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 
 impl Cluster {
+    /// Starts a process on a server, unless one runs there or the server is lost.
     pub(crate) fn start(&mut self, id: NodeId) -> CheckResult {
-        let seed = self.chance.number();
-        if !self.look_at_disk(id)? {
-            return Ok(());
-        }
-        self.announce(Occasion::Starting(id))?;
-        let has_directory = self.directories().is_some();
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let server = self.servers.get(&id);
+        let Some(server) = server.filter(|it| it.process.is_none() && !it.is_lost) else {
             return Ok(());
         };
-        node.has_directory = has_directory;
-        node.config = self.plan.config_of(id, node.process);
-        let machine = match &mut self.subject {
-            Some(subject) => subject.machine(id)?,
-            None => {
-                let own = OwnMachine::new(node.command_version);
-                Box::new(node.own_machine.insert(own).clone())
+        let config = self.plan.config_of(id, server.starts);
+        for group in self.group_ids() {
+            if !self.within(group, |cluster| cluster.look_at_disk(id))? {
+                return Ok(());
             }
-        };
-        self.start_with(id, machine, seed)
+        }
+        match self.is_lone(id) {
+            true => self.within(FIRST_GROUP, |cluster| cluster.start_lone(id, config)),
+            false => self.start_host(id, config),
+        }
     }
 
-    /// Starts a process of the node with this state machine. `seed` is that of its core.
-    pub(crate) fn start_with(
-        &mut self,
-        id: NodeId,
-        machine: Box<dyn StateMachine>,
-        seed: u64,
-    ) -> CheckResult {
-        let now = self.now;
-        let Some(node) = self.nodes.get_mut(&id) else {
+    fn start_lone(&mut self, id: NodeId, config: Config) -> CheckResult {
+        let machine = self.open_machine(id)?;
+        let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(());
         };
-        let (restored, situations) = match node.start(machine, seed, now) {
+        node.config = config.clone();
+        let (recovered, situations) = match node.recover(machine) {
             Ok(started) => started,
             Err(error) => return self.cannot_start(id, &error),
         };
-        node.look_at_machine();
-        self.watched.insert(id, Watched::new(node, now));
-        self.checks.started(node)?;
-        if let Some(subject) = &mut self.subject {
-            subject.restored(id, restored);
+        for situation in situations {
+            self.meet(situation);
         }
-        self.begin_process(id, situations)
+        self.boot(id, config, HostLog::lone(), None);
+        self.take_turn(id, |groups| drop(groups.run_alone(recovered)))
     }
 
-    /// Checks the disk of a node that is about to start. Returns false if the node must not start.
+    fn start_host(&mut self, id: NodeId, config: Config) -> CheckResult {
+        let store = Store::default();
+        let groups: Vec<_> = self.group_ids().collect();
+        let catalog = self.lend_disks(id, &groups, Some(&store), || {
+            Catalog::load(&mut store.clone(), HostIdentity::new(CLUSTER, id))
+        });
+        let catalog = catalog.map_err(|error| no_start(id, &error.to_string()))?;
+        let log = HostLog::new(Box::new(store.clone()), self.hosting.limits.log_bytes_max);
+        self.boot(id, config, log, Some(store));
+        self.take_turn(id, |groups| groups.open(catalog))
+    }
+
+    /// Makes a process without replicas.
+    fn boot(&mut self, id: NodeId, config: Config, log: HostLog, store: Option<Store>) {
+        self.tell_of_server(Some(id), Mark::Fault, || "starts".to_owned());
+        let identity = HostIdentity::new(CLUSTER, id);
+        let mut settings = Settings::new(identity, config.clone(), self.hosting.limits.clone());
+        settings.slice = self.hosting.slice;
+        settings.notices_max = self.hosting.notices_max;
+        // A lone node is moved once it has started, and is told its address then.
+        if self.servers_move && !self.is_lone(id) {
+            settings.stated_address = Some(self.address(id));
+        }
+        let start = self.servers.get(&id).map_or(0, |server| server.starts) + 1;
+        let io = Io::new(id, start, self);
+        if let Some(server) = self.servers.get_mut(&id) {
+            let groups = Groups::new(
+                io,
+                settings,
+                self.chance.number(),
+                server.clock.local(self.now),
+            );
+            server.starts = start;
+            server.process = Some(Box::new(Process::new(groups, config, log, store)));
+        }
+    }
+
+    /// Checks the disk of a node that is about to start. Returns false if its server must not start.
     fn look_at_disk(&mut self, id: NodeId) -> Result<bool, Broken> {
-        let Some(Err(wrong)) = self.nodes.get_mut(&id).map(|node| node.disk.look(id)) else {
+        let Some(Err(wrong)) = self.group.nodes.get_mut(&id).map(|node| node.disk.look(id)) else {
             return Ok(true);
         };
         self.fail(id, Failure::WrongDisk(&wrong), no_start(id, &wrong.0))?;
         Ok(false)
     }
 
-    fn cannot_start(&mut self, id: NodeId, error: &StartError) -> CheckResult {
-        let (text, node) = (error.to_string(), self.nodes.get(&id));
+    pub(super) fn cannot_start(&mut self, id: NodeId, error: &StartError) -> CheckResult {
+        let text = error.to_string();
+        let node = self.group.nodes.get(&id);
         let violation = no_start(id, &text);
         match error {
             _ if error.is_damage() && node.is_some_and(SimNode::may_be_corrupt) => {
@@ -85,91 +117,123 @@ impl Cluster {
         }
     }
 
-    /// A running node has read corrupt data.
-    pub(super) fn stop_for_damage(&mut self, id: NodeId, damaged: &Damaged) -> CheckResult {
-        let violation = Broken {
-            property: "what was stored can be read",
-            detail: format!("node {id}: {}", damaged.0),
-        };
-        self.fail(id, Failure::CorruptWhileRunning(damaged), violation)
-    }
-
-    /// The node has started.
-    fn begin_process(&mut self, id: NodeId, situations: Vec<Situation>) -> CheckResult {
-        self.mark(id, "starts");
-        for situation in situations {
-            self.meet(situation);
-        }
-        self.observe_base(id);
-        self.announce(Occasion::Started(id))?;
-        self.observe_return(id);
-        self.wake_when_due(id);
-        if self.plan.nodes == 1 {
-            // A group of a single node needs an explicit request to be founded.
-            self.step(id, Event::CampaignRequested)?;
-        }
-        Ok(())
-    }
-
     pub(crate) fn crash(&mut self, id: NodeId) {
-        if self.raft(id).is_some() {
+        if self.process(id).is_some() {
             self.count("crashes");
             self.go_down(id, "crashes");
         }
     }
 
-    /// A node stops by itself, and answers all callers first.
+    /// Kills a process, and starts it again within ten election timeouts.
+    pub(crate) fn crash_for_a_while(&mut self, id: NodeId) {
+        self.crash(id);
+        let down = self.a_while(10);
+        self.schedule(down, Happening::Restart(id));
+    }
+
+    /// A process stops at once, and answers all callers first.
     pub(crate) fn stop(&mut self, id: NodeId, how: &'static str) -> CheckResult {
-        self.stop_calls(id)?;
+        if let Some(process) = self.process_mut(id) {
+            process.leaving = Some(Leaving::Stopped);
+            process.inputs.clear();
+        }
+        self.take_turn(id, |groups| {
+            groups.report(Report::Failed(StopReason::Shutdown));
+        })?;
         self.go_down(id, how);
+        Ok(())
+    }
+
+    /// A process transfers its leaderships, stops, and is started again.
+    pub(crate) fn shut_down(&mut self, id: NodeId) -> CheckResult {
+        if let Some(process) = self.process_mut(id) {
+            process.leaving = Some(Leaving::ByItself);
+        }
+        self.take_turn(id, Groups::shut_down)
+    }
+
+    /// The event loop has ended.
+    pub(super) fn on_process_stopped(&mut self, id: NodeId, reason: &StopReason) -> CheckResult {
+        let leaving = self.process(id).and_then(|it| it.leaving);
+        match (reason, leaving) {
+            (StopReason::Panicked { message, .. }, _) => {
+                return broken("no panic", message.clone());
+            }
+            (_, Some(Leaving::Stopped)) => return Ok(()),
+            (StopReason::Shutdown | StopReason::Store(_), Some(Leaving::ByItself)) => {}
+            // The corruption was compared with the faults when it was read.
+            _ if reason.is_damage() && self.is_lone(id) => {}
+            _ => {
+                return broken(
+                    "no process stops without a cause",
+                    format!("node {id}: {reason}"),
+                );
+            }
+        }
+        self.go_down(id, "stops by itself");
+        let down = self.chance.duration(Duration::ZERO, Duration::from_secs(2));
+        self.schedule(down, Happening::Restart(id));
         Ok(())
     }
 
     /// A process ends. Its unsynced data may be lost.
     pub(crate) fn go_down(&mut self, id: NodeId, how: &'static str) {
-        if let Some(directories) = self.directories() {
-            directories.crash(id);
+        let was_paused = self.is_paused(id);
+        for group in self.group_ids() {
+            self.focused(group, |cluster| cluster.before_crash(id));
         }
-        let Some(node) = self.nodes.get_mut(&id) else {
+        let Some(server) = self.servers.get_mut(&id) else {
             return;
         };
-        let Some(replica) = node.stop() else {
+        let Some(mut process) = server.process.take() else {
             return;
         };
-        let lost = node.disk.crash(&mut self.chance);
-        node.syncing_since = None;
+        server.paused_until = Timestamp::ZERO;
+        self.cut_power(id, &mut process.log);
+        for group in self.group_ids() {
+            self.focused(group, |cluster| cluster.after_crash(id));
+        }
         self.network.lanes.close(id);
-        self.sent_once.is_down(id);
-        node.tail_lost_at = lost.had_replaced_tail.then_some(self.now);
-        let is_torn = node.parts.may_tear();
-        node.parts.crash(&mut self.streams.chance);
-        let was_paused = node.paused_until > self.now;
-        node.calls = Calls::default();
-        node.paused_until = Timestamp::ZERO;
         self.release_held(id);
         // A closed connection is a hint, which not every crash gives.
         if self.chance.coin() {
-            let others = self
-                .nodes
-                .iter()
-                .map(|(other, node)| (*other, node.process));
-            for (other, process) in others.collect::<Vec<_>>() {
+            for other in self.ids() {
                 let after = self.latency();
-                self.schedule(after, Happening::Own(other, process, Own::PeerLost(id)));
+                self.in_process(other, after, OfServer::PeerLost(id));
             }
         }
-        self.observe_crash(&replica.raft().status_brief(), lost);
-        if is_torn {
-            self.meet(Situation::StreamTorn);
+        self.meet_if(was_paused, Situation::CrashedWhilePaused);
+        self.tell_of_server(Some(id), Mark::Down, || how.to_owned());
+    }
+
+    /// Keeps the files of a state machine as they are, before anything that uses them is dropped.
+    fn before_crash(&mut self, id: NodeId) {
+        if let Some(directories) = self.directories() {
+            directories.crash(id);
         }
-        if was_paused {
-            self.meet(Situation::CrashedWhilePaused);
-        }
-        if replica.is_installing_snapshot() {
+        if self
+            .replica(id)
+            .is_some_and(Replica::is_installing_snapshot)
+        {
             self.meet(Situation::CrashedWhileRestoring);
         }
-        self.tell(Some(id), Mark::Down, || how.to_owned());
-        self.abandon(id);
+    }
+
+    fn after_crash(&mut self, id: NodeId) {
+        self.group.doubt_destruction(id);
+        let Some(node) = self.group.nodes.get_mut(&id) else {
+            return;
+        };
+        let lost = node.disk.crash();
+        node.log_key = None;
+        node.tail_lost_at = lost.had_replaced_tail.then_some(self.now);
+        let is_torn = node.parts.may_tear();
+        node.parts.crash(&mut self.streams.chance);
+        if let Some(last) = node.brief {
+            self.end_replica(id);
+            self.observe_crash(&last, lost);
+            self.meet_if(is_torn, Situation::StreamTorn);
+        }
     }
 }
 

@@ -1,67 +1,115 @@
-//! Questions about the current state of the cluster.
+//! Questions about the current state of the servers, and of the group in focus.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use raft_core::consensus::{Raft, RoleName};
+use raft_core::consensus::Raft;
+use raft_core::host::GroupState;
 use raft_core::id::{LogIndex, NodeId, Term};
+use raft_core::internal::{Groups, Replica};
 use raft_core::membership::Membership;
 
-use super::Cluster;
+use super::group::FIRST_GROUP;
+use super::server::{Process, Server};
+use super::{Cluster, Io};
 use crate::node::{Condition, SimNode};
 
 impl Cluster {
     pub(crate) fn ids(&self) -> Vec<NodeId> {
-        self.nodes.keys().copied().collect()
+        self.group.nodes.keys().copied().collect()
     }
 
     /// The node that a random number picks. A list of all nodes would cost too much in every tick.
     pub(crate) fn any_node(&self, random: u64) -> Option<NodeId> {
-        let at = usize::try_from(random.checked_rem(self.nodes.len() as u64)?).ok()?;
-        self.nodes.keys().nth(at).copied()
+        let at = usize::try_from(random.checked_rem(self.group.nodes.len() as u64)?).ok()?;
+        self.group.nodes.keys().nth(at).copied()
     }
 
-    /// The core of a node. `None` while the node is down.
+    pub(crate) fn process(&self, id: NodeId) -> Option<&Process<Io>> {
+        self.servers.get(&id)?.process.as_deref()
+    }
+
+    pub(crate) fn process_mut(&mut self, id: NodeId) -> Option<&mut Process<Io>> {
+        self.servers.get_mut(&id)?.process.as_deref_mut()
+    }
+
+    /// Whether this process of the server is still running.
+    pub(crate) fn is_in_process(&self, id: NodeId, start: u64) -> bool {
+        let server = self.servers.get(&id);
+        server.is_some_and(|it| it.process.is_some() && it.starts == start)
+    }
+
+    /// The lone node or the host on a server. `None` while the server is down.
+    pub(crate) fn host(&self, id: NodeId) -> Option<&Groups<Io>> {
+        self.process(id)?.groups.as_deref()
+    }
+
+    /// Whether a server runs, and is not paused.
+    pub(crate) fn is_awake(&self, id: NodeId) -> bool {
+        self.process(id).is_some() && !self.is_paused(id)
+    }
+
+    pub(crate) fn is_lone(&self, id: NodeId) -> bool {
+        !self.hosting.has_hosts() || self.servers.get(&id).is_some_and(|it| it.is_lone)
+    }
+
+    /// Whether the group has a member, or a former one, that needs its heartbeats.
+    pub(crate) fn has_lone_nodes(&self) -> bool {
+        self.group.id == FIRST_GROUP && self.servers.values().any(|it| it.is_lone && !it.is_lost)
+    }
+
+    /// `None` if the server is down, or has nothing of the group.
+    pub(crate) fn state_of(&self, id: NodeId) -> Option<GroupState> {
+        Some(self.host(id)?.summary(self.group.id)?.state)
+    }
+
+    /// `None` unless the replica runs, and during the turn of its server.
+    pub(crate) fn replica(&self, id: NodeId) -> Option<&Replica> {
+        replica_on(&self.servers, self.group.nodes.get(&id)?)
+    }
+
     pub(crate) fn raft(&self, id: NodeId) -> Option<&Raft> {
-        self.nodes.get(&id)?.raft()
+        self.replica(id).map(Replica::raft)
     }
 
-    /// Whether this process of the node is still running.
+    /// Whether this start of the replica is still running.
     pub(crate) fn is_running(&self, id: NodeId, process: u64) -> bool {
-        self.nodes
-            .get(&id)
-            .is_some_and(|node| node.raft().is_some() && node.process == process)
+        let node = self.group.nodes.get(&id);
+        node.is_some_and(|node| node.runs() && node.process == process)
     }
 
+    /// Whether no replica runs on this server.
     pub(crate) fn is_down(&self, id: NodeId) -> bool {
-        self.nodes
-            .get(&id)
-            .is_some_and(|node| node.raft().is_none())
+        self.group.nodes.get(&id).is_some_and(|node| !node.runs())
     }
 
+    /// Whether the replica runs, and is not paused.
     pub(crate) fn is_up(&self, id: NodeId) -> bool {
-        self.raft(id).is_some() && !self.is_paused(id)
+        self.group.nodes.get(&id).is_some_and(SimNode::runs) && !self.is_paused(id)
     }
 
     pub(crate) fn leads(&self, id: NodeId) -> bool {
-        let raft = self.raft(id);
-        raft.is_some_and(|raft| raft.leadership().role == RoleName::Leader)
+        let brief = self.group.nodes.get(&id).and_then(|node| node.brief);
+        brief.is_some_and(|brief| brief.is_leader)
     }
 
     pub(crate) fn any_leader(&self) -> Option<NodeId> {
-        self.nodes.keys().copied().find(|id| self.leads(*id))
+        self.leaders().next().map(|(_, id)| id)
+    }
+
+    fn leaders(&self) -> impl Iterator<Item = (Term, NodeId)> {
+        let nodes = self.group.nodes.values();
+        nodes.filter_map(|node| Some((node.brief.filter(|it| it.is_leader)?.term, node.id)))
     }
 
     /// The leader of the latest term, if it is running.
     pub(crate) fn newest_leader(&self) -> Option<&Raft> {
-        let rafts = self.nodes.values().filter_map(|node| node.raft());
-        let leaders = rafts.filter(|raft| raft.leadership().role == RoleName::Leader);
-        leaders.max_by_key(|raft| raft.leadership().term)
+        self.raft(self.newest_leadership()?.1)
     }
 
     /// The newest term with a leader, and that leader.
     pub(crate) fn newest_leadership(&self) -> Option<(Term, NodeId)> {
-        let leadership = self.newest_leader()?.leadership();
-        Some((leadership.term, leadership.leader?))
+        self.leaders().max()
     }
 
     /// The leader of the newest term, and its membership.
@@ -72,8 +120,8 @@ impl Cluster {
 
     /// Whether the disk of this node is full.
     pub(crate) fn is_full(&self, id: NodeId) -> bool {
-        let node = self.nodes.get(&id);
-        node.is_some_and(|node| self.faults_go_on() && node.hardware.full_until > self.now)
+        let server = self.servers.get(&id);
+        server.is_some_and(|it| self.faults_go_on() && it.hardware.full_until > self.now)
     }
 
     /// The members that the newest leader knows.
@@ -94,17 +142,17 @@ impl Cluster {
     }
 
     fn condition(&self, id: NodeId) -> Option<Condition> {
-        self.nodes.get(&id).map(|node| node.condition)
+        self.group.nodes.get(&id).map(|node| node.condition)
     }
 
     pub(crate) fn is_impaired(&self, id: NodeId) -> bool {
-        self.nodes.get(&id).is_some_and(SimNode::is_impaired)
+        self.group.is_impaired(id)
     }
 
     /// Whether a member is still waiting until its vote counts again.
     pub(crate) fn is_any_repairing(&self) -> bool {
         let raft = self.any_leader().and_then(|id| self.raft(id));
-        let is_repairing = |id| self.nodes.get(id).is_some_and(SimNode::is_repairing);
+        let is_repairing = |id| self.group.nodes.get(id).is_some_and(SimNode::is_repairing);
         let membership = raft.map(Raft::membership);
         let mut members = membership.iter().flat_map(|known| known.members().keys());
         members.any(is_repairing)
@@ -116,12 +164,24 @@ impl Cluster {
         let Some(raft) = self.any_leader().and_then(|id| self.raft(id)) else {
             return false;
         };
-        let membership = raft.status().membership;
+        let membership = raft.membership();
         membership.goal().is_none()
             && membership.members().keys().all(|id| {
-                let node = self.nodes.get(id);
+                let node = self.group.nodes.get(id);
                 node.is_some_and(|node| node.machine.applied() >= goal)
                     && !self.is_to_be_replaced(*id)
             })
     }
+}
+
+pub(super) fn replica_on<'a>(
+    servers: &'a BTreeMap<NodeId, Server<Io>>,
+    node: &'a SimNode,
+) -> Option<&'a Replica> {
+    #[cfg(test)]
+    if node.replica.is_some() {
+        return node.replica.as_ref();
+    }
+    let groups = servers.get(&node.id)?.process.as_ref()?.groups.as_ref()?;
+    groups.replica(node.group).map(|(_, replica, _)| replica)
 }

@@ -1,7 +1,5 @@
 //! The interface by which a scenario replaces the timeline.
 
-use raft_core::consensus::Effect;
-use raft_core::id::NodeId;
 use raft_core::internal::Progress;
 
 use super::Happening;
@@ -15,7 +13,8 @@ pub(crate) trait Scheduler {
     fn schedule(&self, happening: Happening);
 
     /// The node has executed this effect, and its outputs come next.
-    fn executes(&self, node: NodeId, effect: &Effect);
+    #[cfg(test)]
+    fn executes(&self, node: raft_core::id::NodeId, effect: &raft_core::consensus::Effect);
 
     /// The state machine of the node has done its jobs, and its core does not know that yet.
     fn has_worked(&self, node: &SimNode, progress: &Progress);

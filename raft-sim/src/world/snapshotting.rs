@@ -1,7 +1,7 @@
 //! The snapshots that a node takes, and the callers that request them.
 
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::{Completion, Frozen, SnapshotResult};
+use raft_core::internal::{Completion, Frozen, Replica, SnapshotResult};
 use raft_core::snapshot::SnapshotMeta;
 
 use super::{Cluster, Happening, Occasion, Own};
@@ -14,27 +14,27 @@ impl Cluster {
     /// A caller requests a snapshot of everything that this node has applied.
     pub(crate) fn ask_for_snapshot(&mut self, id: NodeId) -> CheckResult {
         let call = self.asks.number();
-        let is_up = |node: &&mut SimNode| node.raft().is_some();
-        let Some(node) = self.nodes.get_mut(&id).filter(is_up) else {
+        let is_up = |node: &&mut SimNode| node.runs();
+        let Some(node) = self.group.nodes.get_mut(&id).filter(is_up) else {
             return Ok(());
         };
         let applied = node.machine.applied();
         let reply = node.calls.snapshots.open(Caller { call, applied });
         self.count("snapshots asked for");
-        self.futures.ask(id, Asked::Snapshot(call), self.now);
+        self.group.futures.ask(id, Asked::Snapshot(call), self.now);
         self.turn(id, |replica| replica.snapshot(reply))
     }
 
     /// Checks that a snapshot in progress ends, except while a restoration delays it. Without snapshots the
     /// log would grow without limit.
-    pub(crate) fn follow_snapshot(&mut self, id: NodeId) {
-        let Some(node) = self.nodes.get(&id).filter(|node| node.raft().is_some()) else {
+    pub(crate) fn follow_snapshot(&mut self, id: NodeId, replica: &Replica) {
+        let Some(node) = self.group.nodes.get(&id) else {
             return;
         };
-        if !node.is_taking_snapshot() {
-            self.futures.answer(id, Asked::SnapshotEnd);
+        if !node.is_taking_snapshot(replica) {
+            self.group.futures.answer(id, Asked::SnapshotEnd);
         } else {
-            self.futures.ask(id, Asked::SnapshotEnd, self.now);
+            self.group.futures.ask(id, Asked::SnapshotEnd, self.now);
         }
     }
 
@@ -45,12 +45,14 @@ impl Cluster {
         process: u64,
         frozen: Frozen,
     ) -> CheckResult {
-        if !self.is_running(id, process) {
-            return Ok(());
-        }
         let (header, view) = frozen;
         self.count("snapshots taken");
-        if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.has_directory) {
+        if let Some(node) = self
+            .group
+            .nodes
+            .get_mut(&id)
+            .filter(|node| node.snapshots.is_some())
+        {
             node.frozen = Some((header, view));
             let after = 4 * self.latency();
             self.schedule(after, Happening::Own(id, process, Own::StoreView));
@@ -76,13 +78,11 @@ impl Cluster {
         id: NodeId,
         result: Result<SnapshotMeta, String>,
     ) -> CheckResult {
-        self.futures.answer(id, Asked::SnapshotEnd);
+        self.group.futures.answer(id, Asked::SnapshotEnd);
         if result.is_ok() {
             self.announce(Occasion::SnapshotTaken(id))?;
         }
-        self.complete(id, Completion::SnapshotWritten(result))?;
-        self.follow_snapshot(id);
-        Ok(())
+        self.complete(id, Completion::SnapshotWritten(result))
     }
 
     pub(super) fn snapshot_answered(

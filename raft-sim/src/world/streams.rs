@@ -196,7 +196,7 @@ impl Cluster {
         if self.has_no_room(to) {
             return Next::failed(NO_ROOM);
         }
-        let Some(node) = self.nodes.get_mut(&to) else {
+        let Some(node) = self.group.nodes.get_mut(&to) else {
             return Next::failed("there is no such node");
         };
         node.update_inbox();
@@ -268,7 +268,7 @@ impl Cluster {
 
     /// Ends the stream if the snapshot is no longer needed, or if its sender no longer leads.
     fn ends_as_stale(&mut self, stream: &mut Stream) -> Option<StreamEnd> {
-        if let Some(node) = self.nodes.get(&stream.to) {
+        if let Some(node) = self.group.nodes.get(&stream.to) {
             node.update_inbox();
         }
         let wanted = stream.incoming.as_ref().map(IncomingSnapshot::is_wanted);
@@ -306,7 +306,7 @@ impl Cluster {
             return stored.map_or(Ok(()), |_| self.tell_received(stream));
         }
         let (to, incoming) = (stream.to, stream.incoming.take());
-        let parts = self.nodes.get(&to).map(|node| node.parts.clone());
+        let parts = self.group.nodes.get(&to).map(|node| node.parts.clone());
         let (Some(incoming), Some(parts)) = (incoming, parts) else {
             return Ok(());
         };
@@ -323,6 +323,7 @@ impl Cluster {
             return broken("a received snapshot is the one that was sent", detail);
         }
         let machine = match self
+            .group
             .nodes
             .get(&to)
             .and_then(|node| node.own_machine.as_ref())
@@ -335,7 +336,7 @@ impl Cluster {
             return broken("a received snapshot is the one that was sent", detail);
         };
         self.end_stream(&stream, &Ok(Arrival::Stored));
-        if let Some(node) = self.nodes.get_mut(&to) {
+        if let Some(node) = self.group.nodes.get_mut(&to) {
             node.disk.keep_snapshot(stream.meta.clone(), machine);
         }
         self.tell_received(stream)

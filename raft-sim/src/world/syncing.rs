@@ -1,88 +1,147 @@
-//! Stores the writes of a node on its disk. Several writes may wait and become durable together.
+//! The log thread of a server. The product's log does its jobs at the end of each fsync, on stores whose calls are durable
+//! at once. A crash or a failed fsync is such a commit too, in which only the first calls for each group take effect.
 
-use std::time::Duration;
+use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::{Completion, LogJob, Report};
 
-use raft_core::consensus::Write;
-use raft_core::id::NodeId;
-use raft_core::internal::{Completion, Persisted};
-
-use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
-use crate::check::{Broken, CheckResult, Clocks};
+use super::server::{Input, Leaving, LogThread};
+use super::{Cluster, Occasion, OfServer, Work};
+use crate::check::CheckResult;
 use crate::node::SimNode;
-
-impl SimNode {
-    /// Stores the writes of a sync that has ended. Returns their report.
-    fn write_synced(&mut self, id: NodeId) -> Result<Option<Persisted>, Broken> {
-        let batch = self.disk.take_synced();
-        let Some(writer) = self.writer.as_mut().filter(|_| !batch.is_empty()) else {
-            return Ok(None);
-        };
-        let written = self.lent.during(&mut self.disk, || writer.perform(&batch));
-        let written = written.map_err(|error| Broken {
-            property: "what is to be durable can be written",
-            detail: format!("node {id}: {error}"),
-        })?;
-        self.disk.stamp();
-        Ok(Some(written))
-    }
-}
+use crate::node::host_store::Store;
 
 impl Cluster {
-    pub(crate) fn persist(&mut self, id: NodeId, process: u64, write: Write) -> CheckResult {
-        self.checks.appended(&write.append)?;
-        self.appended.note(&write.append);
-        let clocks = Clocks {
-            drift: self.plan.drift,
-            jump: self.plan.mishaps.clock_jump > 0,
+    /// The process with the number `start` has a job for its log.
+    pub(super) fn queue_log_job(&mut self, id: NodeId, start: u64, job: LogJob) -> CheckResult {
+        let write = match &job {
+            LogJob::Write(_, write) => Some((**write).clone()),
+            _ => None,
         };
-        self.announce(Occasion::Appending(id, &write.append))?;
-        if self.rigor == Rigor::Run {
-            self.group_time.stamped(&write.append, self.now, clocks)?;
+        if let Some(write) = &write {
+            self.announce(Occasion::Appending(id, &write.append))?;
         }
+        if !self.is_in_process(id, start) {
+            return Ok(());
+        }
+        let group = self.group.id;
+        if let Some(process) = self.process_mut(id) {
+            process.log.waiting.push((group, job));
+        }
+        let Some((write, node)) = write.zip(self.group.nodes.get_mut(&id)) else {
+            return Ok(());
+        };
         let replaces_tail = write.truncate_from.is_some();
-        if replaces_tail {
+        node.disk.write(write);
+        if !self.is_prevented(Work::Write(id))? && replaces_tail {
             self.count("conflicting suffixes truncated");
-        }
-        if self.is_prevented(Work::Write(id, &write))? {
-            return Ok(());
-        }
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return Ok(());
-        };
-        if node.disk.write(write) && node.disk.begin_sync(usize::MAX) {
-            self.schedule_sync(id, process);
-            self.announce(Occasion::Promised(id))?;
-        }
-        if replaces_tail && self.is_running(id, process) {
             self.announce(Occasion::ReplacingTail(id))?;
         }
         Ok(())
     }
 
-    pub(crate) fn synced(&mut self, id: NodeId, process: u64) -> CheckResult {
-        if self.is_prevented(Work::Sync(id))? {
-            return Ok(());
-        }
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return Ok(());
-        };
-        let Some(persisted) = node.write_synced(id)? else {
+    /// Lets the log thread begin a commit, if it is free and has work.
+    pub(super) fn begin_commit(&mut self, id: NodeId) -> CheckResult {
+        let now = self.now;
+        let Some(thread) = self.process_mut(id).map(|it| &mut it.log) else {
             return Ok(());
         };
-        node.syncing_since = None;
-        if node.disk.begin_sync(usize::MAX) {
-            self.schedule_sync(id, process);
+        if thread.syncing_since.is_some() || !thread.take_jobs() {
+            return Ok(());
         }
-        self.complete(id, Completion::Persisted(persisted, Duration::ZERO))
-    }
-
-    fn schedule_sync(&mut self, id: NodeId, process: u64) {
+        thread.syncing_since = Some(now);
         let (low, high) = self.plan.sync;
         let usual = self.chance.duration(low, high);
         let after = self.time_of(Work::Sync(id), usual);
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.syncing_since = Some(self.now);
+        self.in_process(id, after, OfServer::Synced);
+        self.announce(Occasion::Promised(id))
+    }
+
+    pub(super) fn end_commit(&mut self, id: NodeId) -> CheckResult {
+        let fails = self.is_prevented(Work::Sync(id))?;
+        let Some(mut process) = self.servers.get_mut(&id).and_then(|it| it.process.take()) else {
+            return Ok(());
+        };
+        if fails {
+            process.leaving = Some(Leaving::ByItself);
+            self.light_fuses(id, &process.log.groups);
         }
-        self.schedule(after, Happening::Own(id, process, Own::Synced));
+        let reports = self.commit(id, &mut process.log);
+        if let Some(server) = self.servers.get_mut(&id) {
+            server.process = Some(process);
+        }
+        self.give_all(id, reports.into_iter().map(Input::Report))?;
+        self.begin_commit(id)
+    }
+
+    /// The power fails. A part of the jobs of each group reaches the disk.
+    pub(super) fn cut_power(&mut self, id: NodeId, thread: &mut LogThread) {
+        if thread.take_jobs() {
+            self.light_fuses(id, &thread.groups);
+            self.commit(id, thread);
+        }
+    }
+
+    fn light_fuses(&mut self, id: NodeId, groups: &[GroupId]) {
+        for group in groups {
+            let random = self.chance.number();
+            self.on_node(*group, id, |node| node.disk.light_fuse(random));
+        }
+    }
+
+    fn commit(&mut self, id: NodeId, thread: &mut LogThread) -> Vec<Report> {
+        let mut reports = Vec::new();
+        let now = self.now;
+        self.lend_disks(id, &thread.groups, thread.store.as_ref(), || {
+            thread.log.commit(|| now, &mut reports)
+        });
+        for group in &thread.groups {
+            self.on_node(*group, id, |node| confirm(node, &reports));
+        }
+        thread.syncing_since = None;
+        if !thread.log.has_work() {
+            thread.groups.clear();
+        }
+        reports
+    }
+
+    /// Lends the disks of these groups to their stores, and to the `store` of a host, while `work` runs.
+    pub(super) fn lend_disks<T>(
+        &mut self,
+        id: NodeId,
+        groups: &[GroupId],
+        store: Option<&Store>,
+        work: impl FnOnce() -> T,
+    ) -> T {
+        for group in groups {
+            self.on_node(*group, id, |node| {
+                node.lent.exchange(&mut node.disk);
+                if let Some(store) = store {
+                    store.add_loan(*group, node.lent.clone());
+                }
+            });
+        }
+        let done = work();
+        if let Some(store) = store {
+            store.end_loans();
+        }
+        for group in groups {
+            self.on_node(*group, id, SimNode::take_disk_back);
+        }
+        done
+    }
+
+    fn on_node(&mut self, group: GroupId, id: NodeId, act: impl FnOnce(&mut SimNode)) {
+        self.focused(group, |cluster| cluster.group.nodes.get_mut(&id).map(act));
+    }
+}
+
+/// Notes the writes of a node that a commit has made durable.
+fn confirm(node: &mut SimNode, reports: &[Report]) {
+    for report in reports {
+        if let Report::Completed(key, Completion::Persisted(persisted, _)) = report
+            && node.log_key == Some(*key)
+        {
+            node.disk.confirm(persisted.through);
+        }
     }
 }

@@ -36,12 +36,25 @@ pub(super) struct RunOptions {
     /// The first seed; the others follow it. Without it, every day has seeds of its own.
     #[arg(long)]
     pub(super) seed: Option<u64>,
-    /// Simulate hosts with several groups each, instead of the nodes of one group.
+    /// Simulate only hosts with several groups each. By default one seed in three has hosts, some beside lone nodes.
     #[arg(long)]
     pub(super) hosts: bool,
+    /// Simulate only the lone nodes of one group.
+    #[arg(long, conflicts_with = "hosts")]
+    pub(super) lone: bool,
+    /// Go on after a violation, until there are this many, and print a line for each.
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) violations: u64,
     /// Print JSON, for programs.
     #[arg(long)]
     pub(super) json: bool,
+}
+
+impl RunOptions {
+    /// Whether the run of this seed has hosts.
+    pub(super) fn has_hosts(&self, seed: u64) -> bool {
+        self.hosts || (!self.lone && seed % 3 == 2)
+    }
 }
 
 /// The size of the search. Messages are not limited: each may be late, lost, and repeated.
@@ -165,7 +178,7 @@ pub(super) struct ExampleOptions {
 pub(super) struct ReplayOptions {
     /// The seed.
     pub(super) seed: u64,
-    /// The seed is one of `run --hosts`.
+    /// Replay the run of the seed with hosts, instead of that with lone nodes.
     #[arg(long)]
     pub(super) hosts: bool,
     /// Write a page that shows nodes as lanes and messages as arrows.

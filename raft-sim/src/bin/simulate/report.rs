@@ -20,7 +20,7 @@ pub(super) struct Figures {
     pub(super) total: Report,
     /// Simulated seconds per second under a light load.
     pub(super) light: Option<f64>,
-    /// Runs of hosts have faults of their own, and count no situations.
+    /// Whether all runs had hosts. They lack the faults that only lone nodes can have, and have further ones.
     pub(super) has_hosts: bool,
 }
 

@@ -20,7 +20,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     let first = options.seed.unwrap_or_else(seed_of_today);
     let goal = Duration::try_from_secs_f64(options.hours * 3_600.0)
         .map_err(|error| Failure::because("cannot simulate so many hours", error))?;
-    let hall = Hall::new(first, goal, options.hosts);
+    let hall = Hall::new(first, goal, options.clone());
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     complain(format_args!(
         "simulating {} cluster-hours on {threads} threads, from seed {first} on",
@@ -47,7 +47,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
     };
     say(format_args!("{text}"));
     match violation {
-        Some(violation) => Err(violated(&violation, options.hosts)),
+        Some(violation) => Err(violated(&violation, options.has_hosts(violation.seed))),
         None => figures.judge(),
     }
 }
@@ -64,7 +64,7 @@ struct Hall {
     first: u64,
     next: AtomicU64,
     goal: Duration,
-    has_hosts: bool,
+    options: RunOptions,
     is_over: AtomicBool,
     bar: ProgressBar,
     board: Mutex<Board>,
@@ -76,16 +76,17 @@ struct Board {
     total: Report,
     seeds: u64,
     weak: u64,
+    violations: u64,
     violation: Option<Box<Violation>>,
 }
 
 impl Hall {
-    fn new(first: u64, goal: Duration, has_hosts: bool) -> Self {
+    fn new(first: u64, goal: Duration, options: RunOptions) -> Self {
         Self {
             first,
             next: AtomicU64::new(first),
             goal,
-            has_hosts,
+            options,
             is_over: AtomicBool::new(false),
             bar: progress("simulated seconds", goal.as_secs()),
             board: Mutex::default(),
@@ -96,7 +97,7 @@ impl Hall {
     fn work(&self) {
         while !self.is_over.load(Ordering::Relaxed) {
             let seed = self.next.fetch_add(1, Ordering::Relaxed);
-            self.note(match self.has_hosts {
+            self.note(match self.options.has_hosts(seed) {
                 true => raft_sim::run_hosts(seed),
                 false => raft_sim::run_seed(seed),
             });
@@ -112,6 +113,10 @@ impl Hall {
                 board.total.add(&report);
             }
             Err(violation) => {
+                board.violations += 1;
+                if self.options.violations > 1 {
+                    self.mention(&violation);
+                }
                 // The lowest seed is reported, so that the same command always has the same result.
                 let is_first = board
                     .violation
@@ -123,9 +128,26 @@ impl Hall {
             }
         }
         self.bar.set_position(board.total.time.as_secs());
-        if board.total.time >= self.goal || board.violation.is_some() {
+        if board.total.time >= self.goal || board.violations >= self.options.violations {
             self.is_over.store(true, Ordering::Relaxed);
         }
+    }
+
+    fn mention(&self, violation: &Violation) {
+        let Violation {
+            seed, at, property, ..
+        } = violation;
+        let flag = if self.options.has_hosts(*seed) {
+            " --hosts"
+        } else {
+            ""
+        };
+        let detail = violation.detail.lines().next().unwrap_or_default();
+        self.bar.suspend(|| {
+            complain(format_args!(
+                "seed {seed}{flag} after {at:.1?}: {property}: {detail}"
+            ));
+        });
     }
 
     fn close(self, wall: Duration) -> (Figures, Option<Box<Violation>>) {
@@ -138,7 +160,7 @@ impl Hall {
             wall,
             total: board.total,
             light: None,
-            has_hosts: self.has_hosts,
+            has_hosts: self.options.hosts,
         };
         (figures, board.violation)
     }

@@ -562,7 +562,9 @@ impl Author {
 
     /// A term and an index close to those on the disk of `node`.
     fn near(&mut self, script: &Script, node: u64) -> (u64, u64) {
-        let image = script.cluster.nodes[&NodeId::new(node)].disk.durable();
+        let image = script.cluster.group.nodes[&NodeId::new(node)]
+            .disk
+            .durable();
         let (term, last) = (
             image.hard_state.term.get(),
             image.bounds().last.id.index.get(),

@@ -92,7 +92,9 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
 
 fn all(script: &Script, command: &Command<'_>, is_so: impl Fn(&SimNode) -> bool) -> bool {
     let nodes = command.nodes(0);
-    let members = nodes.iter().map(|node| script.cluster.nodes.get(node));
+    let members = nodes
+        .iter()
+        .map(|node| script.cluster.group.nodes.get(node));
     members.into_iter().all(|member| member.is_some_and(&is_so))
 }
 
@@ -118,8 +120,10 @@ fn may_lose_its_disk(script: &Script, node: NodeId) -> bool {
 /// the entries that it forgets. The copy may belong to a former incarnation, which then forgets the entries of
 /// the present one, too.
 fn may_put_back(script: &Script, node: NodeId) -> bool {
-    let (Some(copy), Some(member)) = (script.copies.get(&node), script.cluster.nodes.get(&node))
-    else {
+    let (Some(copy), Some(member)) = (
+        script.copies.get(&node),
+        script.cluster.group.nodes.get(&node),
+    ) else {
         return false;
     };
     if script.has_faulty_peers() {
@@ -150,7 +154,13 @@ fn may_put_back(script: &Script, node: NodeId) -> bool {
 
 /// A message of an earlier term must be harmless whatever it says. Any other invented message is a lie.
 fn may_inject(script: &Script, command: &Command<'_>) -> bool {
-    let member = |key| script.cluster.nodes.get(&NodeId::new(command.number(key)?));
+    let member = |key| {
+        script
+            .cluster
+            .group
+            .nodes
+            .get(&NodeId::new(command.number(key)?))
+    };
     let (Some(from), Some(to), Some(term)) = (member("from"), member("to"), command.number("term"))
     else {
         return false;
@@ -191,7 +201,7 @@ fn may_recover(harness: &Harness, command: &Command<'_>) -> bool {
     let survivor = plan.found.identity;
     let shares_history = |it: &SimNode| {
         let last = it.disk.durable().bounds().last;
-        let recovered = script.cluster.nodes.get(&survivor.node);
+        let recovered = script.cluster.group.nodes.get(&survivor.node);
         let theirs = recovered.and_then(|recovered| recovered.disk.durable().entry(last.id.index));
         it.epoch >= survivor.epoch
             || last == ChainLink::ORIGIN

@@ -1,0 +1,207 @@
+//! An operator who creates, restarts, discards and destroys replicas, and drains hosts, while the faults go on.
+
+use std::rc::Rc;
+
+use raft_core::host::{GroupError, GroupInfo, GroupState, HostEvent};
+use raft_core::id::NodeId;
+use raft_core::internal::Groups;
+use raft_core::membership::Membership;
+
+use super::Operator;
+use super::tidying::{destroy, discard, give_up, is_unreadable};
+use crate::check::CheckResult;
+use crate::rng::SharedChance;
+use crate::world::{Cluster, Fault, Happening, Occasion};
+
+/// Active in the runs with hosts, with random numbers of its own.
+pub(crate) struct GroupOperator {
+    chance: SharedChance,
+    operator: Rc<Operator>,
+}
+
+/// The rate of creations while groups are lacking, for each millisecond, in a million.
+const CREATIONS: u64 = 10_000;
+/// The number of destroyed groups that a run replaces by new ones.
+const REPLACEMENTS_MAX: u64 = 12;
+/// A run with many groups creates them in about so many rounds.
+const CREATION_ROUNDS: u64 = 8;
+
+impl GroupOperator {
+    pub(crate) fn new(seed: u64, operator: Rc<Operator>) -> Self {
+        Self {
+            chance: SharedChance::new(seed, 84),
+            operator,
+        }
+    }
+
+    /// Enters a new group, if one is lacking.
+    fn plan_group(&self, cluster: &mut Cluster) -> CheckResult {
+        let wanted = cluster.hosting.groups;
+        let living = cluster.groups().filter(|it| !it.is_doomed()).count() as u64;
+        let used = cluster.groups().count() as u64;
+        if living >= wanted || used >= wanted.saturating_add(REPLACEMENTS_MAX) {
+            return Ok(());
+        }
+        let Some((founder, membership)) = self.initial_membership(cluster) else {
+            return Ok(());
+        };
+        let group = cluster.add_group(founder, membership);
+        cluster.within(group, |cluster| self.create_rival(cluster))
+    }
+
+    /// Creates a new group on any of its voters, with a label that may come before or after that of its founder.
+    fn create_rival(&self, cluster: &mut Cluster) -> CheckResult {
+        let mut voters = cluster.ids();
+        voters.retain(|id| cluster.is_awake(*id) && cluster.group.initial.is_voter(*id));
+        let rival = self.chance.pick(&voters).copied();
+        let Some(rival) = rival.filter(|_| cluster.hosting.has_rival_creations) else {
+            return Ok(());
+        };
+        cluster.note(rival, "rival creations");
+        create(
+            cluster,
+            rival,
+            if self.chance.coin() { "rival" } else { "twin" },
+        )
+    }
+
+    fn initial_membership(&self, cluster: &Cluster) -> Option<(NodeId, Membership)> {
+        let mut hosts = cluster.ids();
+        hosts.retain(|id| !cluster.is_lone(*id) && !is_about_to_be_lost(cluster, *id));
+        let founder = *self.chance.pick(&hosts)?;
+        let mut voters = Vec::new();
+        let mut learners = Vec::new();
+        for id in hosts {
+            let member = (id, cluster.address(id));
+            match self.chance.below(8) {
+                kind if kind < 6 || id == founder => voters.push(member),
+                6 => learners.push(member),
+                _ => {}
+            }
+        }
+        Some((founder, Membership::new(voters, learners).ok()?))
+    }
+
+    fn hand_over(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
+        if cluster.process(id).is_none_or(|it| it.leaving.is_some()) {
+            return Ok(());
+        }
+        if self.chance.below(3) == 0 {
+            cluster.note(id, "rebalances");
+            return cluster.take_turn(id, Groups::rebalance);
+        }
+        let drains = self.chance.coin();
+        cluster.note(id, if drains { "drains" } else { "resumptions" });
+        cluster.take_turn(id, |groups| groups.set_draining(drains))
+    }
+}
+
+impl Fault for GroupOperator {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
+        let chance = &self.chance;
+        if chance.is_time_for(CREATIONS) {
+            for _ in 0..cluster.hosting.groups.div_ceil(CREATION_ROUNDS) {
+                self.plan_group(cluster)?;
+            }
+            cluster.each_group(create_if_lacking)?;
+            if cluster.hosting.has_stale_destructions {
+                cluster.each_group(destroy_on_former_member)?;
+            }
+        }
+        let host = cluster.any_node(chance.number());
+        let Some(id) = host.filter(|id| cluster.is_up(*id) && !cluster.is_lone(*id)) else {
+            return Ok(());
+        };
+        let rates = cluster.hosting.rates;
+        let group = cluster.group.id;
+        if chance.is_time_for(rates.restart) {
+            cluster.note(id, "replicas restarted");
+            cluster.take_turn(id, |groups| drop(groups.restart(group)))
+        } else if chance.is_time_for(rates.discard) && self.operator.can_spare_replica(cluster, id)
+        {
+            discard(cluster, id, "replicas discarded")
+        } else if chance.is_time_for(rates.destroy) {
+            destroy(cluster, id)
+        } else if chance.is_time_for(rates.handover) {
+            self.hand_over(cluster, id)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// If a state machine fails, the operator repeats the deletion. A replica that does not start is left to its host.
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
+        if let Occasion::Published(id, HostEvent::Failed { error, .. }) = occasion
+            && matches!(
+                error,
+                GroupError::NotDeleted { .. } | GroupError::NotSetAside { .. }
+            )
+        {
+            let is_not_set_aside = matches!(error, GroupError::NotSetAside { .. });
+            let start = cluster.servers.get(&id).map_or(0, |it| it.starts);
+            let repeat = move |cluster: &mut Cluster| match cluster.is_in_process(id, start) {
+                true => repeat_deletion(cluster, id, is_not_set_aside),
+                false => Ok(()),
+            };
+            let after = cluster.a_while(10);
+            cluster.schedule(after, Happening::Action(Some(id), Box::new(repeat)));
+        }
+        Ok(())
+    }
+}
+
+/// Creates the group in focus on this host.
+pub(crate) fn create(cluster: &mut Cluster, id: NodeId, label: &str) -> CheckResult {
+    let info = GroupInfo::new(cluster.group.id, label);
+    let initial = Membership::clone(&cluster.group.initial);
+    cluster.mark(id, format_args!("creates {label} with {initial}"));
+    cluster.take_turn(id, |groups| drop(groups.create(info, initial)))
+}
+
+/// Creates a new group, or repeats a creation that a failure has undone.
+fn create_if_lacking(cluster: &mut Cluster) -> CheckResult {
+    let is_wanted = !cluster.group.is_doomed() && !cluster.group.checks.has_begun();
+    let lacks = |id: &NodeId| is_wanted && cluster.is_awake(*id) && cluster.state_of(*id).is_none();
+    match cluster.group.founder.filter(lacks) {
+        Some(founder) => create(cluster, founder, "simulated"),
+        None => Ok(()),
+    }
+}
+
+/// Whether a server never runs again, or will find a wrong disk at its next start.
+fn is_about_to_be_lost(cluster: &Cluster, id: NodeId) -> bool {
+    let mut nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
+    cluster.is_lost(id) || nodes.any(|node| node.disk.is_replaced())
+}
+
+/// Calls `destroy` on a host whose removal every member knows. The group must survive that, and the host's return.
+fn destroy_on_former_member(cluster: &mut Cluster) -> CheckResult {
+    let membership = cluster.group.membership();
+    let is_former =
+        |id: &NodeId| !membership.contains(*id) && !cluster.is_lone(*id) && cluster.is_up(*id);
+    let former = cluster.ids().into_iter().find(is_former);
+    let Some(id) = former.filter(|_| !cluster.group.is_doomed() && cluster.flaw().is_none()) else {
+        return Ok(());
+    };
+    give_up(cluster, id);
+    cluster.note(id, "destructions by former members");
+    let group = cluster.group.id;
+    cluster.take_turn(id, |groups| drop(groups.destroy(group)))
+}
+
+fn repeat_deletion(cluster: &mut Cluster, id: NodeId, is_not_set_aside: bool) -> CheckResult {
+    let group = cluster.group.id;
+    if cluster.state_of(id) != Some(GroupState::Stopped) {
+        return Ok(());
+    }
+    // The error names the cause, and says to give the data up if that cannot be fixed.
+    if is_not_set_aside && is_unreadable(cluster, id) {
+        cluster.note(id, "corrupt replicas given up");
+        return cluster.take_turn(id, |groups| drop(groups.erase(group)));
+    }
+    cluster.take_turn(id, |groups| {
+        if let Err(GroupError::Deleted(_)) = groups.restart(group) {
+            groups.discard(group).expect("it is being deleted");
+        }
+    })
+}

@@ -1,0 +1,188 @@
+//! The operator's part in the recovery of hosts. It does only what they cannot do by themselves.
+
+use raft_core::change::MembershipChange;
+use raft_core::consensus::Raft;
+use raft_core::host::GroupState;
+use raft_core::id::NodeId;
+use raft_core::membership::Member;
+
+use crate::check::CheckResult;
+use crate::world::{Cluster, DestroyState, FIRST_GROUP};
+
+pub(crate) fn tidy_up(cluster: &mut Cluster) -> CheckResult {
+    if !cluster.hosting.has_hosts() {
+        return Ok(());
+    }
+    for id in cluster.ids() {
+        if !cluster.is_awake(id) {
+            continue;
+        }
+        if !cluster.is_lone(id) {
+            tidy_up_host(cluster, id)?;
+        } else if cluster.focused(FIRST_GROUP, |it| holds_up_its_group(it, id)) {
+            upgrade(cluster, id);
+        }
+    }
+    cluster.each_group(tell_addresses)
+}
+
+/// Stops a lone node. It starts again as a host, which adopts its data.
+pub(crate) fn upgrade(cluster: &mut Cluster, id: NodeId) {
+    cluster.note(id, "lone nodes upgraded");
+    cluster.crash_for_a_while(id);
+    if let Some(server) = cluster.servers.get_mut(&id) {
+        server.is_lone = false;
+    }
+}
+
+/// From now on the group does not count on this replica.
+pub(super) fn give_up(cluster: &mut Cluster, id: NodeId) {
+    if let Some(node) = cluster.group.nodes.get_mut(&id) {
+        node.is_given_up = true;
+    }
+}
+
+pub(super) fn discard(cluster: &mut Cluster, id: NodeId, what: &'static str) -> CheckResult {
+    give_up(cluster, id);
+    cluster.note(id, what);
+    let group = cluster.group.id;
+    cluster.take_turn(id, |groups| drop(groups.discard(group)))
+}
+
+pub(super) fn destroy(cluster: &mut Cluster, id: NodeId) -> CheckResult {
+    let own = cluster.raft(id).map(Raft::membership);
+    let is_sure = cluster.group.is_settled()
+        && own.is_some_and(|own| own == cluster.group.membership() && own.contains(id));
+    cluster.group.destroy_state.get_or_insert(match is_sure {
+        true => DestroyState::Asked(id),
+        false => DestroyState::Unsure,
+    });
+    cluster.note(id, "groups destroyed");
+    let group = cluster.group.id;
+    cluster.take_turn(id, |groups| drop(groups.destroy(group)))
+}
+
+/// Whether corruption may keep a replica from starting, or from being set aside.
+pub(super) fn is_unreadable(cluster: &Cluster, id: NodeId) -> bool {
+    let node = cluster.group.nodes.get(&id);
+    node.is_some_and(|node| node.may_be_corrupt() || node.has_lost_record())
+}
+
+/// Resumes a drained host, and deletes the replicas that cannot find out.
+fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
+    let stays = cluster.process(id).is_some_and(|it| it.leaving.is_none());
+    if stays && cluster.host(id).is_some_and(|it| it.status().is_draining) {
+        cluster.take_turn(id, |groups| groups.set_draining(false))?;
+    }
+    cluster.each_group(|cluster| {
+        if cluster.is_down(id) {
+            discard_if_forsaken(cluster, id)
+        } else if cluster.group.destroy_state == Some(DestroyState::Unsure) {
+            destroy(cluster, id)
+        } else if is_orphan(cluster, id) {
+            discard(cluster, id, "orphans discarded")
+        } else {
+            Ok(())
+        }
+    })?;
+    make_room(cluster, id)
+}
+
+/// Discards a corrupt replica that no leader will invite.
+fn discard_if_forsaken(cluster: &mut Cluster, id: NodeId) -> CheckResult {
+    let group = &cluster.group;
+    let is_removed = || group.is_settled() && !group.membership().contains(id);
+    let is_given_up = group.nodes.get(&id).is_some_and(|it| it.is_given_up);
+    let is_forsaken = cluster.state_of(id) == Some(GroupState::Stopped)
+        && (is_given_up || is_unreadable(cluster, id))
+        && (is_removed() || group.is_doomed());
+    match is_forsaken {
+        true => discard(cluster, id, "corrupt replicas discarded"),
+        false => Ok(()),
+    }
+}
+
+/// Whether no member needs this replica, and it may know no host that can tell it so.
+fn is_orphan(cluster: &Cluster, id: NodeId) -> bool {
+    let membership = cluster.group.membership();
+    let may_be = cluster.group.is_doomed() || !membership.contains(id);
+    let Some(known) = cluster.raft(id).filter(|_| may_be).map(Raft::membership) else {
+        return false;
+    };
+    let misplaced = cluster.misplaced(&known);
+    if cluster.group.is_doomed() {
+        return known.members() != membership.members() || !misplaced.is_empty();
+    }
+    let can_tell =
+        |it: &NodeId| membership.contains(*it) && !cluster.is_lone(*it) && !misplaced.contains(it);
+    let knows_a_member = known.members().keys().any(can_tell);
+    cluster.group.is_settled() && !(known.contains(id) && knows_a_member)
+}
+
+/// Whether a host is a member of a living group, and has no replica of it.
+fn lacks(cluster: &Cluster, id: NodeId) -> bool {
+    let names_it = |other: NodeId| {
+        cluster
+            .raft(other)
+            .is_some_and(|it| it.membership().contains(id))
+    };
+    cluster.is_down(id)
+        && cluster.is_awake(id)
+        && cluster.state_of(id).is_none()
+        && !cluster.group.is_doomed()
+        && match cluster.newest_leadership() {
+            Some((_, leader)) => names_it(leader),
+            None => cluster.ids().into_iter().any(names_it),
+        }
+}
+
+/// Destroys a group if a full host has declined a different one. That one must then come without further help.
+fn make_room(cluster: &mut Cluster, id: NodeId) -> CheckResult {
+    let held = cluster.groups_where(|it| !it.is_down(id) && !it.group.is_doomed());
+    let is_full = held.len() >= cluster.hosting.limits.groups_max;
+    match held.last() {
+        Some(victim) if is_full && !cluster.groups_where(|it| lacks(it, id)).is_empty() => {
+            cluster.count("groups destroyed to make room");
+            cluster.within(*victim, |cluster| destroy(cluster, id))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A lone node creates no replica on a host, and never deletes its own.
+fn holds_up_its_group(cluster: &Cluster, id: NodeId) -> bool {
+    let group = &cluster.group;
+    let is_unwanted = group.is_doomed() || (group.is_settled() && !group.membership().contains(id));
+    // Before the first election of a new or recovered group, any voter would invite the others.
+    let would_invite = match cluster.newest_leadership() {
+        Some((_, leader)) => leader == id,
+        None => !group.is_settled(),
+    };
+    is_unwanted || (would_invite && cluster.ids().iter().any(|it| lacks(cluster, *it)))
+}
+
+/// A host that has moved can state its address to nobody if it knows no present member at its present address.
+fn tell_addresses(cluster: &mut Cluster) -> CheckResult {
+    let Some((leader, membership)) = cluster.led_membership() else {
+        return Ok(());
+    };
+    let knows_nobody = |id: &NodeId| {
+        let is_gone = |(it, member): (&NodeId, &Member)| {
+            it == id || !membership.contains(*it) || !cluster.is_at(*it, &member.address)
+        };
+        let own = cluster.raft(*id).map(Raft::membership);
+        *id != leader
+            && cluster.is_awake(*id)
+            && own.is_none_or(|it| it.members().iter().all(is_gone))
+    };
+    let Some(id) = cluster
+        .misplaced(&membership)
+        .into_iter()
+        .find(knows_nobody)
+    else {
+        return Ok(());
+    };
+    cluster.note(leader, "addresses told by the operator");
+    let change = MembershipChange::new().set_address(id, cluster.address(id));
+    cluster.request_change(leader, change)
+}

@@ -1,0 +1,170 @@
+//! One server fails for long, one host is drained, or the state machines of one group hang. All groups that can must serve.
+
+use raft_core::id::{GroupId, NodeId};
+
+use super::patience::{Patience, RECOVERY_TIMEOUTS};
+use super::serving::write_at_leader;
+use super::settling::{living_groups, settle};
+use crate::check::{CheckResult, broken};
+use crate::rng::Chance;
+use crate::world::Cluster;
+
+/// The election timeouts in which the groups beside a hung one must serve.
+const HUNG_TIMEOUTS: u32 = 15;
+/// So many writes take all that a low `unapplied_bytes_max` allows.
+const HUNG_WRITES: usize = 50;
+
+/// Begins one of the faults in a cluster that has settled, checks the groups during it, and lets them settle again.
+pub(super) fn bear_an_outage(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+    let Some(victim) = cluster.any_node(chance.number()) else {
+        return Ok(());
+    };
+    match chance.below(6) {
+        // A lone node can neither be drained, nor has it other groups.
+        0 if !cluster.is_lone(victim) => drain(cluster, victim)?,
+        1 | 2 if cluster.hosting.has_hosts() && cluster.group.subject.is_none() => {
+            hang(cluster, chance)?;
+        }
+        _ => lose_server(cluster, chance, victim)?,
+    }
+    cluster.end_faults()?;
+    settle(cluster)
+}
+
+/// Each group with a quorum without this server must be led, and then serve its clients.
+fn lose_server(cluster: &mut Cluster, chance: &mut Chance, victim: NodeId) -> CheckResult {
+    let groups = cluster.groups_where(|it| {
+        let membership = it.group.membership();
+        it.any_leader().is_some() && (!membership.is_voter(victim) || membership.voters().len() > 2)
+    });
+    let is_deaf = chance.coin();
+    let is_mute = chance.coin();
+    for other in cluster.ids().into_iter().filter(|id| *id != victim) {
+        if is_deaf {
+            cluster.network.cut_link(other, victim);
+        }
+        if is_mute {
+            cluster.network.cut_link(victim, other);
+        }
+    }
+    if !is_deaf && !is_mute {
+        cluster.crash(victim);
+    }
+    cluster.count("lasting outages");
+    cluster.mark(
+        victim,
+        format_args!("fails for long; deaf: {is_deaf}, mute: {is_mute}"),
+    );
+    let lack = |cluster: &Cluster| {
+        let found = cluster.lack_of(|id| id != victim)?;
+        Some(format!("without node {victim}, {found}"))
+    };
+    await_end(cluster, &groups, "a quorum elects without a request", lack)?;
+    serve(cluster, &groups, "a quorum serves", RECOVERY_TIMEOUTS)?;
+    await_end(cluster, &groups, "a quorum serves", lack)
+}
+
+/// A drained host gives up every leadership that a different voter can take.
+fn drain(cluster: &mut Cluster, victim: NodeId) -> CheckResult {
+    let groups = cluster
+        .groups_where(|it| it.any_leader().is_some() && it.group.membership().voters().len() > 1);
+    cluster.note(victim, "drains");
+    cluster.take_turn(victim, |groups| groups.set_draining(true))?;
+    await_end(cluster, &groups, "a drain ends", |cluster| {
+        let is_kept = cluster
+            .newest_leadership()
+            .is_none_or(|(_, id)| id == victim);
+        is_kept.then(|| format!("it is not led by a different host than {victim}"))
+    })?;
+    run_clients(cluster)
+}
+
+/// The state machines of one group hang while its clients go on. The other groups must not wait for them.
+fn hang(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+    let mut groups = living_groups(cluster);
+    let Some(&hung) = chance.pick(&groups) else {
+        return Ok(());
+    };
+    groups.retain(|group| *group != hung);
+    cluster.count("hung groups");
+    cluster.mark(
+        None,
+        format_args!("the state machines of group {hung} hang"),
+    );
+    let until = cluster.now + (HUNG_TIMEOUTS + 1) * cluster.plan.config.election_timeout;
+    cluster.within(hung, |cluster| {
+        for node in cluster.group.nodes.values_mut() {
+            node.busy_until = until;
+        }
+        (0..HUNG_WRITES).try_for_each(|_| write_at_leader(cluster))
+    })?;
+    serve(
+        cluster,
+        &groups,
+        "a hung group delays no other",
+        HUNG_TIMEOUTS,
+    )
+}
+
+fn run_clients(cluster: &mut Cluster) -> CheckResult {
+    cluster.are_clients_silent = false;
+    cluster.run_until(cluster.now + 3 * cluster.plan.config.election_timeout)?;
+    cluster.are_clients_silent = true;
+    Ok(())
+}
+
+/// Lets the clients work for a while. Each of these groups must then apply a new command, within so many timeouts in all.
+fn serve(
+    cluster: &mut Cluster,
+    groups: &[GroupId],
+    property: &'static str,
+    timeouts: u32,
+) -> CheckResult {
+    let end = cluster.now + timeouts * cluster.plan.config.election_timeout;
+    run_clients(cluster)?;
+    if cluster.group.subject.is_some() {
+        return Ok(()); // A user's machine only gets commands from its own clients.
+    }
+    let applied = |cluster: &mut Cluster, group| {
+        cluster.focused(group, |it| it.group.checks.commands_applied())
+    };
+    let mut waiting: Vec<_> = groups
+        .iter()
+        .map(|it| (*it, applied(cluster, *it)))
+        .collect();
+    while let Some((first, _)) = waiting.first() {
+        if cluster.now > end {
+            return broken(property, format!("group {first} applies nothing"));
+        }
+        for (group, _) in &waiting {
+            cluster.within(*group, write_at_leader)?;
+        }
+        cluster.run_until(cluster.now + cluster.plan.config.heartbeat_interval)?;
+        waiting.retain(|(group, before)| applied(cluster, *group) == *before);
+    }
+    Ok(())
+}
+
+/// Runs until `flaw` finds nothing in any of these groups.
+fn await_end(
+    cluster: &mut Cluster,
+    groups: &[GroupId],
+    property: &'static str,
+    flaw: impl Fn(&Cluster) -> Option<String>,
+) -> CheckResult {
+    let mut patience = Patience::new(cluster);
+    loop {
+        cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
+        let found = groups
+            .iter()
+            .find_map(|group| Some((*group, cluster.focused(*group, |it| flaw(it))?)));
+        let Some((group, found)) = found else {
+            return Ok(());
+        };
+        if !patience.lasts(cluster, RECOVERY_TIMEOUTS) {
+            return cluster.within(group, |it| {
+                broken(property, format!("{found}\n{}", it.describe_replicas()))
+            });
+        }
+    }
+}

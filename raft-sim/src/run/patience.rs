@@ -1,0 +1,67 @@
+//! Counts the election timeouts of a wait, without those in which a replica catches up.
+//!
+//! Some plans replicate one entry in each round trip, so a backlog alone can outlast any fixed limit.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::id::{GroupId, LogIndex, NodeId};
+
+use crate::world::Cluster;
+
+/// The election timeouts in which the groups must recover. At one retry a second, that takes long.
+pub(super) const RECOVERY_TIMEOUTS: u32 = 300;
+
+pub(super) struct Patience {
+    /// The end of the longest log of each group when the wait began. Later entries are no progress: elections add them too.
+    backlog: BTreeMap<GroupId, LogIndex>,
+    /// How far each replica has come in it. This only grows, so the wait is bounded.
+    reached: BTreeMap<(GroupId, NodeId), LogIndex>,
+    waited: u32,
+    /// The time that is left for snapshots on their way.
+    for_snapshots: Duration,
+}
+
+impl Patience {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        let mut backlog = BTreeMap::new();
+        for ((group, _), last) in last_indexes(cluster) {
+            let end = backlog.entry(group).or_insert(last);
+            *end = last.max(*end);
+        }
+        let replicas = u32::try_from(cluster.servers.len() * cluster.groups().count()).unwrap_or(1);
+        Self {
+            for_snapshots: 3 * replicas * cluster.plan.bandwidth.snapshot_time.unwrap_or_default(),
+            backlog,
+            reached: last_indexes(cluster).collect(),
+            waited: 0,
+        }
+    }
+
+    /// To be called once in each election timeout. False after `timeouts` of them without progress.
+    pub(super) fn lasts(&mut self, cluster: &Cluster, timeouts: u32) -> bool {
+        let mut has_progressed = false;
+        for (replica, last) in last_indexes(cluster) {
+            let end = self.backlog.get(&replica.0).copied().unwrap_or_default();
+            let reached = self.reached.entry(replica).or_default();
+            if last.min(end) > *reached {
+                *reached = last.min(end);
+                has_progressed = true;
+            }
+        }
+        // On a slow link a snapshot takes up to a minute. Each replica is allowed a few.
+        if !has_progressed && !cluster.streams.open.is_empty() && !self.for_snapshots.is_zero() {
+            self.for_snapshots = self
+                .for_snapshots
+                .saturating_sub(cluster.plan.config.election_timeout);
+            has_progressed = true;
+        }
+        self.waited += u32::from(!has_progressed);
+        self.waited <= timeouts
+    }
+}
+
+fn last_indexes(cluster: &Cluster) -> impl Iterator<Item = ((GroupId, NodeId), LogIndex)> {
+    let nodes = cluster.groups().flat_map(|group| group.nodes.values());
+    nodes.filter_map(|node| Some(((node.group, node.id), node.brief?.last.index)))
+}

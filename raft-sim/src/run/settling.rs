@@ -1,0 +1,195 @@
+//! After the last fault and without any request, every group becomes complete, and every host idle.
+
+use raft_core::id::{GroupId, NodeId};
+use raft_core::node::ReadMode;
+
+use super::patience::{Patience, RECOVERY_TIMEOUTS};
+use crate::check::{CheckResult, broken};
+use crate::operator::tidying::tidy_up;
+use crate::world::{Cluster, FIRST_GROUP};
+
+/// The election timeouts for which the groups must stay idle. The heartbeats of links slow down meanwhile.
+const IDLE_TIMEOUTS: u32 = 13;
+/// A leader passes over a preferred voter that has often failed for at most this long, and keeps its timer meanwhile.
+const PREFERRED_TIMEOUTS: u32 = 650;
+/// The number of a client that does nothing else.
+const READER: u64 = 999;
+
+/// Silences the clients, and runs until nothing is amiss and no group has sent or written anything for a while.
+pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
+    cluster.are_clients_silent = true;
+    let mut idle_for = 0;
+    let mut work = work_done(cluster);
+    let mut last = (cluster.group.id, String::new());
+    let mut patience = Patience::new(cluster);
+    while patience.lasts(cluster, RECOVERY_TIMEOUTS + preferred_timeouts(cluster)) {
+        cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
+        tidy_up(cluster)?;
+        let before = std::mem::replace(&mut work, work_done(cluster));
+        let busy = (before != work).then(|| format!("messages and writes: {before:?}, {work:?}"));
+        let of_hosts = || {
+            cluster
+                .servers
+                .keys()
+                .find_map(|id| work_of_server(cluster, *id))
+        };
+        let of_hosts = busy
+            .or_else(of_hosts)
+            .map(|found| (cluster.group.id, found));
+        let of_group = cluster.group_ids().find_map(|group| {
+            let found = cluster.focused(group, |it| remains(it).or_else(|| work_of_group(it)));
+            Some((group, found?))
+        });
+        match of_group.or(of_hosts) {
+            Some(found) => {
+                idle_for = 0;
+                last = found;
+            }
+            None if idle_for == IDLE_TIMEOUTS => return force_heartbeats(cluster),
+            None => idle_for += 1,
+        }
+    }
+    let (group, found) = last;
+    cluster.within(group, |cluster| {
+        let detail = format!("{found}\n{}", cluster.describe_replicas());
+        broken("recovery without a request", detail)
+    })
+}
+
+/// The groups that have a leader, and that nobody has asked to destroy.
+pub(super) fn living_groups(cluster: &mut Cluster) -> Vec<GroupId> {
+    cluster.groups_where(|it| it.any_leader().is_some() && !it.group.is_doomed())
+}
+
+fn preferred_timeouts(cluster: &Cluster) -> u32 {
+    let has_preferred_voters = cluster.groups().any(|group| {
+        let membership = group.membership();
+        let mut priorities = membership
+            .voters()
+            .iter()
+            .map(|it| membership.priority(*it));
+        let first = priorities.next();
+        priorities.any(|it| Some(it) != first)
+    });
+    u32::from(has_preferred_voters) * PREFERRED_TIMEOUTS
+}
+
+/// The messages and the writes of each server. A group with a lone node never stops its heartbeats.
+fn work_done(cluster: &mut Cluster) -> Vec<(u64, u64)> {
+    let excused = u64::from(cluster.focused(FIRST_GROUP, |it| it.has_lone_nodes()));
+    let done = cluster.servers.keys().filter_map(|id| {
+        let counters = cluster.host(*id)?.status().counters;
+        let routine = excused * cluster.process(*id)?.first_group_messages;
+        Some((counters.messages_sent - routine, counters.writes))
+    });
+    done.collect()
+}
+
+/// An idle leader has withheld nothing: a round of heartbeats, which a read forces, changes no replica and no disk.
+fn force_heartbeats(cluster: &mut Cluster) -> CheckResult {
+    // A group with a lone node has sent its heartbeats all the time.
+    let idle = cluster.groups_where(|it| !it.has_lone_nodes());
+    let before = facts(cluster, &idle);
+    for group in &idle {
+        cluster.within(*group, |cluster| match cluster.newest_leadership() {
+            Some((_, leader)) => {
+                cluster.count("heartbeats forced");
+                cluster.read_at(leader, READER, ReadMode::Linearizable)
+            }
+            None => Ok(()),
+        })?;
+    }
+    cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
+    let mut pairs = before.into_iter().zip(facts(cluster, &idle));
+    match pairs.find(|(old, new)| old != new) {
+        Some((old, new)) => broken(
+            "a forced heartbeat changes nothing",
+            format!("{old}; then {new}"),
+        ),
+        None => Ok(()),
+    }
+}
+
+fn facts(cluster: &Cluster, groups: &[GroupId]) -> Vec<String> {
+    let groups = cluster.groups().filter(|group| groups.contains(&group.id));
+    let facts = groups
+        .flat_map(|group| group.nodes.values())
+        .filter_map(|node| {
+            let (_, replica, _) = cluster.host(node.id)?.replica(node.group)?;
+            let status = replica.raft().status();
+            let peers = status.peers.iter();
+            let peers: Vec<_> = peers
+                .map(|it| (it.id, it.matched, it.incarnation, it.counts))
+                .collect();
+            let own = (
+                status.leadership,
+                status.last,
+                status.committed,
+                status.applied,
+            );
+            let syncs = node.disk.durable().stamp.syncs;
+            Some(format!(
+                "group {} on host {} has {own:?} after {syncs} fsyncs, and knows {peers:?}",
+                node.group, node.id
+            ))
+        });
+    facts.collect()
+}
+
+/// The reason why the replicas of the group are not those that should exist, or are not complete.
+fn remains(cluster: &Cluster) -> Option<String> {
+    let group = &cluster.group;
+    let membership = group.membership();
+    let nodes = group.nodes.values().filter(|it| !cluster.is_lost(it.id));
+    let holders =
+        nodes.filter(|it| it.is_stored() || it.has_machine || cluster.state_of(it.id).is_some());
+    let holders: Vec<NodeId> = holders.map(|it| it.id).collect();
+    let surplus = holders
+        .iter()
+        .find(|id| group.is_doomed() || !membership.contains(**id));
+    // Where there are only lone nodes, nothing deletes a replica.
+    if let Some(id) = surplus.filter(|_| cluster.hosting.has_hosts()) {
+        let destroyed = group.destroy_state;
+        return Some(format!(
+            "host {id} keeps a replica, of {membership}, destroyed: {destroyed:?}"
+        ));
+    }
+    // A crash may undo a creation.
+    let exists = !group.is_doomed() && (group.checks.has_begun() || !holders.is_empty());
+    exists.then(|| cluster.flaw()).flatten()
+}
+
+/// The work that the replicas of the group still have, if any.
+fn work_of_group(cluster: &Cluster) -> Option<String> {
+    cluster.group.nodes.iter().find_map(|(id, node)| {
+        let replica = cluster.replica(*id)?;
+        if node.calls.are_any_open() {
+            return Some(format!(
+                "a caller waits at node {id}: {:?}",
+                cluster.group.futures
+            ));
+        }
+        // A group with a lone node always has timers. But a leader that is to yield to a preferred voter has work.
+        let has_work = match cluster.has_lone_nodes() {
+            true => {
+                let members = replica.raft().membership();
+                let is_better = |it: &NodeId| members.priority(*it) > members.priority(*id);
+                cluster.leads(*id) && members.voters().iter().any(is_better)
+            }
+            false => replica.deadline().is_some(),
+        };
+        has_work.then(|| format!("node {id} has a deadline"))
+    })
+}
+
+/// The work that a server still has, if any.
+fn work_of_server(cluster: &Cluster, id: NodeId) -> Option<String> {
+    let Some((process, host)) = cluster.process(id).zip(cluster.host(id)) else {
+        return (!cluster.is_lost(id)).then(|| format!("node {id} is down"));
+    };
+    let status = host.status();
+    let is_busy = process.leaving.is_some()
+        || status.campaigns_waiting + status.unapplied_bytes + status.groups.behind > 0
+        || host.handed_over().is_none();
+    is_busy.then(|| format!("node {id} is not idle: {status:?}"))
+}

@@ -1,0 +1,120 @@
+//! The checks that compare hosts with each other, or a host's sums with its replicas. A lone node has no links, labels or sums.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_core::consensus::Raft;
+use raft_core::id::{GroupId, NodeId, Term};
+use raft_core::time::Timestamp;
+
+use crate::check::{CheckResult, broken};
+use crate::world::Cluster;
+
+/// For a replica and a member that it relies on, in a term: the time since which that member does not agree.
+type StaleDelegations = BTreeMap<(GroupId, NodeId, NodeId, Term), Timestamp>;
+
+/// Makes the checks once in each election timeout, for the rest of the run.
+pub(super) fn watch_hosts(cluster: &mut Cluster, known: StaleDelegations) {
+    cluster.after(cluster.plan.config.election_timeout, move |cluster| {
+        let mut stale = StaleDelegations::new();
+        cluster.each_group(|cluster| check_delegations(cluster, &known, &mut stale))?;
+        watch_hosts(cluster, stale);
+        if cluster.hosting.has_rival_creations {
+            cluster.each_group(|cluster| check_labels(cluster))?;
+        }
+        let random = cluster.chance.number();
+        let host = cluster.any_node(random).filter(|id| !cluster.is_lone(*id));
+        host.map_or(Ok(()), |id| check_sums(cluster, id))
+    });
+}
+
+/// The longest time for which a replica may rely on a member that does not agree, while its own host runs.
+fn delegation_bound(cluster: &Cluster) -> Duration {
+    let hosting = &cluster.hosting;
+    let groups = cluster.group_ids().count();
+    // Old heartbeats may still count. Each window of notices may take two timeouts, and each round of a sweep one.
+    let late = if cluster.plan.long_delay > 0 { 10 } else { 0 };
+    let timeouts =
+        4 + late + 8 * groups / hosting.notices_max + groups / hosting.limits.campaigns_max;
+    u32::try_from(timeouts).unwrap_or(u32::MAX) * cluster.plan.config.election_timeout
+}
+
+/// No delegation outlives its bound.
+fn check_delegations(
+    cluster: &Cluster,
+    known: &StaleDelegations,
+    stale: &mut StaleDelegations,
+) -> CheckResult {
+    let ids = || cluster.group.nodes.keys().copied();
+    let awake = ids().filter(|id| cluster.is_up(*id));
+    for (id, raft) in awake.filter_map(|id| Some((id, cluster.raft(id)?))) {
+        let own = raft.leadership();
+        for peer in ids().filter(|peer| raft.is_delegated(*peer)) {
+            let is_linked = !cluster.network.is_cut(id, peer) && !cluster.network.is_cut(peer, id);
+            let theirs = cluster.raft(peer).map(Raft::leadership);
+            if is_linked && theirs.is_some_and(|it| it.term == own.term && it.leader == own.leader)
+            {
+                continue;
+            }
+            let key = (cluster.group.id, id, peer, own.term);
+            let since = *known.get(&key).unwrap_or(&cluster.now);
+            if cluster.now.since(since) > delegation_bound(cluster) {
+                let detail = format!(
+                    "since {since}, host {id} with {own:?} relies on host {peer} with {theirs:?}"
+                );
+                return broken("no delegation outlives its bound", detail);
+            }
+            stale.insert(key, since);
+        }
+    }
+    Ok(())
+}
+
+/// All replicas that have committed entries of a group have the same label.
+fn check_labels(cluster: &Cluster) -> CheckResult {
+    let hosts = cluster.servers.keys().filter_map(|id| cluster.host(*id));
+    let summaries = hosts.filter_map(|host| host.summary(cluster.group.id));
+    let members = summaries.filter(|it| it.committed.get() > 1);
+    let labels: BTreeSet<_> = members.map(|it| it.info.label).collect();
+    match labels.len() {
+        0 | 1 => Ok(()),
+        _ => broken("a group has one label", format!("it has {labels:?}")),
+    }
+}
+
+/// The sums that a host keeps are those of its replicas.
+fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
+    let Some(host) = cluster.host(id) else {
+        return Ok(());
+    };
+    let status = host.status();
+    if status.groups.total() > cluster.hosting.limits.groups_max {
+        let detail = format!("host {id} has {:?}", status.groups);
+        return broken("no host has more than groups_max replicas", detail);
+    }
+    let replicas = cluster.group_ids().filter_map(|group| host.replica(group));
+    let replicas: Vec<_> = replicas.map(|(_, it, _)| it.raft().status()).collect();
+    let led_by = |leader| (replicas.iter().filter(|it| it.leadership.leader == leader)).count();
+    let slots = cluster
+        .group_ids()
+        .filter_map(|it| host.summary(it))
+        .count();
+    let cached = replicas.iter().map(|it| it.cached_bytes).sum();
+    let unapplied = replicas.iter().map(|it| it.unapplied_bytes).sum();
+    let mut sums = vec![
+        ("groups", status.groups.total(), slots),
+        ("leaders", status.groups.leader, led_by(Some(id))),
+        ("leaderless groups", status.groups.leaderless, led_by(None)),
+        ("cached bytes", status.cached_bytes, cached),
+        ("unapplied bytes", status.unapplied_bytes, unapplied),
+    ];
+    let peers = status.peers.iter();
+    sums.extend(peers.map(|it| ("groups of a peer", it.leaders, led_by(Some(it.id)))));
+    match sums.iter().find(|(_, kept, counted)| kept != counted) {
+        Some((what, kept, counted)) => broken(
+            "a host's sums equal a recount",
+            format!("host {id} has {counted} {what}, and says {kept}"),
+        ),
+        None => Ok(()),
+    }
+}

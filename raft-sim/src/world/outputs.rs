@@ -1,0 +1,133 @@
+//! Performs the outputs of a replica, and hears the reports of its core.
+
+use std::time::Duration;
+
+use raft_core::consensus::{Effect, RoleName};
+use raft_core::id::NodeId;
+use raft_core::internal::{Completion, Output};
+
+use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
+use crate::check::{Broken, CheckResult, broken};
+use crate::report::trace::Mark;
+
+impl Cluster {
+    pub(super) fn on_report(&mut self, id: NodeId, effect: &Effect) -> CheckResult {
+        match effect {
+            _ if self.group.rigor < Rigor::Run => Ok(()),
+            Effect::LossFound { acknowledged, .. } => self.on_loss(id, *acknowledged),
+            Effect::PeerLostEntries {
+                node, acknowledged, ..
+            } => self.on_loss(*node, *acknowledged),
+            Effect::Dropped(invalid_message) => self.on_invalid_message(id, invalid_message),
+            Effect::Halt(fault) => Err(Broken {
+                property: "no fault among correct disks",
+                detail: format!("node {id}: {fault}"),
+            }),
+            told => self.hear(id, told),
+        }
+    }
+
+    /// Performs any output but a write, a message and a job for the state machine.
+    pub(super) fn perform_output(&mut self, id: NodeId, output: Output) -> CheckResult {
+        let Some(node) = self.group.nodes.get_mut(&id).filter(|node| node.runs()) else {
+            return Ok(());
+        };
+        let process = node.process;
+        match output {
+            Output::Connect(to) => self.connect(id, to)?,
+            Output::Fetch(fetch) => {
+                let (before, after) = self.slow_fetch();
+                let fetch = Own::Fetch(fetch, after);
+                self.schedule(before, Happening::Own(id, process, fetch));
+            }
+
+            Output::WriteSnapshot(frozen) => self.write_snapshot(id, process, *frozen)?,
+            Output::TryBackup(trial) => {
+                let after = 4 * self.latency();
+                let run = move |cluster: &mut Self| match cluster.is_running(id, process) {
+                    true => cluster.complete(id, Completion::Tried(trial.run())),
+                    false => Ok(()),
+                };
+                self.schedule(after, Happening::Action(Some(id), Box::new(run)));
+            }
+            Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
+            Output::RetainSnapshots { count, through } => node.retain_snapshots(count, through),
+            // The simulated transport reads the addresses from the replica, a disk is full only by a fault, and no caller
+            // listens to events, subscribes or asks for the status.
+            Output::Members(_)
+            | Output::ClaimSpace(_)
+            | Output::Event(_)
+            | Output::ReadLog(..)
+            | Output::Status(..) => {}
+            other => return broken("the simulator performs every output", format!("{other:?}")),
+        }
+        Ok(())
+    }
+
+    /// The delays before and after reading from the disk. One of them may be long.
+    fn slow_fetch(&mut self) -> (Duration, Duration) {
+        let slow = self.time_of(Work::Fetch, Duration::ZERO);
+        let usual = self.latency();
+        match self.plan.seed.is_multiple_of(2) {
+            true => (usual, slow),
+            false => (usual + slow, Duration::ZERO),
+        }
+    }
+
+    /// Counts the reports of a node, and announces them to the faults.
+    fn hear(&mut self, id: NodeId, told: &Effect) -> CheckResult {
+        match told {
+            Effect::Forwarded { .. } => self.count("writes forwarded"),
+            Effect::ForwardLost { .. } => self.count("forwards lost"),
+            Effect::LeadershipLost { .. } => self.count("leaders deposed"),
+            Effect::StatusChanged(leadership) => {
+                self.tell(Some(id), Mark::Role, || {
+                    format!("{} of {}", leadership.role.as_str(), leadership.term)
+                });
+                if leadership.role == RoleName::Leader {
+                    self.announce(Occasion::Promised(id))?;
+                }
+            }
+            Effect::MembershipChanged { membership, .. } if membership.is_joint() => {
+                self.count("joint memberships");
+            }
+            Effect::ChangeAnswered(Ok(_)) => self.count("changes begun"),
+            Effect::ChangeAnswered(Err(_)) => self.count("changes refused"),
+            Effect::MembershipSettled { .. } => self.count("changes settled"),
+            Effect::IncarnationSuperseded { .. } => self.count("wiped nodes that abstain"),
+            Effect::Removed { .. } => self.count("removed nodes that learn it"),
+            Effect::Obstructed(obstacle) => self.count(obstacle.name()),
+            Effect::TransferEnded(outcome) => {
+                self.count(if outcome.is_ok() {
+                    "transfers"
+                } else {
+                    "transfers failed"
+                });
+            }
+            _ => {} // The others are only announced.
+        }
+        self.announce(Occasion::Reported(id, told))
+    }
+}
+
+/// Whether the effect tells of an occurrence. The others are work, or the answers to proposals and reads.
+pub(super) fn is_report(effect: &Effect) -> bool {
+    !matches!(
+        effect,
+        Effect::Persist(_)
+            | Effect::Send(_)
+            | Effect::Connect(_)
+            | Effect::SendSnapshot { .. }
+            | Effect::Fetch { .. }
+            | Effect::Apply(_)
+            | Effect::Restore(_)
+            | Effect::TakeSnapshot
+            | Effect::Accepted { .. }
+            | Effect::Refused { .. }
+            | Effect::ReadReady { .. }
+            | Effect::ReadFailed { .. }
+            | Effect::ForwardAnswered { .. }
+            | Effect::ForwardResponded { .. }
+            | Effect::TakenFrom { .. }
+    )
+}

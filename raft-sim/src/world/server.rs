@@ -1,0 +1,169 @@
+//! One server, and the process on it. The process is the product's [`Groups`], as a lone node or as a host.
+
+use std::collections::BTreeMap;
+
+use raft_core::config::Config;
+use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::{Driver, Groups, HostLog, LifecycleJob, LogJob, Report};
+use raft_core::time::Timestamp;
+use raft_core::transport::Inbound;
+
+use crate::node::clock::Clock;
+use crate::node::host_store::Store;
+use crate::plan::Plan;
+use crate::rng::Chance;
+
+/// The hardware that all replicas of one node id share. Their data are in their groups.
+pub(crate) struct Server<D: Driver> {
+    /// Whether it runs a lone node in place of a host.
+    pub(crate) is_lone: bool,
+    /// Whether it never runs again.
+    pub(crate) is_lost: bool,
+    pub(crate) address: String,
+    pub(crate) clock: Clock,
+    pub(crate) hardware: Hardware,
+    pub(crate) paused_until: Timestamp,
+    /// The number of processes so far.
+    pub(crate) starts: u64,
+    pub(crate) process: Option<Box<Process<D>>>,
+}
+
+/// The state that ends with a crash.
+pub(crate) struct Process<D: Driver> {
+    /// `None` during its turn.
+    pub(crate) groups: Option<Box<Groups<D>>>,
+    /// The settings with which each replica starts.
+    pub(crate) config: Config,
+    /// The input for the next turn.
+    pub(crate) inputs: Vec<Input>,
+    pub(crate) next_turn: Option<Timestamp>,
+    /// The turns in a row that had no input, and left a deadline in the past.
+    pub(super) spins: u32,
+    pub(super) log: LogThread,
+    /// The steps in starts and deletions that are under way, by their numbers.
+    pub(super) lifecycle_jobs: BTreeMap<u64, LifecycleJob>,
+    /// The addresses that other servers have stated when they connected.
+    pub(super) callers: BTreeMap<NodeId, String>,
+    /// The messages that the first group has sent.
+    pub(crate) first_group_messages: u64,
+    /// The reason why the process may end, if there is one.
+    pub(crate) leaving: Option<Leaving>,
+}
+
+/// The product's log, and the work that waits for it.
+pub(super) struct LogThread {
+    pub(super) log: HostLog,
+    /// `None` for a lone node.
+    pub(super) store: Option<Store>,
+    /// The jobs that have come since the last commit began.
+    pub(super) waiting: Vec<(GroupId, LogJob)>,
+    /// The groups whose jobs are in the log, in the order of their ids.
+    pub(super) groups: Vec<GroupId>,
+    /// The time at which the commit in progress began.
+    pub(super) syncing_since: Option<Timestamp>,
+}
+
+pub(crate) enum Input {
+    Inbound(Inbound),
+    Report(Report),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Leaving {
+    /// A fault stops the process, and decides when it starts again.
+    Stopped,
+    /// It shuts down, or its store has failed. Its supervisor starts it again.
+    ByItself,
+}
+
+/// The state of a disk, except for its contents.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Hardware {
+    /// The disk is full until this time.
+    pub(crate) full_until: Timestamp,
+    /// Every sync is slow until this time.
+    pub(crate) slow_until: Timestamp,
+    /// A sync that begins before this time ends at this time, and writes wait for it.
+    pub(crate) gathers_until: Timestamp,
+    /// A later sync that begins before this time ends at this time.
+    pub(crate) stands_until: Timestamp,
+}
+
+impl<D: Driver> Server<D> {
+    pub(super) fn new(id: NodeId, plan: &Plan, is_lone: bool) -> Self {
+        let mut chance = Chance::new(plan.seed, 1_000 + id.get());
+        let drift = chance.between(0, 2 * plan.drift).cast_signed() - plan.drift.cast_signed();
+        Self {
+            is_lone,
+            is_lost: false,
+            address: first_address(id),
+            clock: Clock::new(chance.below(1 << 40), drift),
+            hardware: Hardware::default(),
+            paused_until: Timestamp::ZERO,
+            starts: 0,
+            process: None,
+        }
+    }
+}
+
+impl<D: Driver> Process<D> {
+    /// A process that has had no turn. Only a host has a `store`.
+    pub(super) fn new(
+        groups: Groups<D>,
+        config: Config,
+        log: HostLog,
+        store: Option<Store>,
+    ) -> Self {
+        Self {
+            groups: Some(Box::new(groups)),
+            config,
+            inputs: Vec::new(),
+            next_turn: None,
+            spins: 0,
+            log: LogThread {
+                log,
+                store,
+                waiting: Vec::new(),
+                groups: Vec::new(),
+                syncing_since: None,
+            },
+            lifecycle_jobs: BTreeMap::new(),
+            callers: BTreeMap::new(),
+            first_group_messages: 0,
+            leaving: None,
+        }
+    }
+}
+
+impl LogThread {
+    /// Gives the log the waiting jobs. Returns whether it has anything to commit.
+    pub(super) fn take_jobs(&mut self) -> bool {
+        for (group, job) in self.waiting.drain(..) {
+            if let Err(place) = self.groups.binary_search(&group) {
+                self.groups.insert(place, group);
+            }
+            self.log.push(job);
+        }
+        self.log.has_work()
+    }
+}
+
+impl Input {
+    /// The place in a turn. As in the real event loop, control messages come first and entries last.
+    pub(super) fn rank(&self) -> u8 {
+        match self {
+            Self::Inbound(Inbound::Envelope { message, .. } | Inbound::Message(message, _))
+                if !message.body.is_control() =>
+            {
+                2
+            }
+            Self::Inbound(_) => 0,
+            Self::Report(_) => 1,
+        }
+    }
+}
+
+/// The address of a server that has not moved.
+pub(super) fn first_address(id: NodeId) -> String {
+    format!("node-{id}")
+}
