@@ -1,9 +1,6 @@
 //! The number of messages on their way and of waiting requests is limited (rule 5).
 
-use std::collections::BTreeMap;
-
 use raft_core::consensus::Effect;
-use raft_core::id::NodeId;
 use raft_core::message::Body;
 
 use super::step::{Step, Took};
@@ -39,15 +36,14 @@ impl Step<'_> {
 
     pub(crate) fn keeps_bounds(&self, watched: &Watched) -> CheckResult {
         let (config, in_use) = (self.config, &watched.in_use);
-        let mut sent: BTreeMap<NodeId, usize> = BTreeMap::new();
-        for effect in self.effects {
-            if let Effect::Send(message) = effect
-                && matches!(message.body, Body::Append { .. })
-            {
-                *sent.entry(message.to).or_default() += 1;
+        let receivers = self.effects.iter().filter_map(|effect| match effect {
+            Effect::Send(message) if matches!(message.body, Body::Append { .. }) => {
+                Some(message.to)
             }
-        }
-        for (to, count) in sent {
+            _ => None,
+        });
+        for to in receivers.clone() {
+            let count = receivers.clone().filter(|other| *other == to).count();
             let (on_their_way, _) = self.raft.belief(to).map_or((0, 0), |known| known.in_flight);
             let messages_max = config.in_flight_messages_max;
             // After a limit was lowered, more may be on their way for a while.

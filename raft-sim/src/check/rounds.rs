@@ -61,6 +61,16 @@ impl Rounds {
         if self.sent.len() > ROUNDS_MAX {
             self.sent.pop_first();
         }
+        let is_unchanged = self.membership.is_some()
+            && step.raft.membership_at() == step.moment.membership_at
+            && step.moment.heard.is_none()
+            && self
+                .sent
+                .last_key_value()
+                .is_some_and(|(last, _)| *last == newest);
+        if is_unchanged {
+            return;
+        }
         let now = step.raft.membership();
         let before = self.membership.replace(Arc::clone(&now));
         if let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &now)) {

@@ -9,6 +9,8 @@ use raft_core::membership::Membership;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally<T>(BTreeMap<(NodeId, Incarnation), T>);
 
+const FEW_VOTERS: usize = 8;
+
 impl<T: Copy + Default + Ord> Tally<T> {
     pub(super) fn note(&mut self, from: NodeId, incarnation: Incarnation, value: T) {
         let known = self.0.entry((from, incarnation)).or_default();
@@ -26,7 +28,16 @@ impl<T: Copy + Default + Ord> Tally<T> {
             value.copied().unwrap_or_default()
         };
         let of_half = |half: &BTreeSet<NodeId>| {
-            let mut values: Vec<T> = half.iter().map(value).collect();
+            // This runs in many steps, so it allocates only for a large group.
+            let mut few = [T::default(); FEW_VOTERS];
+            let mut many = Vec::new();
+            let values = few.get_mut(..half.len()).unwrap_or_else(|| {
+                many.resize(half.len(), T::default());
+                &mut many
+            });
+            for (place, voter) in values.iter_mut().zip(half) {
+                *place = value(voter);
+            }
             values.sort_unstable_by(|a, b| b.cmp(a));
             values.get(half.len() / 2).copied()
         };

@@ -7,10 +7,28 @@ use raft_core::time::Timestamp;
 
 /// The heap holds only the number of each event's slot, because events are large and costly to move.
 pub(crate) struct Timeline<T> {
-    order: BinaryHeap<Reverse<(Timestamp, u64, usize)>>,
+    order: BinaryHeap<Reverse<Place>>,
     slots: Vec<Option<T>>,
     free: Vec<usize>,
-    scheduled: u64,
+    scheduled: u32,
+}
+
+/// The time of an event, its number and its slot, in one integer, which is compared without a branch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place(u128);
+
+impl Place {
+    fn new(at: Timestamp, number: u32, slot: usize) -> Self {
+        Self(u128::from(at.as_nanos()) << 64 | u128::from(number) << 32 | slot as u128)
+    }
+
+    fn at(self) -> Timestamp {
+        Timestamp::from_nanos((self.0 >> 64) as u64)
+    }
+
+    fn slot(self) -> usize {
+        (self.0 & 0xffff_ffff) as usize
+    }
 }
 
 impl<T> Timeline<T> {
@@ -30,17 +48,19 @@ impl<T> Timeline<T> {
             None => self.slots.push(Some(event)),
         }
         self.scheduled += 1;
-        self.order.push(Reverse((at, self.scheduled, slot)));
+        self.order
+            .push(Reverse(Place::new(at, self.scheduled, slot)));
     }
 
     /// Takes the next event, if its time is `end` or earlier.
     pub(crate) fn next_until(&mut self, end: Timestamp) -> Option<(Timestamp, T)> {
         loop {
-            let &Reverse((at, _, slot)) = self.order.peek().filter(|first| first.0.0 <= end)?;
+            let &Reverse(place) = self.order.peek().filter(|first| first.0.at() <= end)?;
+            let slot = place.slot();
             self.order.pop();
             self.free.push(slot);
             if let Some(event) = self.slots.get_mut(slot).and_then(Option::take) {
-                return Some((at, event));
+                return Some((place.at(), event));
             }
         }
     }
