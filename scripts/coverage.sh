@@ -47,7 +47,7 @@ profile() {
 }
 
 # Only a host delegates liveness, and with it lets a group become idle.
-profile nodes
+profile nodes --lone
 profile hosts --hosts
 "$profdata" merge --sparse "$target/nodes.profraw" "$target/hosts.profraw" --output "$target/run.profdata"
 

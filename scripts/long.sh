@@ -119,9 +119,8 @@ step_coverage() {
   scripts/coverage.sh
 }
 
-# A violation names its seed, which then goes to raft-sim/tests/seeds.txt.
 step_simulation() {
-  cargo run --locked --release -p raft-sim -- run --hours 1000
+  cargo run --locked --release -p raft-sim -- run --lone --hours 1000
   cargo run --locked --release -p raft-sim -- run --hosts --hours 1000
 }
 

@@ -17,7 +17,9 @@ use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::StateMachineError;
 use raft_core::typed::{Batch, Durable, DurableError, DurableStateMachine, Records};
 use raft_core::{SnapshotView, codec};
-use raft_sim::{Chance, Observed, Operation, Plan, Report, Situation, Violation, Workload};
+use raft_sim::{
+    Chance, Hosting, Observed, Operation, Plan, Report, Situation, Violation, Workload,
+};
 use raft_test_support::sampled;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -241,18 +243,41 @@ impl Workload<Machine> for Writers {
     }
 }
 
-/// A short run with a short log and with crashes.
-fn run(seed: u64, flaw: Option<Flaw>) -> Result<Report, Box<Violation>> {
-    let mut plan = Plan::from_seed(seed);
-    (plan.length, plan.think) = (Duration::from_secs(5), Duration::from_millis(20));
-    (plan.clients, plan.crash) = (1, plan.crash.max(800));
+/// Makes a run short, with a short log and with crashes.
+fn shortened(mut plan: Plan) -> Plan {
+    plan.length = Duration::from_secs(5);
+    plan.think = Duration::from_millis(20);
+    plan.clients = 1;
+    plan.crash = plan.crash.max(800);
     plan.mixes_configs = false;
-    (plan.config.snapshot_entries, plan.config.trailing_entries) = (3 + seed % 8, seed % 3);
+    plan.config.snapshot_entries = 3 + plan.seed % 8;
+    plan.config.trailing_entries = plan.seed % 3;
+    plan
+}
+
+fn run(seed: u64, flaw: Option<Flaw>) -> Result<Report, Box<Violation>> {
     let writers = Writers {
         counts_fsyncs: flaw.is_some() || seed.is_multiple_of(2),
         length: 0,
     };
+    let plan = shortened(Plan::from_seed(seed));
     raft_sim::run_durable(&plan, move |path: &Path| Journal::open(path, flaw), writers)
+}
+
+fn run_on_hosts(seed: u64) -> Result<Report, Box<Violation>> {
+    let writers = Writers {
+        counts_fsyncs: seed.is_multiple_of(2),
+        length: 0,
+    };
+    let plan = shortened(Plan::for_hosts(seed));
+    let mut hosting = Hosting::from_seed(seed);
+    hosting.groups = 2;
+    raft_sim::run_durable_groups(
+        &plan,
+        &hosting,
+        |path: &Path| Journal::open(path, None),
+        writers,
+    )
 }
 
 /// The situations that these runs have not met.
@@ -304,6 +329,19 @@ fn a_correct_machine_passes_every_situation_and_its_runs_can_be_repeated() {
         }
     }
     if std::env::var_os("SIM_SEEDS").is_none() {
+        assert_eq!(unmet(&total), [""; 0]);
+    }
+}
+
+#[test]
+fn a_correct_machine_passes_on_hosts() {
+    let mut total = Report::default();
+    for seed in seeds_or(0..sampled(4, 300)) {
+        total.add(&run_on_hosts(seed).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    assert!(total.counts.contains_key("placeholders"));
+    // Rare situations need all seeds.
+    if sampled(false, true) {
         assert_eq!(unmet(&total), [""; 0]);
     }
 }
