@@ -47,6 +47,7 @@
 //! | `plan 1 voters=1,4 [learners=5] [new-disks=4] [step=1000]`, `force 1`, `follow 2` | plans a recovery on the stores of node 1, which is down, with an epoch that is `step` greater than necessary; carries it out; lets node 2 follow it |
 //! | `configure 1,2 FIELD=NUMBER` | changes settings of nodes 1 and 2 while they run, and those of every later start |
 //! | `told 1 moved=2 to=ADDRESS` | tells node 1 that node 2 has a new address |
+//! | `told 1 delegated=2,3` | tells node 1, as its host would, that the links vouch for nodes 2 and 3 |
 //! | `stream 1 2 [parts=3] [open]` | the snapshot from 1 to 2 is sent in parts; after this many parts the connection breaks, or with `open` waits for the next `stream` |
 //! | `inject vote from=3 to=1 term=1 last=4.1` | delivers an invented message; a `snapshot` is the newest one of its sender |
 //! | `serves [within=30000]` | ends all faults and starts every node. Then each member must apply a new command within this many ms, or the scenario fails, unless the group has lost too many disks |
@@ -60,6 +61,7 @@ use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Event, TransferTarget};
 use raft_core::entry::Proposal;
 use raft_core::id::{LogIndex, NodeId, RecoveryEpoch, Term};
+use raft_core::internal::Contact;
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
 use raft_core::{FormerIncarnations, HardState};
@@ -230,6 +232,9 @@ impl Harness {
     }
 
     fn told(&mut self, command: &Command<'_>) {
+        if let Some(peers) = command.value("delegated") {
+            return self.each(command, |script, node| delegate(script, node, &list(peers)));
+        }
         let node = NodeId::new(command.number("moved").expect("who has moved"));
         let address = command.value("to").expect("where it is").to_owned();
         self.step(command, &Event::MemberMoved { node, address });
@@ -505,6 +510,16 @@ fn restart(script: &mut Script, node: NodeId, program: Option<u64>) {
     script.start(node);
     script.step(node, Event::TimePassed);
     script.show_status(node);
+}
+
+fn delegate(script: &mut Script, node: NodeId, peers: &BTreeSet<NodeId>) {
+    for peer in peers {
+        script.act(node, |cluster| {
+            cluster.turn(node, |replica| {
+                replica.set_contact(*peer, Contact::Delegated);
+            })
+        });
+    }
 }
 
 fn configure(config: &mut Config, field: &str, value: &str) {

@@ -129,7 +129,8 @@ impl Cluster {
     }
 
     fn note_contacts(&mut self, id: NodeId, raft: &Raft, local: Timestamp) {
-        if self.is_lone(id) {
+        // A scenario may play the host.
+        if self.is_lone(id) && self.scheduler.is_none() {
             return;
         }
         if let Some(watched) = self.group.watched.get_mut(&id) {

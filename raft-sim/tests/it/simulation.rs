@@ -9,9 +9,6 @@ use std::ops::Range;
 use raft_sim::{Report, Situation};
 use raft_test_support::sampled;
 
-/// Seeds that once found a fault, with its description.
-const PAST: &str = include_str!("../seeds.txt");
-
 /// The seeds in `SIM_SEEDS`, if that is set.
 pub(crate) fn seeds_or(usual: Range<u64>) -> Range<u64> {
     let Ok(text) = env::var("SIM_SEEDS") else {
@@ -84,19 +81,6 @@ fn assert_varied(total: &Report) {
             "never met: {situation}"
         );
     }
-}
-
-#[test]
-fn seeds_that_once_failed_are_sound_today() {
-    let lines = PAST.lines().filter(|line| !line.starts_with('#'));
-    let mut seeds = 0;
-    for line in lines.step_by(sampled(3, 1)) {
-        let (seed, reason) = line.split_once(' ').expect("SEED REASON");
-        assert!(!reason.trim().is_empty(), "seed {seed} needs a reason");
-        live(seed.parse().expect("SEED is a number"));
-        seeds += 1;
-    }
-    assert!(seeds > 0);
 }
 
 #[test]

@@ -64,7 +64,8 @@ impl Replica {
         self.applied
     }
 
-    pub(crate) fn set_contact(&mut self, peer: NodeId, contact: Contact) {
+    /// Tells the core how its host knows that a member is alive.
+    pub fn set_contact(&mut self, peer: NodeId, contact: Contact) {
         self.raft.set_contact(self.now, peer, contact);
         match (self.raft.leadership().role, contact) {
             (RoleName::Leader, Contact::Down) => {
