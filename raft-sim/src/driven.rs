@@ -12,6 +12,7 @@ use std::time::Duration;
 use raft_core::Identity;
 use raft_core::change::MembershipChange;
 use raft_core::consensus::{Conditions, Effect, RaftStatus};
+use raft_core::host::{GroupQuery, GroupSummary, HostStatus};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::{Replica, Responder};
 use raft_core::membership::Membership;
@@ -94,6 +95,16 @@ impl Driven {
         self.cluster.focus(group);
     }
 
+    /// The [selected](Self::select) group.
+    pub fn selected(&self) -> GroupId {
+        self.cluster.group.id
+    }
+
+    /// From now on, only the caller makes requests.
+    pub fn silence_clients(&mut self) {
+        self.cluster.are_clients_silent = true;
+    }
+
     /// Random numbers for the caller, which follow from the seed.
     pub fn chance(&mut self) -> &mut Chance {
         &mut self.chance
@@ -121,7 +132,7 @@ impl Driven {
 
     /// Whether a node runs, and is not paused.
     pub fn answers(&self, id: u64) -> bool {
-        self.cluster.is_up(id.into())
+        self.cluster.is_awake(id.into())
     }
 
     /// The state of a node. `None` unless it [answers](Self::answers).
@@ -130,6 +141,29 @@ impl Driven {
         let node = node.filter(|_| self.answers(id))?;
         let identity = node.identity();
         Some((identity, self.cluster.raft(node.id)?.status()))
+    }
+
+    /// As [`Driven::status`], by a request. That tells an idle replica the time.
+    pub fn ask_status(&mut self, id: u64, group: GroupId) -> Option<(Identity, RaftStatus)> {
+        let former = self.cluster.focus(group);
+        if self.answers(id) {
+            self.act(|cluster| cluster.turn(id.into(), |_| ()));
+        }
+        let status = self.status(id);
+        self.cluster.focus(former);
+        status
+    }
+
+    /// `None` unless this is a host that [answers](Self::answers).
+    pub fn host_status(&self, id: u64) -> Option<HostStatus> {
+        let host = self.cluster.host(id.into())?;
+        (self.answers(id) && !self.cluster.is_lone(id.into())).then(|| host.status())
+    }
+
+    /// The first page of a host's replicas. Empty unless the host [answers](Self::answers).
+    pub fn list(&self, id: u64, query: &GroupQuery) -> Vec<GroupSummary> {
+        let host = self.cluster.host(id.into()).filter(|_| self.answers(id));
+        host.map(|host| host.list(query).groups).unwrap_or_default()
     }
 
     /// Whether the current process of a node has announced that it repairs its data.

@@ -23,9 +23,11 @@
 //! | `run` | the phases of a run, and the liveness checks after its faults |
 //! | `scenario` | the scenario tests, in which a script replaces the timeline |
 //! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-admin` |
+//! | `programs` | subscriptions, leader tasks and verifications, through the product's handles |
 //! | `faults`, `operator` | what goes wrong and what an operator does, as implementations of one trait |
 //! | `world` | the cluster: timeline, network, servers and groups |
 //! | `workload`, `user_machine` | the clients, and your state machine |
+//! | `wal` | the real write-ahead log, on a simulated device |
 //! | `check` | the safety checkers, one property a file |
 //! | `node` | the disk and the state machine of one replica |
 //! | `plan`, `report` | what a seed determines, and what a run returns |
@@ -41,12 +43,14 @@ pub mod model;
 mod node;
 mod operator;
 mod plan;
+mod programs;
 mod report;
 mod rng;
 mod run;
 #[cfg(test)]
 mod scenario;
 mod user_machine;
+mod wal;
 mod workload;
 mod world;
 

@@ -205,7 +205,7 @@ impl Disk {
         self.apart.fuse.get_or_insert(Fuse { lasts, calls: 0 });
     }
 
-    pub(super) fn is_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self) -> bool {
         self.apart.fuse.is_some()
     }
 

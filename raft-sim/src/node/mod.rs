@@ -18,8 +18,8 @@ use raft_core::config::Config;
 use raft_core::consensus::Raft;
 use raft_core::id::{ChainLink, GroupId, Incarnation, LogIndex, NodeId, RecoveryEpoch, Term};
 use raft_core::internal::{
-    self, Applier, Brief, Completion, Fetch, Frozen, Job, LOST_RECORD, NodeSnapshots, Progress,
-    Recovered, Replica, ReplicaKey, SnapshotGate,
+    self, Applier, Brief, Completion, Fetch, Frozen, Job, LOST_RECORD, LogRead, ManualNode,
+    NodeSnapshots, Progress, Recovered, Replica, ReplicaKey, SnapshotGate,
 };
 use raft_core::membership::Membership;
 use raft_core::node::{StartError, StopReason};
@@ -51,6 +51,10 @@ pub(crate) struct SimNode {
     pub(crate) brief: Option<Brief>,
     /// Whether the core runs, and knows of no repair in progress.
     pub(crate) is_known_whole: bool,
+    /// The handle of the running replica, in the runs that have programs.
+    pub(crate) handle: Option<Box<ManualNode>>,
+    /// The number of snapshots from leaders that it has begun to install.
+    pub(crate) installs: u64,
     /// The key of the running replica.
     pub(crate) key: Option<ReplicaKey>,
     /// The key of its writes, which may be stored after it has stopped.
@@ -136,6 +140,8 @@ impl SimNode {
             epoch: RecoveryEpoch::default(),
             brief: None,
             is_known_whole: false,
+            handle: None,
+            installs: 0,
             key: None,
             log_key: None,
             #[cfg(test)]
@@ -224,6 +230,9 @@ impl SimNode {
         self.brief = None;
         self.is_known_whole = false;
         self.key = None;
+        if let Some(handle) = self.handle.take() {
+            handle.stop(StopReason::Shutdown);
+        }
         self.applier = None;
         self.reader = None;
         self.snapshots = None;
@@ -271,6 +280,13 @@ impl SimNode {
         let reader = self.reader.as_deref_mut()?;
         self.lent
             .during(&mut self.disk, || internal::fetch(reader, fetch))
+    }
+
+    /// As [`SimNode::fetch`], for a subscription. Returns only a failure.
+    pub(crate) fn read_log(&mut self, read: LogRead, through: LogIndex) -> Option<Completion> {
+        let reader = self.reader.as_deref_mut()?;
+        self.lent
+            .during(&mut self.disk, || internal::read_log(reader, read, through))
     }
 
     /// Runs the node's own applier. `None` if the node is down.

@@ -9,7 +9,7 @@ use raft_core::internal::Position;
 use raft_core::membership::Membership;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{
-    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
+    CommandVersions, Committed, DigestView, SnapshotView, StateMachine, StateMachineError,
 };
 
 use super::machine::Machine;
@@ -27,6 +27,7 @@ pub(crate) struct OwnMachine {
 struct Told {
     machine: Machine,
     executed: Vec<Executed>,
+    local_value: Option<u64>,
     /// The entry of the last membership that it was given.
     membership: Option<LogId>,
 }
@@ -61,6 +62,12 @@ impl OwnMachine {
     /// The commands that were executed since the last call.
     pub(crate) fn take_executed(&self) -> Vec<Executed> {
         std::mem::take(&mut self.told().executed)
+    }
+
+    /// Gives the state a value that no command determines, as a clock would. Only the digest shows it, so the checkers can
+    /// still compare the rest.
+    pub(crate) fn set_local_value(&self, value: Option<u64>) {
+        self.told().local_value = value;
     }
 
     /// The membership that it considers to be in force.
@@ -100,6 +107,14 @@ impl StateMachine for OwnMachine {
         let unreadable = || StateMachineError::new(format!("{meta} is no state of this machine"));
         self.told().machine = machine.ok_or_else(unreadable)?.restored();
         Ok(())
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let state = self.told().machine.encode();
+        let local = self.told().local_value.unwrap_or(0).to_le_bytes();
+        Ok(Some(DigestView::new(move |hasher| {
+            hasher.add(&[&state, &local])
+        })))
     }
 
     fn command_versions(&self) -> CommandVersions {

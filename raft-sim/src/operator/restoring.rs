@@ -51,6 +51,9 @@ struct Call {
 /// One run in this many has restores.
 const ONE_RUN_IN: u64 = 7;
 
+/// The election timeouts that a step of a restore may take without faults.
+const IDLE_TIMEOUTS: u32 = 40;
+
 const PROPERTY: &str = "a restore is complete, and ends as its caller was told";
 
 impl Restorer {
@@ -88,7 +91,7 @@ impl Restorer {
         let begins = chance.below(if self.is_for_user { 4 } else { 20 }) == 0;
         match self.call.take() {
             None if !cluster.faults_go_on() => return Ok(()),
-            None if begins => cluster.within(cluster.target, |it| self.begin_call(it))?,
+            None if begins => cluster.within(cluster.target, |it| self.begin_call(it, None))?,
             None => {}
             Some(call) => cluster.within(call.first.0, |it| self.continue_call(it, call))?,
         }
@@ -97,7 +100,7 @@ impl Restorer {
     }
 
     /// Begins to restore the state of any node at any time.
-    fn begin_call(&self, cluster: &mut Cluster) -> CheckResult {
+    fn begin_call(&self, cluster: &mut Cluster, within: Option<Duration>) -> CheckResult {
         let nodes = cluster.ids();
         let source = self.chance.pick(&nodes).copied();
         let machine = source.and_then(|id| cluster.group.nodes.get(&id));
@@ -125,7 +128,11 @@ impl Restorer {
             .insert(first, Some(backup.clone()));
         let (source, demands) = mpsc::unbounded_channel();
         let (reply, answer) = oneshot::channel();
-        let order = RestoreOrder::new(backup.clone(), None, source, reply);
+        let node = cluster.group.nodes.get(&status.id);
+        let deadline = node
+            .zip(within)
+            .map(|(node, within)| node.local(cluster.now) + within);
+        let order = RestoreOrder::new(backup.clone(), deadline, source, reply);
         self.call.set(Some(Call {
             leader: status.id,
             first,
@@ -156,6 +163,10 @@ impl Restorer {
                 self.forbid(call.first)?;
             }
             drop(call);
+        } else if call.demands.is_empty() {
+            // The real caller gives the replica a turn only when it answers or leaves.
+            self.call.set(Some(call));
+            return Ok(());
         } else {
             self.serve(&mut call)?;
             self.call.set(Some(call));
@@ -164,6 +175,35 @@ impl Restorer {
             true => cluster.turn(leader, |_| {}),
             false => Ok(()),
         }
+    }
+
+    /// Without any other traffic a restore ends, or reaches its deadline if its source hangs (rule 210).
+    fn restore_without_clients(&self, cluster: &mut Cluster) -> CheckResult {
+        let timeout = cluster.plan.config.election_timeout;
+        let hangs = self.chance.below(4) == 0;
+        self.begin_call(cluster, hangs.then_some(10 * timeout))?;
+        let Some(mut call) = self.call.take() else {
+            return Ok(());
+        };
+        let mut served = cluster.now;
+        while cluster.now < served + IDLE_TIMEOUTS * timeout {
+            if let Ok(result) = call.answer.try_recv() {
+                return self.judge_result(cluster, &call, result);
+            }
+            if !hangs && !call.demands.is_empty() {
+                served = cluster.now;
+                self.serve(&mut call)?;
+                cluster.turn(call.leader, |_| {})?;
+            }
+            cluster.run_until(cluster.now + timeout / 4)?;
+        }
+        let status = cluster
+            .replica(call.leader)
+            .and_then(Replica::restore_status);
+        broken(
+            "a wait needs no traffic",
+            format!("a restore stays at {status:?}"),
+        )
     }
 
     /// Answers the replica's demand, if it has one.
@@ -256,6 +296,7 @@ impl Fault for Restorer {
                 cluster.meet(Situation::StateReplacedByBackup);
                 self.judge_replaced(cluster.group.id, id, meta)
             }
+            Occasion::WithoutClients if self.fits(cluster) => self.restore_without_clients(cluster),
             Occasion::BackupTaken(backup) => {
                 self.taken
                     .borrow_mut()

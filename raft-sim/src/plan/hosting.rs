@@ -24,6 +24,10 @@ pub struct Hosting {
     pub(crate) turn_delay: Duration,
     /// Whether the event loop applies entries itself.
     pub(crate) applies_in_place: bool,
+    /// Whether a program uses the handle of each replica.
+    pub(crate) has_programs: bool,
+    /// Whether the commits also go to real write-ahead logs.
+    pub(crate) has_real_wal: bool,
     pub(crate) rates: Rates,
     /// Whether a second caller creates each group at the same time, with a different label.
     pub(crate) has_rival_creations: bool,
@@ -84,6 +88,8 @@ impl Hosting {
                 false => Duration::from_micros(10 << chance.below(9)),
             },
             applies_in_place: chance.coin(),
+            has_programs: false,
+            has_real_wal: false,
             rates: Rates::draw(&mut chance),
             has_rival_creations: chance.below(3) == 0,
             has_stale_destructions: chance.below(3) == 0,
@@ -116,6 +122,8 @@ impl Hosting {
             notices_max: NOTICES_MAX,
             turn_delay: Duration::ZERO,
             applies_in_place: false,
+            has_programs: false,
+            has_real_wal: false,
             rates: Rates::default(),
             has_rival_creations: false,
             has_stale_destructions: false,

@@ -1,6 +1,7 @@
 //! The phases of a simulated run: faults, recovery, stable operation, an idle group, and then a fault that lasts
 //! or a second round of faults. Each phase after the first checks a liveness property.
 
+mod divergence;
 mod idle;
 mod lasting;
 mod liveness;
@@ -12,6 +13,7 @@ mod serving;
 mod settling;
 mod tolerated;
 mod watch;
+mod without_clients;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,6 +21,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use raft_core::id::NodeId;
 use raft_core::time::Timestamp;
 
+use self::divergence::find_divergence;
 use self::idle::be_idle;
 use self::lasting::bear_a_lasting_fault;
 use self::liveness::heal;
@@ -26,11 +29,13 @@ use self::quiescence::stay_calm;
 use self::second_round::{make_mistakes, repeat_faults};
 use self::tolerated::serve_during_a_fault;
 use self::watch::watch_hosts;
+use self::without_clients::wait_without_clients;
 use crate::check::{Broken, CheckResult, Checks, broken, panic_text};
 use crate::faults::of_plan;
 use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::plan::hosting::Hosting;
+use crate::programs::Programs;
 use crate::report::trace::Story;
 use crate::report::{Report, Violation};
 use crate::rng::Chance;
@@ -140,6 +145,10 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     if cluster.hosting.has_hosts() {
         watch_hosts(cluster, BTreeMap::new());
     }
+    let programs = cluster
+        .hosting
+        .has_programs
+        .then(|| Programs::start(cluster));
     cluster.run_until(Timestamp::ZERO + cluster.plan.length)?;
     let think = cluster.plan.think;
     let had_crashes = cluster.report.counts.contains_key("crashes");
@@ -155,7 +164,11 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     be_idle(cluster)?;
     // The phases below come last and have random numbers of their own, so they do not change what a seed finds in
     // the phases above.
-    if !bear_a_lasting_fault(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
+    if let Some(programs) = programs {
+        let mut chance = Chance::new(cluster.plan.seed, 121);
+        wait_without_clients(cluster, &programs, &mut chance)?;
+        find_divergence(cluster, &mut chance)?;
+    } else if !bear_a_lasting_fault(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
         let mut chance = Chance::new(cluster.plan.seed, 70);
         match chance.below(4) {
             0 if cluster.group.subject.is_none() => serve_during_a_fault(cluster, &mut chance)?,

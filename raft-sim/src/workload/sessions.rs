@@ -10,7 +10,9 @@ use raft_core::id::LogIndex;
 use raft_core::internal::{Call, Once, Reply, Request, Sequence};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions};
 use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_core::state_machine::{
+    Committed, DigestView, SnapshotView, StateMachine, StateMachineError,
+};
 use raft_core::time::ClusterTime;
 
 use crate::check::ExactlyOnce;
@@ -63,6 +65,11 @@ impl StateMachine for Tally {
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
         Ok(SnapshotView::of_bytes(self.count.to_le_bytes().to_vec()))
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let count = self.count.to_le_bytes();
+        Ok(Some(DigestView::new(move |hasher| hasher.add(&[&count]))))
     }
 
     fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {

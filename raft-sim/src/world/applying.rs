@@ -30,6 +30,7 @@ impl Cluster {
             && node.unheard_reports == 0
             && node.busy_until <= self.now;
         let is_in_place = self.hosting.applies_in_place && is_free && matches!(job, Job::Apply(_));
+        node.installs += u64::from(matches!(job, Job::Restore(_)));
         node.jobs.push_back(vec![job]);
         if is_in_place {
             node.jobs_in_place += 1;

@@ -38,7 +38,7 @@ impl Cluster {
         self.faults_go_on() && self.chance.happens(rate)
     }
 
-    pub(super) fn announce(&mut self, occasion: Occasion<'_>) -> CheckResult {
+    pub(crate) fn announce(&mut self, occasion: Occasion<'_>) -> CheckResult {
         self.faults()
             .iter()
             .try_for_each(|fault| fault.react(self, occasion))

@@ -7,7 +7,9 @@ use std::time::Duration;
 use raft_core::consensus::Event;
 use raft_core::host::{GroupError, GroupInfo, HostEvent, StateMachines};
 use raft_core::id::NodeId;
-use raft_core::internal::{Completion, LifecycleJob, Parts, Replica, ReplicaKey, Report};
+use raft_core::internal::{
+    Completion, LifecycleJob, ManualNode, Parts, Replica, ReplicaKey, Report,
+};
 use raft_core::node::StopReason;
 use raft_core::state_machine::{StateMachine, StateMachineError};
 use raft_core::transport::Inbox;
@@ -61,6 +63,8 @@ impl Cluster {
         let Some((node, config)) = self.group.nodes.get_mut(&id).zip(config) else {
             return Ok(());
         };
+        let handle = || Box::new(ManualNode::new(key, replica, &parts));
+        node.handle = self.hosting.has_programs.then(handle);
         node.begin(replica, parts.applier, parts.reader);
         node.config = config;
         node.key = Some(key);

@@ -17,6 +17,7 @@ mod driver;
 mod event;
 mod focus;
 mod group;
+mod handles;
 mod hooks;
 mod in_force;
 mod judge;
@@ -29,6 +30,7 @@ mod operations;
 mod outputs;
 mod processes;
 mod queries;
+mod real_wal;
 mod scheduler;
 mod server;
 mod snapshotting;
@@ -247,6 +249,8 @@ pub(crate) enum Occasion<'a> {
     Published(NodeId, &'a HostEvent),
     /// All nodes are down, and the group is about to be recovered or replaced by a new one.
     Disaster,
+    /// The faults have ended, and no client makes a request.
+    WithoutClients,
 }
 
 /// Work that a [`Fault`] may delay or prevent.

@@ -44,21 +44,19 @@ impl Cluster {
             Output::WriteSnapshot(frozen) => self.write_snapshot(id, process, *frozen)?,
             Output::TryBackup(trial) => {
                 let after = 4 * self.latency();
-                let run = move |cluster: &mut Self| match cluster.is_running(id, process) {
-                    true => cluster.complete(id, Completion::Tried(trial.run())),
-                    false => Ok(()),
-                };
-                self.schedule(after, Happening::Action(Some(id), Box::new(run)));
+                self.work_later(id, after, |_| Some(Completion::Tried(trial.run())));
             }
+            Output::Digest(job) => self.digest(id, job),
+            Output::ReadLog(read, through) => {
+                self.read_later(id, move |node| node.read_log(read, through))
+            }
+            // Fails if the caller has gone.
+            Output::Status(status, reply) => drop(reply.send(status)),
             Output::SendSnapshot(delivery) => self.send_snapshot((id, process), delivery)?,
             Output::RetainSnapshots { count, through } => node.retain_snapshots(count, through),
             // The simulated transport reads the addresses from the replica, a disk is full only by a fault, and no caller
-            // listens to events, subscribes or asks for the status.
-            Output::Members(_)
-            | Output::ClaimSpace(_)
-            | Output::Event(_)
-            | Output::ReadLog(..)
-            | Output::Status(..) => {}
+            // listens to events.
+            Output::Members(_) | Output::ClaimSpace(_) | Output::Event(_) => {}
             other => return broken("the simulator performs every output", format!("{other:?}")),
         }
         Ok(())

@@ -12,6 +12,7 @@ use crate::node::clock::Clock;
 use crate::node::host_store::Store;
 use crate::plan::Plan;
 use crate::rng::Chance;
+use crate::wal::Wal;
 
 /// The hardware that all replicas of one node id share. Their data are in their groups.
 pub(crate) struct Server<D: Driver> {
@@ -22,6 +23,8 @@ pub(crate) struct Server<D: Driver> {
     pub(crate) address: String,
     pub(crate) clock: Clock,
     pub(crate) hardware: Hardware,
+    /// `None` until the first commit, and in most runs.
+    pub(super) wal: Option<Box<Wal>>,
     pub(crate) paused_until: Timestamp,
     /// The number of processes so far.
     pub(crate) starts: u64,
@@ -61,6 +64,8 @@ pub(super) struct LogThread {
     pub(super) groups: Vec<GroupId>,
     /// The time at which the commit in progress began.
     pub(super) syncing_since: Option<Timestamp>,
+    /// The log has not seen that failure, so it gets no further commit.
+    pub(super) has_wal_failed: bool,
 }
 
 pub(crate) enum Input {
@@ -99,6 +104,7 @@ impl<D: Driver> Server<D> {
             address: first_address(id),
             clock: Clock::new(chance.below(1 << 40), drift),
             hardware: Hardware::default(),
+            wal: None,
             paused_until: Timestamp::ZERO,
             starts: 0,
             process: None,
@@ -126,6 +132,7 @@ impl<D: Driver> Process<D> {
                 waiting: Vec::new(),
                 groups: Vec::new(),
                 syncing_since: None,
+                has_wal_failed: false,
             },
             lifecycle_jobs: BTreeMap::new(),
             callers: BTreeMap::new(),
@@ -144,7 +151,7 @@ impl LogThread {
             }
             self.log.push(job);
         }
-        self.log.has_work()
+        self.log.has_work() && !self.has_wal_failed
     }
 }
 

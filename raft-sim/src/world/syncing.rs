@@ -1,6 +1,8 @@
 //! The log thread of a server. The product's log does its jobs at the end of each fsync, on stores whose calls are durable
 //! at once. A crash or a failed fsync is such a commit too, in which only the first calls for each group take effect.
 
+use std::time::Duration;
+
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::{Completion, LogJob, Report};
 
@@ -66,6 +68,9 @@ impl Cluster {
             self.light_fuses(id, &process.log.groups);
         }
         let reports = self.commit(id, &mut process.log);
+        if process.log.has_wal_failed {
+            process.leaving = Some(Leaving::ByItself);
+        }
         if let Some(server) = self.servers.get_mut(&id) {
             server.process = Some(process);
         }
@@ -91,9 +96,17 @@ impl Cluster {
     fn commit(&mut self, id: NodeId, thread: &mut LogThread) -> Vec<Report> {
         let mut reports = Vec::new();
         let now = self.now;
-        self.lend_disks(id, &thread.groups, thread.store.as_ref(), || {
-            thread.log.commit(|| now, &mut reports)
-        });
+        if self.has_wal(id) {
+            match self.commit_with_wal(id, thread) {
+                Ok(made) => reports = made,
+                // A crash commits too, and returns no result.
+                Err(violation) => self.after(Duration::ZERO, |_| Err(violation)),
+            }
+        } else {
+            self.lend_disks(id, &thread.groups, thread.store.as_ref(), || {
+                thread.log.commit(|| now, &mut reports)
+            });
+        }
         for group in &thread.groups {
             self.on_node(*group, id, |node| confirm(node, &reports));
         }

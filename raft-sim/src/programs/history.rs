@@ -1,0 +1,14 @@
+//! The events in the log of one group that its programs must see.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raft_core::id::LogIndex;
+
+#[derive(Default)]
+pub(super) struct History {
+    /// The commands that the state machines have got. With sessions, those that any subscription has returned.
+    pub(super) commands: BTreeMap<LogIndex, Bytes>,
+    /// The entries at which a backup has replaced the state.
+    pub(super) restores: BTreeSet<LogIndex>,
+}

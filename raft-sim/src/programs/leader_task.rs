@@ -1,0 +1,97 @@
+//! A leader task runs only on the leader of its term, and begins with the current state.
+
+use std::cell::Cell;
+use std::future::pending;
+use std::rc::Rc;
+
+use raft_core::id::{LogIndex, NodeId, Term};
+use raft_core::node::Node;
+
+use super::history::History;
+use super::task::{Task, poll};
+use crate::check::{CheckResult, broken};
+use crate::world::Cluster;
+
+pub(super) struct LeaderTask {
+    /// `None` when the node has stopped.
+    call: Option<Task<()>>,
+    state: Rc<Cell<State>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Waiting,
+    Called(Term),
+    /// It has loaded the state at this index.
+    Running(Term, LogIndex),
+}
+
+/// Notices that the task is dropped.
+struct Guard(Rc<Cell<State>>);
+
+impl LeaderTask {
+    pub(super) fn new(node: Node) -> Self {
+        let state = Rc::new(Cell::new(State::Waiting));
+        let shared = Rc::clone(&state);
+        let task = move |term| {
+            shared.set(State::Called(term));
+            let guard = Guard(Rc::clone(&shared));
+            async move {
+                let _guard = guard;
+                pending::<()>().await;
+            }
+        };
+        let call = Box::pin(async move { drop(node.while_leader(task).await) });
+        Self {
+            call: Some(call),
+            state,
+        }
+    }
+
+    pub(super) fn runs(&self) -> bool {
+        self.state.get() != State::Waiting
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        history: &History,
+    ) -> CheckResult {
+        self.call.take_if(|call| poll(call).is_some());
+        let Some(replica) = cluster.replica(id) else {
+            return Ok(());
+        };
+        let applied = replica.applied();
+        let current = replica.raft().leadership().term;
+        if let State::Called(term) = self.state.get() {
+            cluster.count("leader tasks");
+            self.state.set(State::Running(term, applied));
+        }
+        let State::Running(term, loaded) = self.state.get() else {
+            return Ok(());
+        };
+        let next = cluster.group.checks.canonical(loaded.next());
+        let mut restores = history.restores.range(loaded.next()..applied.next());
+        let flaw = match () {
+            () if !cluster.leads(id) || term != current => "which does not lead that term",
+            () if next.is_some_and(|it| it.id.term < term) => {
+                "and has missed entries of earlier terms"
+            }
+            () if restores.next().is_some() => "whose state a backup has replaced",
+            () => return Ok(()),
+        };
+        let detail =
+            format!("the task of term {term} runs since entry {loaded} on node {id}, {flaw}");
+        broken(
+            "a leader task has the leadership and the current state",
+            detail,
+        )
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        self.0.set(State::Waiting);
+    }
+}

@@ -1,0 +1,107 @@
+//! A subscription returns every applied command once and in order, or ends with the reason.
+
+use raft_core::id::{LogIndex, NodeId};
+use raft_core::node::{Node, Subscription, SubscriptionError};
+
+use super::history::History;
+use super::task::poll;
+use crate::check::{Broken, CheckResult, broken};
+use crate::rng::SharedChance;
+use crate::world::Cluster;
+
+pub(super) struct Subscriber {
+    subscription: Subscription,
+    /// The node must keep the entries for it, as long as it has installed only this number of snapshots. `None` if they
+    /// may have been gone at the start.
+    kept_until: Option<u64>,
+}
+
+const PROPERTY: &str = "a subscription returns exactly the applied commands";
+
+impl Subscriber {
+    /// Subscribes at one of the recent entries.
+    pub(super) fn new(cluster: &Cluster, node: &Node, chance: &SharedChance) -> Option<Self> {
+        let status = cluster.raft(node.id())?.status();
+        let back = chance.below(1 << chance.below(8));
+        let from = LogIndex::new(status.applied.get().saturating_sub(back)).next();
+        let limit = if chance.coin() {
+            u64::MAX
+        } else {
+            chance.below(4_000)
+        };
+        // Input that waits comes before the subscription, and may purge the log.
+        let is_first = cluster.process(node.id())?.inputs.is_empty();
+        let is_kept = is_first && status.snapshot.is_none_or(|it| it.index < from);
+        Some(Self {
+            subscription: node.subscribe(from, limit),
+            kept_until: installs(cluster, node.id()).filter(|_| is_kept),
+        })
+    }
+
+    pub(super) fn next_index(&self) -> LogIndex {
+        self.subscription.next_index()
+    }
+
+    /// Takes the commands that have come. Each call that has to wait is cancelled. Returns false if the subscription has ended.
+    pub(super) fn advance(
+        &mut self,
+        cluster: &mut Cluster,
+        id: NodeId,
+        history: &mut History,
+    ) -> Result<bool, Broken> {
+        loop {
+            let from = self.next_index();
+            let result = poll(self.subscription.next());
+            let passed = from..self.next_index();
+            let command = result.as_ref().and_then(|it| it.as_ref().ok());
+            let command = command.map(|it| (&it.id.index, &it.command));
+            if let Some((index, command)) = command.filter(|_| cluster.group.subject.is_some()) {
+                history
+                    .commands
+                    .entry(*index)
+                    .or_insert_with(|| command.clone());
+            }
+            let applied = cluster.group.nodes.get(&id).map(|it| it.machine.applied());
+            if !history.commands.range(passed.clone()).eq(command)
+                || history.restores.range(passed.clone()).next().is_some()
+                || command.map(|(index, _)| *index) > applied
+            {
+                broken(
+                    PROPERTY,
+                    format!("on node {id}, it passes {passed:?} with {command:?}"),
+                )?;
+            }
+            match result {
+                None => return Ok(true),
+                Some(Ok(_)) => cluster.count("commands of subscriptions"),
+                Some(Err(error)) => return self.judge_end(cluster, id, &error).map(|()| false),
+            }
+        }
+    }
+
+    fn judge_end(&self, cluster: &Cluster, id: NodeId, error: &SubscriptionError) -> CheckResult {
+        let is_corrupt = cluster
+            .group
+            .nodes
+            .get(&id)
+            .is_some_and(|it| it.may_be_corrupt());
+        let has_reason = match error {
+            SubscriptionError::Purged { .. } => {
+                self.kept_until != installs(cluster, id) || is_corrupt
+            }
+            SubscriptionError::Unreadable(_) => is_corrupt,
+            _ => true,
+        };
+        match has_reason {
+            true => Ok(()),
+            false => broken(
+                PROPERTY,
+                format!("on node {id}, it ends without a cause: {error}"),
+            ),
+        }
+    }
+}
+
+fn installs(cluster: &Cluster, id: NodeId) -> Option<u64> {
+    Some(cluster.group.nodes.get(&id)?.installs)
+}

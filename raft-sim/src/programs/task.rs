@@ -1,0 +1,16 @@
+//! Runs the futures of a program without an executor.
+
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
+
+pub(super) type Task<T> = Pin<Box<dyn Future<Output = T>>>;
+
+/// Polls a future once. Its owner polls it again after a simulated pause, so nothing has to wake it.
+pub(crate) fn poll<T>(future: impl Future<Output = T>) -> Option<T> {
+    // If the simulator runs within a task, the budget of that task must not change the run.
+    let future = pin!(tokio::task::coop::unconstrained(future));
+    match future.poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(output) => Some(output),
+        Poll::Pending => None,
+    }
+}

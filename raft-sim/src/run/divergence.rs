@@ -1,0 +1,132 @@
+//! One state machine is not deterministic. A verification reports exactly that member, which then neither leads nor gives
+//! snapshots, until it agrees again.
+
+use raft_core::id::NodeId;
+use raft_core::node::{Agreement, SnapshotError, Verification};
+
+use super::idle::know_all;
+use super::without_clients::{TIMEOUTS, call, until};
+use crate::check::{Broken, CheckResult, broken};
+use crate::rng::Chance;
+use crate::world::Cluster;
+
+const PROPERTY: &str = "a diverged member is reported and contained";
+/// A leader may hand over to a member of a higher priority, or send a snapshot, during a verification.
+const ATTEMPTS: usize = 5;
+
+pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
+    let Some((leader, membership)) = cluster
+        .led_membership()
+        .filter(|(_, it)| it.voters().len() > 2)
+    else {
+        return Ok(());
+    };
+    let any = chance.pick(&cluster.members()).copied();
+    let odd = any.filter(|_| chance.coin()).unwrap_or(leader);
+    let Some(machine) = cluster
+        .group
+        .nodes
+        .get(&odd)
+        .and_then(|it| it.own_machine.clone())
+    else {
+        return Ok(());
+    };
+    cluster.note(odd, "diverged states");
+    machine.set_local_value(Some(chance.number()));
+    if chance.coin() {
+        find_on_schedule(cluster, odd)?;
+    }
+    let found = verify(cluster)?;
+    let expected = |id| {
+        if id == odd {
+            Agreement::Diverged
+        } else {
+            Agreement::Agrees
+        }
+    };
+    if found
+        .members
+        .iter()
+        .any(|it| it.agreement != expected(it.id))
+    {
+        return broken(
+            PROPERTY,
+            format!("node {odd} of {membership} differs, and {found}"),
+        );
+    }
+    until(cluster, |cluster| {
+        cluster
+            .leads(odd)
+            .then(|| format!("node {odd} leads, and has diverged"))
+    })?;
+    if gives_snapshots(cluster, odd)? {
+        return broken(PROPERTY, format!("node {odd} gives a snapshot"));
+    }
+    machine.set_local_value(None);
+    let found = verify(cluster)?;
+    match found.is_unanimous() && gives_snapshots(cluster, odd)? {
+        true => Ok(()),
+        false => broken(
+            PROPERTY,
+            format!("node {odd} is correct again, and stays suspect: {found}"),
+        ),
+    }
+}
+
+/// Only the schedule wakes an idle leader here.
+fn find_on_schedule(cluster: &mut Cluster, odd: NodeId) -> CheckResult {
+    let before = cluster.group.checks.committed();
+    let interval = 10 * cluster.plan.config.election_timeout;
+    for id in cluster.members() {
+        if let Some(node) = cluster.group.nodes.get_mut(&id) {
+            node.config.verify_interval = Some(interval);
+            let config = node.config.clone();
+            cluster.turn(id, |replica| replica.configure(config))?;
+        }
+    }
+    until(cluster, |cluster| {
+        let is_idle = cluster.group.checks.committed() == before;
+        is_idle.then(|| "no scheduled verification begins".to_owned())
+    })?;
+    call(cluster, odd, "a wait for the findings", async |node| {
+        drop(node.wait_for(|status| status.diverged == [odd]).await);
+    })
+}
+
+/// The first verification that compares all members.
+fn verify(cluster: &mut Cluster) -> Result<Verification, Broken> {
+    let within = TIMEOUTS / 3 * cluster.plan.config.election_timeout;
+    let mut failures = Vec::new();
+    for _ in 0..ATTEMPTS {
+        know_all(cluster, "a verification")?;
+        let Some((_, leader)) = cluster.newest_leadership() else {
+            continue;
+        };
+        match call(cluster, leader, "a verification", async |node| {
+            node.verify(within).await
+        })? {
+            Ok(found)
+                if found
+                    .members
+                    .iter()
+                    .all(|it| it.agreement != Agreement::Unknown) =>
+            {
+                return Ok(found);
+            }
+            Ok(found) => failures.push(found.to_string()),
+            Err(error) => failures.push(error.to_string()),
+        }
+    }
+    Err(Broken {
+        property: PROPERTY,
+        detail: format!("no verification compares all members: {failures:?}"),
+    })
+}
+
+fn gives_snapshots(cluster: &mut Cluster, id: NodeId) -> Result<bool, Broken> {
+    know_all(cluster, "a verification")?;
+    let taken = call(cluster, id, "a snapshot", async |node| {
+        node.snapshot().await
+    })?;
+    Ok(!matches!(taken, Err(SnapshotError::Diverged)))
+}

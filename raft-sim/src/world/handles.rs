@@ -1,0 +1,84 @@
+//! Serves the product's handles, in the runs that have programs.
+
+use std::iter;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use raft_core::id::NodeId;
+use raft_core::internal::{Completion, DigestJob, ManualNode};
+use raft_core::node::Node;
+
+use super::{Cluster, Happening, Work};
+use crate::check::CheckResult;
+use crate::node::SimNode;
+
+impl Cluster {
+    /// `None` unless the replica runs.
+    pub(crate) fn handle(&self, id: NodeId) -> Option<Node> {
+        Some(self.group.nodes.get(&id)?.handle.as_ref()?.node().clone())
+    }
+
+    /// Makes a turn with the requests of a node's handles. Without any, the replica gets no turn.
+    pub(crate) fn pass_requests_on(&mut self, id: NodeId) -> CheckResult {
+        let Some(node) = self.group.nodes.get(&id) else {
+            return Ok(());
+        };
+        let count = node.handle.as_deref().map_or(0, ManualNode::requests);
+        let Some(key) = node.key.filter(|_| count > 0) else {
+            return Ok(());
+        };
+        self.take_turn(id, |groups| {
+            groups.input(
+                key,
+                &mut iter::repeat_n((), count),
+                |io, group, replica, ()| {
+                    io.cluster.focus(*group);
+                    if let Some(node) = io.cluster.group.nodes.get_mut(&id)
+                        && let Some(handle) = &mut node.handle
+                    {
+                        node.lent.during(&mut node.disk, || handle.pass_on(replica));
+                    }
+                },
+            );
+        })
+    }
+
+    pub(super) fn digest(&mut self, id: NodeId, job: Box<DigestJob>) {
+        let after = self.a_while(3);
+        self.work_later(id, after, |_| {
+            Some(Completion::Digested(job.perform(&AtomicBool::new(false))))
+        });
+    }
+
+    pub(super) fn read_later(
+        &mut self,
+        id: NodeId,
+        read: impl FnOnce(&mut SimNode) -> Option<Completion> + 'static,
+    ) {
+        let usual = self.latency();
+        let after = self.time_of(Work::Fetch, usual);
+        self.work_later(id, after, read);
+    }
+
+    /// A thread does work for a replica, unless that stops before.
+    pub(super) fn work_later(
+        &mut self,
+        id: NodeId,
+        after: Duration,
+        work: impl FnOnce(&mut SimNode) -> Option<Completion> + 'static,
+    ) {
+        let start = self.group.nodes.get(&id).map(|node| node.process);
+        let run = move |cluster: &mut Self| {
+            let node = cluster.group.nodes.get_mut(&id);
+            match node
+                .filter(|it| it.runs() && Some(it.process) == start)
+                .and_then(work)
+            {
+                Some(Completion::Failed(reason)) => cluster.work_failed(id, reason),
+                Some(completion) => cluster.complete(id, completion),
+                None => Ok(()),
+            }
+        };
+        self.schedule(after, Happening::Action(Some(id), Box::new(run)));
+    }
+}
