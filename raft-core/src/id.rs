@@ -225,7 +225,22 @@ impl LogId {
     pub const fn new(term: Term, index: LogIndex) -> Self {
         Self { term, index }
     }
+
+    /// Whether a log that ends with this entry has committed more indexes than one that ends with `other` has at all.
+    pub(crate) fn is_far_ahead_of(self, other: Self) -> bool {
+        self.index.distance_from(other.index) > UNCOMMITTED_MAX
+    }
+
+    /// Whether a log that ends with this entry is at least as up-to-date as one that ends with `other`. This differs
+    /// from the order of the type only after a jump, which can lower a log's last term (`consensus/snapshot/jump.rs`).
+    pub(crate) fn covers(self, other: Self) -> bool {
+        self.is_far_ahead_of(other) || (self >= other && !other.is_far_ahead_of(self))
+    }
 }
+
+/// No log has this many uncommitted entries: their checksums and sizes alone would take 16 GiB of memory. A jump
+/// skips at least twice as many indexes, so this is part of the format.
+pub(crate) const UNCOMMITTED_MAX: u64 = 1 << 31;
 
 impl fmt::Display for LogId {
     /// Index, then term: `17.3` is entry 17 of term 3, as in the thesis' figures.

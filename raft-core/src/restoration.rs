@@ -2,8 +2,7 @@
 //!
 //! A restore is a sequence of entries of one term: a begin, the backup's bytes in chunks, and an end.
 //! No state machine changes before the end is applied. [`Gathering`](crate::consensus::Gathering) decides
-//! whether a restore is complete, on every member alike. The parts are payloads of one kind. All
-//! numbers are little-endian:
+//! whether a restore is complete, on every member alike. All numbers are little-endian:
 //!
 //! | part | bytes |
 //! |---|---|
@@ -11,12 +10,13 @@
 //! | chunk | 1, index of the begin (8), offset of the data (8), data |
 //! | end | 2, index of the begin (8), the backup's time in microseconds (8) |
 //! | abort | 3, index of the begin (8) |
+//! | jump | 4, as an end, then the backup's last index (8) |
 
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::id::{LogId, LogIndex};
+use crate::id::{LogId, LogIndex, UNCOMMITTED_MAX};
 use crate::snapshot::ContentDigest;
 use crate::time::ClusterTime;
 
@@ -53,6 +53,17 @@ pub enum Restoration {
         /// The entry that began the restore.
         begin: LogIndex,
     },
+    /// Ends the restore like [`Self::End`], and lets the log skip ahead: the backup becomes the state at the entry's
+    /// [landing](crate::entry::Entry::landing), and the log continues there. No proposal may follow it in its batch.
+    /// Releases before 0.1.3 reject it as an unknown format.
+    Jump {
+        /// The entry that began the restore.
+        begin: LogIndex,
+        /// The group's time in the backup.
+        time: ClusterTime,
+        /// The backup's last index. The landing is after it.
+        above: LogIndex,
+    },
 }
 
 /// A restore that has begun and not ended.
@@ -69,6 +80,10 @@ const BEGIN: u8 = 0;
 const CHUNK: u8 = 1;
 const END: u8 = 2;
 const ABORT: u8 = 3;
+const JUMP: u8 = 4;
+
+/// No log reaches this index, so a backup that claims a later one is corrupt.
+pub(crate) const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
 
 /// The size of a chunk without its data, in bytes.
 pub const CHUNK_HEAD_BYTES: usize = 1 + 8 + 8;
@@ -101,6 +116,12 @@ impl Restoration {
             Self::Abort { begin } => {
                 out.put_u8(ABORT);
                 out.put_u64_le(begin.get());
+            }
+            Self::Jump { begin, time, above } => {
+                out.put_u8(JUMP);
+                out.put_u64_le(begin.get());
+                out.put_u64_le(time.as_micros());
+                out.put_u64_le(above.get());
             }
         }
         out.freeze()
@@ -139,15 +160,40 @@ impl Restoration {
                     begin: LogIndex::new(begin),
                 })
             }
+            JUMP => {
+                let (begin, rest) = take_u64(rest)?;
+                let (time, rest) = take_u64(rest)?;
+                let (above, rest) = take_u64(rest)?;
+                let above = LogIndex::new(above);
+                (rest.is_empty() && above <= BACKUP_INDEX_MAX).then_some(Self::Jump {
+                    begin: LogIndex::new(begin),
+                    time: ClusterTime::from_micros(time),
+                    above,
+                })
+            }
             _ => None,
         }
+    }
+
+    /// Whether this part replaces the state, if its restore is complete.
+    pub(crate) fn is_end(&self) -> bool {
+        matches!(self, Self::End { .. } | Self::Jump { .. })
+    }
+
+    /// The landing of this part in the entry `at`. `None` unless it is a jump.
+    pub(crate) fn landing(&self, at: LogId) -> Option<LogId> {
+        let Self::Jump { above, .. } = self else {
+            return None;
+        };
+        let nearest = at.index.plus(2 * UNCOMMITTED_MAX);
+        Some(LogId::new(at.term, above.next().max(nearest)))
     }
 
     /// The bytes of the backup that this part carries.
     pub fn data(&self) -> &[u8] {
         match self {
             Self::Chunk { data, .. } => data,
-            Self::Begin { .. } | Self::End { .. } | Self::Abort { .. } => &[],
+            Self::Begin { .. } | Self::End { .. } | Self::Abort { .. } | Self::Jump { .. } => &[],
         }
     }
 }
@@ -172,6 +218,9 @@ impl fmt::Debug for Restoration {
             ),
             Self::End { begin, .. } => write!(f, "restore {begin} ends"),
             Self::Abort { begin } => write!(f, "restore {begin} is aborted"),
+            Self::Jump { begin, above, .. } => {
+                write!(f, "restore {begin} ends with a jump above {above}")
+            }
         }
     }
 }
@@ -180,7 +229,7 @@ impl fmt::Debug for Restoration {
 mod tests {
     use super::*;
 
-    fn parts() -> [Restoration; 5] {
+    fn parts() -> [Restoration; 6] {
         let begin = LogIndex::new(7);
         let chunk = |data: &'static [u8]| Restoration::Chunk {
             begin,
@@ -199,7 +248,16 @@ mod tests {
                 time: ClusterTime::from_micros(9),
             },
             Restoration::Abort { begin },
+            jump(BACKUP_INDEX_MAX),
         ]
+    }
+
+    fn jump(above: LogIndex) -> Restoration {
+        Restoration::Jump {
+            begin: LogIndex::new(7),
+            time: ClusterTime::from_micros(9),
+            above,
+        }
     }
 
     #[test]
@@ -222,6 +280,8 @@ mod tests {
                 assert_eq!(Restoration::decode(&long.into()), None);
             }
         }
-        assert_eq!(Restoration::decode(&Bytes::from_static(&[4; 17])), None);
+        assert_eq!(Restoration::decode(&Bytes::from_static(&[5; 17])), None);
+        let too_far = jump(BACKUP_INDEX_MAX.next());
+        assert_eq!(Restoration::decode(&too_far.encode()), None);
     }
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::effect::{Effect, Effects, Fault, InvalidMessage};
 use super::membership::removal::REMOVED_TIMEOUTS;
-use super::state::NodeState;
 use super::state::pending::Deferred;
 use super::state::timer::Timer;
+use super::state::{Jump, NodeState};
 use crate::entry::{Entries, Payload};
 use crate::hard_state::HardState;
 use crate::id::{LogIndex, NodeId, Term};
@@ -127,6 +127,8 @@ impl NodeState {
             if let Payload::Membership { membership, .. } = entry.payload() {
                 self.memberships.push(entry.id(), Arc::clone(membership));
                 self.announce_membership(out);
+            } else if let Some(jump) = Jump::of(entry) {
+                self.jump = Some(Box::new(jump));
             }
         }
         self.pending.stage_append(entries);
@@ -144,6 +146,7 @@ impl NodeState {
         );
         self.log.truncate(from);
         self.pending.stage_truncate(from);
+        self.jump.take_if(|jump| jump.at >= from);
         if self.memberships.truncate(from) {
             self.announce_membership(out);
         }

@@ -18,6 +18,7 @@
 //! | a membership may change | `membership/mod.rs` | `may_step`, `check_quorum` |
 //! | a read may be served | `read/mod.rs` | `await_round`, `release_reads` |
 //! | the log is purged | `snapshot/mod.rs` | `purge_unneeded` |
+//! | the log skips ahead | `snapshot/jump.rs` | `close_jump` |
 //! | a leader in a host sends no heartbeats | `replication/idle.rs` | `needs_round`, `is_idle` |
 //!
 //! # Conventions
@@ -132,6 +133,7 @@ impl Raft {
             hard_state,
             log,
             memberships: recovery.memberships,
+            jump: recovery.jump.filter(|it| it.at > applied).map(Box::new),
             pending: Pending::default(),
             timers,
             committed,

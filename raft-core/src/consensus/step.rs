@@ -64,6 +64,9 @@ impl Raft {
             }
             Event::AppliedAwaited(reads, index) => self.on_applied_awaited(reads, index, out),
             Event::Applied(index) => {
+                if let Some(jump) = self.state.jump.take_if(|jump| jump.at <= index) {
+                    self.close_jump(*jump, index, out);
+                }
                 self.state.on_applied(index, out);
                 self.if_leader(|leader, _| leader.on_applied(index));
             }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::state::Jump;
 use super::state::findings::{Findings, VerificationEntry};
 use super::state::log_view::LogView;
 use super::state::memberships::Memberships;
@@ -27,6 +28,7 @@ pub struct Recovery {
     pub(super) snapshot: Option<SnapshotMeta>,
     pub(super) log: LogView,
     pub(super) memberships: Memberships,
+    pub(super) jump: Option<Jump>,
     /// The index through which everything was committed, according to the entries.
     pub(super) committed: LogIndex,
     pub(super) former: Option<FormerIncarnations>,
@@ -97,6 +99,7 @@ impl Recovery {
             log,
             memberships: Memberships::new(base),
             committed: LogIndex::ZERO,
+            jump: None,
             former: None,
             findings: None,
             epoch: RecoveryEpoch::default(),
@@ -145,6 +148,7 @@ impl Recovery {
         {
             self.memberships.push(entry.id(), Arc::clone(membership));
         }
+        self.jump = Jump::of(&entry).or(self.jump);
         // Findings concern a committed entry, so they are true even if their own entry is never committed.
         if let Some(VerificationEntry::Findings(findings)) = VerificationEntry::of(&entry) {
             findings.update(&mut self.findings);

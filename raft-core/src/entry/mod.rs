@@ -10,7 +10,7 @@
 //! | field | bytes | meaning |
 //! |---|---|---|
 //! | v | 1 | format version, [`RECORD_VERSION`] |
-//! | k | 1 | kind: 0 blank, 1 command, 2 membership, 3 restore |
+//! | k | 1 | kind: 0 blank, 1 command, 2 membership, 3 restore, 4 the jump of a restore |
 //! | needs | 2 | the command version that a state machine must know from this entry on |
 //! | length | 4 | payload bytes |
 //! | index, term | 8 + 8 | the [`LogId`] |
@@ -69,6 +69,8 @@ const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 const KIND_RESTORATION: u8 = 3;
+/// Earlier releases report an unknown kind as a newer format. They would take an unknown part of a restore for corruption.
+const KIND_JUMP: u8 = 4;
 
 /// One entry of the log. Cloning shares the payload.
 #[derive(Clone, PartialEq, Eq)]
@@ -166,8 +168,15 @@ impl Payload {
             Self::Blank => KIND_BLANK,
             Self::Command(_) => KIND_COMMAND,
             Self::Membership { .. } => KIND_MEMBERSHIP,
-            Self::Restoration { .. } => KIND_RESTORATION,
+            Self::Restoration { part, .. } => kind_of(part),
         }
+    }
+}
+
+fn kind_of(part: &Restoration) -> u8 {
+    match part {
+        Restoration::Jump { .. } => KIND_JUMP,
+        _ => KIND_RESTORATION,
     }
 }
 
@@ -261,6 +270,15 @@ impl Entry {
                 false => self.check,
             },
         }
+    }
+
+    /// The place after which the log continues if this entry is a [jump](Restoration::Jump), and otherwise `None`. It
+    /// has this entry's term and checksum, and an index that is after the backup's and at least 2³² after this one.
+    pub fn landing(&self) -> Option<ChainLink> {
+        Some(ChainLink {
+            id: self.payload.as_restoration()?.landing(self.id)?,
+            checksum: self.check,
+        })
     }
 
     /// Not kept in a field, which would make every entry larger.
@@ -459,7 +477,7 @@ impl Fields {
         let [version, kind] = array_at(header, 0);
         let id = LogId::new(Term::new(u64_at(TERM_AT)), LogIndex::new(u64_at(INDEX_AT)));
         let is_known = version == RECORD_VERSION || first_format::chain_check(header).is_some();
-        if !is_known || kind > KIND_RESTORATION {
+        if !is_known || kind > KIND_JUMP {
             return Err(RecordError::Unknown { id, version, kind });
         }
         Ok(Self {
@@ -493,8 +511,8 @@ impl Fields {
                     encoded: payload,
                 })
             }
-            KIND_RESTORATION => {
-                let part = Restoration::decode(&payload);
+            KIND_RESTORATION | KIND_JUMP => {
+                let part = Restoration::decode(&payload).filter(|it| kind_of(it) == self.kind);
                 let part = part.ok_or(RecordError::Restoration { id: self.id })?;
                 Ok(Payload::Restoration {
                     part: Arc::new(part),

@@ -62,7 +62,7 @@ impl Proposal {
     #[cfg_attr(not(api_check), doc(hidden))]
     pub fn not_before(&self) -> Option<ClusterTime> {
         match self.payload.as_restoration()? {
-            Restoration::End { time, .. } => Some(*time),
+            Restoration::End { time, .. } | Restoration::Jump { time, .. } => Some(*time),
             Restoration::Begin { .. } | Restoration::Chunk { .. } | Restoration::Abort { .. } => {
                 None
             }

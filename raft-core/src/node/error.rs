@@ -116,7 +116,7 @@ pub enum ProposeError {
         /// The target of the transfer.
         to: NodeId,
     },
-    /// Too many proposals are waiting. Propose the command again later.
+    /// Too many proposals are waiting, or the leader loads a backup to which its log jumps. Propose the command again later.
     #[error("the node is overloaded: too many proposals are waiting; retry with backoff")]
     #[doc(alias = "backpressure")]
     Overloaded,
@@ -311,7 +311,7 @@ pub enum ReadError {
 #[non_exhaustive]
 pub enum SubscriptionError {
     /// This node no longer has the entries, or with sessions the snapshot before them. They were removed before the
-    /// subscription began, or the node has installed a snapshot of its leader.
+    /// subscription began, the node has installed a snapshot of its leader, or a restore has made the log jump.
     #[error(
         "this node has no commands from index {next} on, only from {first} on: subscribe on a different member, or \
          load the current state and subscribe after it"

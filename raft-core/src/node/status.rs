@@ -60,7 +60,7 @@ pub struct RestoreStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RestorePhase {
-    /// The leader brings its log to the backup's index, or waits for a voter.
+    /// The leader asks whether the members know jumps, fills its log up to the backup's index, or waits for a voter.
     Preparing,
     /// The members store the backup.
     Staging,

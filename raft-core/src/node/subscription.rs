@@ -104,7 +104,12 @@ impl Subscription {
     /// [`SubscriptionError`]. It is final: every later call returns it again.
     pub async fn next(&mut self) -> Result<Committed, SubscriptionError> {
         let cursor = self.cursor.as_mut().map_err(|error| error.clone())?;
-        let result = cursor.next(&mut self.next).await;
+        let mut result = cursor.next(&mut self.next).await;
+        if let Err(SubscriptionError::Purged { .. }) = result
+            && let Some(at) = cursor.hold.landing_from(self.next)
+        {
+            result = Err(SubscriptionError::Restored { at });
+        }
         if let Err(error) = &result {
             self.cursor = Err(error.clone());
         }

@@ -1,6 +1,7 @@
 //! Carries out a plan, in an order that a crash may interrupt anywhere.
 
 use super::error::RecoverError;
+use super::open_jump::remove_open_jump;
 use super::plan::{RecoveryPlan, earliest_epoch};
 use super::print::nodes;
 use super::survey::{Found, survey};
@@ -35,6 +36,7 @@ impl RecoveryPlan {
 /// | 1. the identity has the new epoch | the node is isolated: nodes of other epochs reject it, and a membership from before its epoch gives nobody a vote |
 /// | 2. the new term, and the vote for itself | as before |
 /// | for rebuilt stores: the node votes by its name again | as before |
+/// | a restore's jump that the node has not applied is removed | as before |
 /// | 3. if the log ends before the snapshot, it is purged through the snapshot | as before; a start would do the same |
 /// | 4. the entry with the new membership | the node has recovered, but does not start yet if it had stopped to protect its data |
 /// | 5. that stop is settled | all is done |
@@ -87,6 +89,7 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
         hard_state.save(stores.stable.as_mut())?;
     }
     settle_repair(stores)?;
+    remove_open_jump(stores.log.as_mut(), planned.last)?;
     if stores.log.bounds()?.last != planned.last {
         // The log ends before the snapshot, and must continue right after it.
         stores.log.purge_prefix(planned.last)?;
@@ -154,7 +157,7 @@ pub fn follow(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverErr
             membership: plan.membership.to_string(),
         });
     }
-    if now.last.id > plan.found.last.id {
+    if !plan.found.last.id.covers(now.last.id) {
         return Err(RecoverError::Ahead {
             node: found.node,
             last: now.last.id,
@@ -166,6 +169,7 @@ pub fn follow(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverErr
         ..found
     };
     settle_repair(stores)?;
+    remove_open_jump(stores.log.as_mut(), now.last)?;
     identity.save(stores.stable.as_mut())?;
     ProtectiveStop::settle(stores.stable.as_mut())?;
     Ok(())

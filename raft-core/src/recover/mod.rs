@@ -64,6 +64,7 @@ mod error;
 mod file;
 mod force;
 mod joined;
+mod open_jump;
 mod plan;
 mod print;
 mod remains;

@@ -7,6 +7,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::error::RecoverError;
+use super::open_jump::before_open_jump;
 use crate::config::Config;
 use crate::consensus::Recovery;
 use crate::entry::{Entry, Payload};
@@ -15,7 +16,7 @@ use crate::id::{ChainLink, LogId, LogIndex};
 use crate::membership::Membership;
 use crate::restoration::Restoration;
 use crate::snapshot::SnapshotMeta;
-use crate::store::walk::{LOG, SCAN_BYTES, check_last, for_each_entry};
+use crate::store::walk::{check_last, continued, for_each_entry};
 use crate::store::{
     LogBounds, LogReader, MigrationMarker, ReadOnlyStores, SnapshotStore, StableRecord, StoreError,
     Stores,
@@ -36,7 +37,8 @@ pub struct Found {
     pub committed: LogIndex,
     /// The last purged entry. The log begins after it.
     pub purged: ChainLink,
-    /// The last entry, or that of the snapshot if the log ends before it.
+    /// The last entry, or that of the snapshot if the log ends before it. The jump of a restore that this node has not
+    /// applied does not count, nor do the entries after it: a recovery removes them.
     pub last: ChainLink,
     /// The group's time at the last entry.
     pub time: ClusterTime,
@@ -106,6 +108,7 @@ fn look(
         None => bounds,
     };
     let header = base.as_ref().map(|base| &base.header);
+    let bounds = before_open_jump(bounds, reader, base.as_ref().map(SnapshotMeta::id))?;
     let recovery = Recovery::new(&Config::default(), hard_state, base.clone(), bounds.purged)?;
     let mut scan = Scan {
         recovery,
@@ -163,36 +166,6 @@ pub(super) fn verify(snapshots: &dyn SnapshotStore, meta: &SnapshotMeta) -> Resu
     let read = io::copy(&mut data, &mut io::sink());
     read.map(drop)
         .map_err(|error| StoreError::damaged("snapshots", meta.to_string(), &error))
-}
-
-/// The bounds of the log that continues `base`. The log is kept if it holds that entry, and otherwise empty
-/// after it.
-fn continued(
-    bounds: LogBounds,
-    reader: &mut dyn LogReader,
-    base: ChainLink,
-) -> Result<LogBounds, StoreError> {
-    let at = base.id.index;
-    let held = if at == bounds.purged.id.index {
-        Some(bounds.purged)
-    } else if bounds.range().contains(&at) {
-        let entries = reader.read(at..at.next(), SCAN_BYTES)?;
-        entries.first().map(Entry::link)
-    } else {
-        None
-    };
-    if held == Some(base) {
-        return Ok(bounds);
-    }
-    if at == bounds.purged.id.index {
-        let detail = format!("the snapshot there ends with {base}");
-        let what = bounds.purged.to_string();
-        return Err(StoreError::damaged(LOG, what, &detail));
-    }
-    Ok(LogBounds {
-        purged: base,
-        last: base,
-    })
 }
 
 /// The state of one pass over the log.

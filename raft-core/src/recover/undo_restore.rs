@@ -1,13 +1,15 @@
 //! Takes a stopped member back to the state before a restore that its state machine cannot load.
 
 use super::error::RecoverError;
+use super::open_jump::last_jump;
 use crate::id::LogIndex;
 use crate::restoration::Restoration;
 use crate::store::walk::SCAN_BYTES;
 use crate::store::{MigrationMarker, ProtectiveStop, StableRecord as _, Stores};
 
 /// Removes the entry `end`, which has ended a restore, all later entries, and the snapshot that the backup has become.
-/// Returns the number of removed entries, which is zero if the member has not received that entry.
+/// Returns the number of removed entries, which is zero if the member has not received that entry. After a jump,
+/// `end` is the index of that snapshot, as in the member's error.
 ///
 /// Use this only if the restore has stopped **every** member, so that none has applied or acknowledged a later command.
 /// Call it on all members before any starts again. To enforce that order it records a [`ProtectiveStop`]:
@@ -40,12 +42,15 @@ pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverEr
     for meta in snapshots.iter().filter(|meta| meta.id().index == end) {
         stores.snapshots.remove_snapshot(meta)?;
     }
-    if !is_in_log {
-        return Ok(0);
-    }
-    stores.log.truncate_suffix(end)?;
+    let jump = last_jump(bounds, stores.log.reader()?.as_mut())?;
+    let first = match jump {
+        Some(jump) if jump.landing().is_some_and(|it| it.id.index == end) => jump.index(),
+        _ if is_in_log => end,
+        _ => return Ok(0),
+    };
+    stores.log.truncate_suffix(first)?;
     stores.log.sync()?;
-    Ok(bounds.range().end.distance_from(end))
+    Ok(bounds.range().end.distance_from(first))
 }
 
 fn ends_restore(stores: &Stores, index: LogIndex) -> Result<bool, RecoverError> {

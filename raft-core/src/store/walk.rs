@@ -39,3 +39,33 @@ pub(crate) fn check_last(bounds: &LogBounds, last: ChainLink) -> Result<(), Stor
     let detail = format!("entry {last} was read there");
     Err(StoreError::damaged(LOG, bounds.last.to_string(), &detail))
 }
+
+/// The bounds of the log that continues `base`. The log is kept if it holds that entry, and otherwise empty
+/// after it.
+pub(crate) fn continued(
+    bounds: LogBounds,
+    reader: &mut dyn LogReader,
+    base: ChainLink,
+) -> Result<LogBounds, StoreError> {
+    let at = base.id.index;
+    let held = if at == bounds.purged.id.index {
+        Some(bounds.purged)
+    } else if bounds.range().contains(&at) {
+        let entries = reader.read(at..at.next(), SCAN_BYTES)?;
+        entries.first().map(Entry::link)
+    } else {
+        None
+    };
+    if held == Some(base) {
+        return Ok(bounds);
+    }
+    if at == bounds.purged.id.index {
+        let detail = format!("the snapshot there ends with {base}");
+        let what = bounds.purged.to_string();
+        return Err(StoreError::damaged(LOG, what, &detail));
+    }
+    Ok(LogBounds {
+        purged: base,
+        last: base,
+    })
+}

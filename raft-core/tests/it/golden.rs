@@ -76,6 +76,11 @@ fn restorations() -> Vec<Entry> {
             time: ClusterTime::from_micros(9_000),
         },
         Restoration::Abort { begin },
+        Restoration::Jump {
+            begin,
+            time: ClusterTime::from_micros(9_000),
+            above: LogIndex::new(1 << 40),
+        },
     ];
     let place = |part| (2, 1, Proposal::new(Payload::restoration(&part)));
     chained(ChainLink::ORIGIN, parts.map(place))

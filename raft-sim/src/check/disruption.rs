@@ -4,6 +4,7 @@ use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 use raft_core::message::Body;
 
+use super::jumps::compare_logs;
 use super::step::{Says, Step, Took};
 use super::watched::Watched;
 use super::{CheckResult, broken};
@@ -35,7 +36,7 @@ impl Step<'_> {
             // A leader that transfers its leadership first sends its successor the whole log.
             Says::PreVote { transfer: true, .. } => Ok(()),
             Says::PreVote { last, .. }
-                if self.grants_pre_vote() && (hears || last < before.last) =>
+                if self.grants_pre_vote() && (hears || compare_logs(last, before.last).is_lt()) =>
             {
                 let detail = format!(
                     "node {node} would vote for {from}, whose log ends with {last}; its own ends \

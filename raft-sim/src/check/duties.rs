@@ -5,6 +5,7 @@ use raft_core::consensus::Effect;
 use raft_core::entry::Entry;
 use raft_core::message::Body;
 
+use super::jumps::compare_logs;
 use super::step::{Says, Step, Took};
 use super::watched::Watched;
 use super::{CheckResult, broken};
@@ -64,7 +65,7 @@ impl Step<'_> {
         let own = self.moment.before.last;
         let votes = self.raft.vote() == Some(from)
             && (self.after.term > self.moment.before.term || self.moment.vote.is_none());
-        if !votes || last >= own {
+        if !votes || compare_logs(last, own).is_ge() {
             return Ok(());
         }
         let node = self.node;
@@ -87,6 +88,9 @@ impl Step<'_> {
     /// A state machine is restored only from a newer state, and gets every entry once and in order.
     pub(crate) fn feeds_its_machine(&self, watched: &mut Watched) -> CheckResult {
         let node = self.node;
+        if self.lands() {
+            watched.fed = self.raft.purged();
+        }
         for effect in self.effects {
             match effect {
                 Effect::Restore(meta) => {

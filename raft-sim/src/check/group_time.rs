@@ -61,6 +61,11 @@ impl GroupTime {
                 at: now,
             };
             self.0.insert((id.index, checksum), stamp);
+            self.0.extend(
+                entry
+                    .landing()
+                    .map(|it| ((it.id.index, it.checksum), stamp)),
+            );
             let before = (id.index.previous(), entry.previous_checksum());
             let is_first = before.0 == LogIndex::ZERO;
             let before = self.0.get(&before).copied();
@@ -110,7 +115,7 @@ fn judge(entry: &Entry, before: Stamp, stamp: Stamp, clocks: Clocks) -> CheckRes
     // A backup contains the group's time of its state, and the time continues from there.
     let is_moved = matches!(
         entry.payload().as_restoration(),
-        Some(Restoration::End { .. })
+        Some(Restoration::End { .. } | Restoration::Jump { .. })
     );
     let stamped = time - before.time.as_micros();
     let is_of_one_leader = stamp.term == before.term && !is_moved;

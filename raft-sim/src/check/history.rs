@@ -9,7 +9,7 @@ use crate::node::machine::Machine;
 impl Checks {
     /// The index of the group's first entry.
     pub(crate) fn first_index(&self) -> LogIndex {
-        LogIndex::new(self.skipped + 1)
+        self.canon.first().map_or(LogIndex::FIRST, |it| it.id.index)
     }
 
     /// A forced recovery continues from this disk. Forgets the committed entries that it lacks, and returns the
@@ -53,7 +53,6 @@ impl Checks {
             return broken("a new group continues its backup", detail);
         }
         self.canon = vec![first.last];
-        self.skipped = first.applied().previous().get();
         self.completed = backup.applied();
         Ok(())
     }

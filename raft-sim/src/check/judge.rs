@@ -35,7 +35,8 @@ impl Checks {
             self.leads(id, after.term, step.raft)?;
         }
         if after.committed > before.committed {
-            if after.is_leader || (leads && after.term == before.term) {
+            let has_led = after.is_leader || (leads && after.term == before.term);
+            if has_led && !step.lands() {
                 step.commits_what_a_quorum_has(nodes)?;
                 self.committed_in.insert(after.term, after.committed);
             }

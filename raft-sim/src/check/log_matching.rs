@@ -13,6 +13,8 @@ impl Checks {
             if matches!(entry.payload(), Payload::Membership { .. }) {
                 self.has_membership(link.id);
             }
+            self.jumps
+                .extend(entry.landing().map(|landing| (link.id, landing)));
             if let Some(known) = self.records.insert(link.id, link.checksum)
                 && known != link.checksum
             {

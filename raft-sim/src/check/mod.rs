@@ -18,6 +18,7 @@ mod group_time;
 mod history;
 mod incarnations;
 mod judge;
+mod jumps;
 mod leader_append_only;
 mod leader_completeness;
 mod lease;
@@ -40,7 +41,7 @@ mod watched;
 pub(super) use every_future_resolves::{Asked, Futures};
 pub(super) use exactly_once::ExactlyOnce;
 pub(super) use group_time::{Clocks, GroupTime};
-
+pub(super) use jumps::compare_logs;
 pub(super) use sends_once::SentOnce;
 pub(super) use step::{Moment, Step};
 pub(super) use watched::Watched;
@@ -65,10 +66,10 @@ pub(super) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
     votes: BTreeMap<(NodeId, Term, Incarnation), NodeId>,
     records: BTreeMap<LogId, u32>,
-    /// All committed entries after the first `skipped`, in order.
+    /// All committed entries and landings, in order. A group that begins with a backup lacks the first indexes.
     canon: Vec<ChainLink>,
-    /// The number of indexes that a group skips when it begins with a backup.
-    skipped: u64,
+    /// Every jump that was appended, with its landing.
+    jumps: BTreeMap<LogId, ChainLink>,
     /// All memberships that were appended, and the committed ones.
     memberships: BTreeSet<LogId>,
     canon_memberships: Vec<LogId>,
@@ -112,7 +113,7 @@ pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
 impl Checks {
     /// The last committed index.
     pub(super) fn committed(&self) -> LogIndex {
-        LogIndex::new(self.skipped + self.canon.len() as u64)
+        self.canon.last().map_or(LogIndex::ZERO, |it| it.id.index)
     }
 
     /// Whether the group has ever had a leader.
@@ -130,9 +131,13 @@ impl Checks {
         self.founding == Some(founding)
     }
 
-    /// The committed entry at this index.
+    /// The committed entry at this index, or the landing of a committed jump.
     pub(super) fn canonical(&self, index: LogIndex) -> Option<ChainLink> {
-        let offset = usize::try_from(index.get().checked_sub(self.skipped + 1)?).ok()?;
-        self.canon.get(offset).copied()
+        self.in_canon(index).or_else(|| self.landing_at(index))
+    }
+
+    fn in_canon(&self, index: LogIndex) -> Option<ChainLink> {
+        let found = self.canon.binary_search_by_key(&index, |it| it.id.index);
+        self.canon.get(found.ok()?).copied()
     }
 }

@@ -19,7 +19,8 @@ impl Checks {
         raft: &Raft,
         new: Range<LogIndex>,
     ) -> CheckResult {
-        for index in new.start.get()..new.end.get() {
+        self.note_landing(node, raft)?;
+        for index in new.start.max(raft.purged()).get()..new.end.get() {
             let index = LogIndex::new(index);
             let Some(ours) = raft.link_at(index) else {
                 continue;
@@ -30,6 +31,7 @@ impl Checks {
                     return broken(PROPERTY, detail);
                 }
                 Some(_) => {}
+                None if self.is_void(index) => {}
                 None if !leads => {
                     let detail =
                         format!("node {node} commits {ours}, which no leader has committed");

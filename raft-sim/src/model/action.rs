@@ -44,6 +44,8 @@ pub(super) enum What {
     GetsOldCopy,
     /// Its host tells it this contact with the node at this position.
     LearnsContact(u8, Contact),
+    /// Its transport reports that messages to the node at this position were lost. Only the check of liveness does that.
+    LearnsOfLoss(u8),
 }
 
 /// The kinds of actions, by name.
@@ -77,7 +79,7 @@ impl What {
             Self::Removes(_) | Self::Adds(_) | Self::Readds(_) => 8,
             Self::LosesDisk => 9,
             Self::GetsOldCopy => 10,
-            Self::LearnsContact(..) => 11,
+            Self::LearnsContact(..) | Self::LearnsOfLoss(_) => 11,
         }
     }
 
@@ -88,6 +90,7 @@ impl What {
             | Self::Removes(place)
             | Self::Adds(place)
             | Self::Readds(place)
+            | Self::LearnsOfLoss(place)
             | Self::LearnsContact(place, _) => Some(place),
             Self::Timeout
             | Self::Heartbeat
@@ -127,6 +130,7 @@ impl What {
             }
             Self::LosesDisk => Stimulus::NewDisk(bounds.bootstraps().then(|| voters(bounds))),
             Self::GetsOldCopy => Stimulus::OldCopy,
+            Self::LearnsOfLoss(place) => Stimulus::Unreachable(node_at(place)),
             Self::LearnsContact(place, contact) => Stimulus::Contact(node_at(place), contact),
         })
     }
@@ -190,6 +194,9 @@ impl fmt::Display for Told<'_> {
             What::LosesDisk => write!(f, "node {node} restarts on a new, empty disk"),
             What::GetsOldCopy => write!(f, "node {node} restarts on an old copy of its disk"),
             What::Adds(place) => asked(f, "add voter", *place, ""),
+            What::LearnsOfLoss(place) => {
+                write!(f, "node {node} loses its connection to {}", node_at(*place))
+            }
             What::LearnsContact(place, contact) => {
                 let peer = node_at(*place);
                 write!(

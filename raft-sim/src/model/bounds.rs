@@ -83,6 +83,8 @@ pub enum Start {
     Bootstrap,
     /// The first node leads, and all nodes have committed its first entry. No message is in flight.
     Elected,
+    /// As [`Start::TwoRivals`], but the first node's entry is the jump of a restore. Applying it is a separate action.
+    RivalJump,
 }
 
 /// The largest group that can be searched.

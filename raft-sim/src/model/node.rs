@@ -10,7 +10,7 @@ use raft_core::config::Config;
 use raft_core::consensus::{
     Conditions, Effect, Effects, Event, IndexRange, Raft, Reader, Setup, TransferTarget, Write,
 };
-use raft_core::entry::{Entries, Proposal};
+use raft_core::entry::{Entries, Entry, Proposal};
 use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
 use raft_core::internal::Contact;
 use raft_core::membership::Membership;
@@ -74,6 +74,7 @@ pub(super) enum Stimulus {
     Transfer(NodeId),
     Change(MembershipChange),
     Contact(NodeId, Contact),
+    Unreachable(NodeId),
 }
 
 /// The writes that a crash keeps, although the node did not know that they were durable. Longer prefixes
@@ -191,10 +192,20 @@ impl Node {
         !self.tasks.is_empty()
     }
 
-    /// Whether a job must be done soon. A snapshot can always wait.
+    /// Whether a job must be done soon. A snapshot can always wait, and so can a jump.
     fn has_urgent_task(&self) -> bool {
-        let first = self.tasks.front();
-        first.is_some_and(|task| !matches!(task, Task::TakeSnapshot))
+        match self.tasks.front() {
+            Some(Task::Apply(entries)) => entries.last().and_then(Entry::landing).is_none(),
+            Some(Task::Restore(_)) => true,
+            Some(Task::TakeSnapshot) | None => false,
+        }
+    }
+
+    /// `None` if nothing is applied.
+    fn store_snapshot(&mut self) -> Option<SnapshotMeta> {
+        let (meta, snapshot) = Machine::saved(self.machine.meta()?.header, self.machine.encode());
+        self.disk.keep_snapshot(meta.clone(), snapshot);
+        Some(meta)
     }
 
     pub(super) fn is_leader(&self) -> bool {
@@ -322,6 +333,7 @@ impl Turn {
             }
             Stimulus::Transfer(to) => self.step(Event::TransferRequested(TransferTarget::Node(to))),
             Stimulus::Change(change) => self.step(Event::ChangeRequested(change)),
+            Stimulus::Unreachable(peer) => self.step(Event::Unreachable(peer)),
             Stimulus::Contact(peer, contact) => {
                 self.node.raft.set_contact(self.node.now, peer, contact);
                 self.node.raft.check_state();
@@ -359,7 +371,8 @@ impl Turn {
         if after.committed > before.committed {
             // A leader that commits its own removal may step down in the same step.
             let has_led = after.is_leader || (before.is_leader && before.term == after.term);
-            let decided = has_led.then(|| [membership, raft.membership()]);
+            let lands = raft.purged() > before.last.index;
+            let decided = (has_led && !lands).then(|| [membership, raft.membership()]);
             self.facts.push(Fact::Committed {
                 from: before.committed,
                 through: after.committed,
@@ -569,6 +582,11 @@ impl Turn {
                     let fact = Fact::State(entry.index(), node.machine.hash);
                     self.facts.push(fact);
                 }
+                // The state stands for the backup.
+                if let Some(landing) = entries.last().and_then(Entry::landing) {
+                    node.machine.last = landing;
+                    node.store_snapshot();
+                }
                 let applied = node.machine.applied();
                 self.step(Event::Applied(applied))
             }
@@ -588,12 +606,7 @@ impl Turn {
     }
 
     fn take_snapshot(&mut self) -> CheckResult {
-        let machine = &self.node.machine;
-        let Some(SnapshotMeta { header, .. }) = machine.meta() else {
-            return self.step(Event::SnapshotNotTaken);
-        };
-        let (meta, snapshot) = Machine::saved(header, machine.encode());
-        self.node.disk.keep_snapshot(meta.clone(), snapshot);
-        self.step(Event::SnapshotTaken(meta))
+        let stored = self.node.store_snapshot();
+        self.step(stored.map_or(Event::SnapshotNotTaken, Event::SnapshotTaken))
     }
 }

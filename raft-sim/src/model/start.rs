@@ -1,7 +1,8 @@
 //! The first state of a search: the disks of the nodes, and the known history.
 
 use raft_core::entry::{Entry, Payload, Proposal};
-use raft_core::id::{ChainLink, Incarnation, NodeId, Term};
+use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
+use raft_core::restoration::Restoration;
 use raft_core::time::ClusterTime;
 use raft_core::{FormerIncarnations, HardState};
 
@@ -51,7 +52,7 @@ impl Start {
 
     /// The leaders of the earlier terms.
     fn rivals(self, bounds: &Bounds) -> Option<[(Term, NodeId); 2]> {
-        let is_rivalry = self == Self::TwoRivals && bounds.nodes >= 3;
+        let is_rivalry = matches!(self, Self::TwoRivals | Self::RivalJump) && bounds.nodes >= 3;
         is_rivalry.then(|| {
             let (first, last) = (node_at(0), node_at(bounds.nodes - 1));
             [(FIRST_TERM, first), (LAST_TERM, last)]
@@ -72,14 +73,17 @@ impl Start {
             _ => None,
         };
         let before = log.last().map_or(ChainLink::ORIGIN, Entry::link);
-        log.extend(led.map(|term| {
-            Entry::new(
-                before,
-                term,
-                ClusterTime::ZERO,
-                Proposal::new(Payload::Blank),
-            )
-        }));
+        let payload = match self == Self::RivalJump && place == 0 {
+            true => Payload::restoration(&Restoration::Jump {
+                begin: LogIndex::FIRST,
+                time: ClusterTime::ZERO,
+                above: LogIndex::ZERO,
+            }),
+            false => Payload::Blank,
+        };
+        log.extend(
+            led.map(|term| Entry::new(before, term, ClusterTime::ZERO, Proposal::new(payload))),
+        );
         let term = last_term;
         let hard_state = HardState { term, vote };
         Begun { log, hard_state }

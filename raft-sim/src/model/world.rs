@@ -60,7 +60,11 @@ impl World {
             What::LosesDisk => spent.new_disks += 1,
             What::GetsOldCopy => spent.old_copies += 1,
             What::LearnsContact(..) => spent.contacts += 1,
-            What::Arrives(_) | What::SyncsAll | What::SyncsFirst | What::MachineWorks => {}
+            What::Arrives(_)
+            | What::SyncsAll
+            | What::SyncsFirst
+            | What::MachineWorks
+            | What::LearnsOfLoss(_) => {}
         }
         let named = action.what.names().unwrap_or(action.actor);
         self.met = self.met.max(action.actor + 1).max(named + 1);

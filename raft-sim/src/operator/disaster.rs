@@ -8,7 +8,7 @@ use raft_core::node::BackupMeta;
 use raft_core::recover::{self, RecoverError, RecoveryPlan};
 use raft_core::store::Stores;
 
-use crate::check::{Broken, CheckResult};
+use crate::check::{Broken, CheckResult, compare_logs};
 use crate::node::Condition;
 use crate::rng::Chance;
 use crate::world::{Cluster, FIRST_GROUP, Happening};
@@ -59,7 +59,7 @@ fn plan_recovery(
         };
         survivors.extend(found.filter(is_of_group).map(|found| (found.last.id, id)));
     }
-    survivors.sort_unstable_by(|a, b| b.cmp(a));
+    survivors.sort_unstable_by(|a, b| compare_logs(b.0, a.0).then(b.1.cmp(&a.1)));
     survivors.dedup();
     let mut kept: Vec<NodeId> = survivors.into_iter().map(|(_, id)| id).collect();
     let mut others = cluster.ids();

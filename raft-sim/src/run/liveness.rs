@@ -117,7 +117,8 @@ pub(super) fn time_to_catch_up(cluster: &Cluster) -> impl Fn(LogIndex) -> Durati
     let round_trip = cluster.plan.sync.1 + 3 * cluster.plan.latency.1 + Duration::from_millis(1);
     let lanes = &cluster.network.lanes;
     let sending = lanes.time_to_catch_up(&cluster.plan.bandwidth);
-    move |last| u32::try_from(last.get()).unwrap_or(u32::MAX) * round_trip + sending
+    let jumped = cluster.group.checks.jumped_indexes();
+    move |last| u32::try_from(last.minus(jumped).get()).unwrap_or(u32::MAX) * round_trip + sending
 }
 
 /// Whether all members of the goal have applied everything through this entry.

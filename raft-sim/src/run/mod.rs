@@ -194,7 +194,10 @@ fn know_their_past(cluster: &Cluster) -> CheckResult {
 
 fn complete_report(cluster: &mut Cluster) {
     cluster.report.time = cluster.now.since(Timestamp::ZERO);
-    cluster.report.committed = cluster.groups().map(|it| it.checks.committed().get()).sum();
+    cluster.report.committed = cluster
+        .groups()
+        .map(|it| it.checks.committed().get() - it.checks.jumped_indexes())
+        .sum();
     cluster.report.elections += cluster
         .groups()
         .map(|it| it.checks.elections())

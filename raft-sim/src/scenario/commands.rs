@@ -43,7 +43,7 @@
 //! | `ask a x y [within=500]`, `keep a`, `close a` | client `a` sends the commands `x` and `y` together, and waits for this many ms; keeps its session open; closes it |
 //! | `turn a 2`, `miss a` | client `a` sends its requests to node 2 from now on; the answers to client `a` are lost |
 //! | `backup 1` | keeps the newest snapshot of node 1 as the backup |
-//! | `restore 1 begin`, `restore 1 piece [bytes=4] [altered]`, `restore 1 end`, `restore 1 abort`, `restore 1 end late` | proposes the next part of the backup at node 1, in the term in which the restoration began or, late, in any |
+//! | `restore 1 begin`, `restore 1 piece [bytes=4] [altered]`, `restore 1 end`, `restore 1 jump`, `restore 1 abort`, `restore 1 end late` | proposes the next part of the backup at node 1, in the term in which the restoration began or, late, in any |
 //! | `plan 1 voters=1,4 [learners=5] [new-disks=4] [step=1000]`, `force 1`, `follow 2` | plans a recovery on the stores of node 1, which is down, with an epoch that is `step` greater than necessary; carries it out; lets node 2 follow it |
 //! | `configure 1,2 FIELD=NUMBER` | changes settings of nodes 1 and 2 while they run, and those of every later start |
 //! | `told 1 moved=2 to=ADDRESS` | tells node 1 that node 2 has a new address |

@@ -18,8 +18,8 @@ pub(crate) struct History {
     pub(crate) checks: Checks,
     /// Every entry that was written.
     pub(crate) entries: BTreeMap<LogId, Entry>,
-    /// The time at which each entry was committed.
-    committed_at: Vec<Timestamp>,
+    /// Each commit index, with the time at which it was reached.
+    committed_at: Vec<(LogIndex, Timestamp)>,
 }
 
 impl History {
@@ -40,18 +40,24 @@ impl History {
     }
 
     pub(crate) fn note_commits(&mut self, now: Timestamp) {
-        let count = usize::try_from(self.checks.committed().get()).unwrap();
-        self.committed_at.resize(count, now);
+        let committed = self.checks.committed();
+        // A recovery lowers the commit index.
+        let earlier = self.committed_at.partition_point(|it| it.0 < committed);
+        let since = self.committed_at.get(earlier).map_or(now, |it| it.1);
+        self.committed_at.truncate(earlier);
+        self.committed_at.push((committed, since));
     }
 
     /// The last entry that the group had committed before `then`.
     pub(crate) fn committed_before(&self, then: Timestamp) -> LogIndex {
-        LogIndex::new(self.committed_at.partition_point(|at| *at < then) as u64)
+        let before = self.committed_at.iter().rfind(|(_, at)| *at < then);
+        before.map_or(LogIndex::ZERO, |(index, _)| *index)
     }
 
     /// The header of a snapshot of `machine` would have the time and the membership of the log.
     pub(crate) fn check_position(&self, machine: &Machine) {
-        let last = machine.last.id;
+        let jump = self.checks.jump_to(machine.applied());
+        let last = jump.unwrap_or(machine.last).id;
         assert_eq!(machine.time, self.entries[&last].time(), "after {last}");
         let committed = self.memberships().filter(|(at, _)| {
             at.index <= last.index

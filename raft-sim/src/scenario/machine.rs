@@ -187,6 +187,7 @@ fn part_of(part: &Restoration) -> String {
             data,
         } => format!("piece#{begin}({offset}..{})", offset + data.len() as u64),
         Restoration::End { begin, .. } => format!("end#{begin}"),
+        Restoration::Jump { begin, .. } => format!("jump#{begin}"),
         Restoration::Abort { begin } => format!("abort#{begin}"),
         other => format!("{other:?}"),
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_core::consensus::Conditions;
 use raft_core::entry::{Payload, Proposal};
-use raft_core::id::{LogId, NodeId};
+use raft_core::id::{LogId, LogIndex, NodeId};
 use raft_core::restoration::Restoration;
 use raft_core::snapshot::SnapshotMeta;
 
@@ -20,6 +20,8 @@ pub(crate) struct Backups {
 
 /// The number of bytes of a piece, unless a scenario sets another.
 const PIECE: u64 = 4;
+/// The first jump lands on a round number.
+const ABOVE: LogIndex = LogIndex::new(4_999_999_999);
 
 impl Backups {
     /// Whether there is a backup to restore.
@@ -39,7 +41,7 @@ impl Backups {
         ));
     }
 
-    /// `restore 1 begin|piece|end|abort`: proposes the next part, as a restoring node does. With `late` it
+    /// `restore 1 begin|piece|end|jump|abort`: proposes the next part, as a restoring node does. With `late` it
     /// does so in any term.
     pub(crate) fn restore(&mut self, script: &mut Script, command: &Command<'_>) {
         let (meta, bytes) = self.kept.clone().expect("a backup comes first");
@@ -68,6 +70,11 @@ impl Backups {
             "end" => Restoration::End {
                 begin,
                 time: meta.header.time,
+            },
+            "jump" => Restoration::Jump {
+                begin,
+                time: meta.header.time,
+                above: ABOVE,
             },
             "abort" => Restoration::Abort { begin },
             other => panic!("what is a restoration's {other}?"),

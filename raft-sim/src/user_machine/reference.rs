@@ -79,6 +79,7 @@ impl<M: StateMachine> Reference<M> {
         match self.gathering.take(entry) {
             Gathered::Part => self.gathered.push(entry.clone()),
             Gathered::Whole(backup) => {
+                self.position.last = entry.landing().unwrap_or(entry.link());
                 self.replace_all(&backup, make)?;
                 workload.restored(&self.original);
             }
@@ -101,7 +102,7 @@ impl<M: StateMachine> Reference<M> {
             _ => {} // No other entry reaches the machine.
         }
         let state = checksum(workload, &mut self.original)?;
-        self.states.insert(entry.index(), state);
+        self.states.insert(self.index(), state);
         if checksum(workload, &mut self.double)? != state {
             return double_differs(entry.id(), "has another state than");
         }

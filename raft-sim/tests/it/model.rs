@@ -244,3 +244,15 @@ fn a_group_commits_once_its_contacts_are_true_again() {
         bounds.contacts = 2;
     });
 }
+
+#[test]
+fn members_that_land_in_any_order_break_nothing_and_commit_again() {
+    let report = search(|bounds| {
+        figure_of_two_rivals(bounds);
+        bounds.start = Start::RivalJump;
+        bounds.depth = sampled(10, 13);
+        bounds.timeouts = 2;
+        bounds.liveness = true;
+    });
+    assert!(report.committed_most > 1 << 32);
+}

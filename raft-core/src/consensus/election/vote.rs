@@ -96,6 +96,6 @@ impl NodeState {
     /// Whether the log of a candidate, which ends with `last`, is at least as up-to-date as this node's log
     /// (thesis §3.6.1). It must also contain the entries on which the last leader relied.
     pub(super) fn is_up_to_date(&self, last: LogId) -> bool {
-        self.covers_relied_on(last) && last >= self.log.last().id
+        self.covers_relied_on(last) && last.covers(self.log.last().id)
     }
 }

@@ -78,7 +78,9 @@ impl Raft {
         let state = &self.state;
         let last = state.log.last().id;
         self.role.as_leader().is_some()
-            || (state.relied_on != LogId::ORIGIN && state.covers_relied_on(last) && last >= since)
+            || (state.relied_on != LogId::ORIGIN
+                && state.covers_relied_on(last)
+                && last.covers(since))
     }
 
     /// Whether the state machine is [too far](SLOW_MACHINE_MILLIS) behind.

@@ -24,7 +24,7 @@ impl Follower {
     ) -> Option<LogIndex> {
         let (acknowledged, term) = (self.acknowledged, state.term());
         // A leader that has committed in its own term knows all commits, so it corrects a false heartbeat.
-        if commit.term == term || commit > state.relied_on {
+        if commit.term == term || commit.covers(state.relied_on) {
             state.relied_on = commit;
         }
         let lacks_commit = commit.index > self.verified.max(state.committed);
@@ -35,7 +35,10 @@ impl Follower {
             _ if differs && state.committed < acknowledged => state.committed,
             _ => return None,
         };
-        state.relied_on = state.relied_on.max(LogId::new(term, acknowledged));
+        let lost = LogId::new(term, acknowledged);
+        if lost.covers(state.relied_on) {
+            state.relied_on = lost;
+        }
         if self.lost.replace(acknowledged) != Some(acknowledged) {
             out.push(Effect::LossFound { acknowledged, last });
         }
@@ -53,7 +56,7 @@ impl NodeState {
     /// lost data, the comparison of the logs ensures this. With it, no node is elected until one is back that
     /// has the entries.
     pub(crate) fn covers_relied_on(&self, last: LogId) -> bool {
-        last >= self.relied_on
+        last.covers(self.relied_on)
     }
 }
 

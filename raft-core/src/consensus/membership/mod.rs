@@ -81,10 +81,10 @@ impl Leader {
     }
 
     /// Whether the membership may be changed now: the membership in force is committed, and also an entry of
-    /// this leader's term (rules 83 and 84).
+    /// this leader's term (rules 83 and 84). A membership after a jump would be void.
     pub(super) fn may_step(&self, state: &NodeState) -> bool {
         let at = state.memberships.current_at().index;
-        at <= state.committed && self.first <= state.committed
+        at <= state.committed && self.first <= state.committed && state.jump.is_none()
     }
 
     /// Takes the next step of a change, if it is possible now.

@@ -35,6 +35,9 @@ impl Leader {
         if state.successor().is_some() {
             return None;
         }
+        if let Some(landing) = state.landing() {
+            return Some(landing.next()); // The leader appends that entry when it lands.
+        }
         if self.cluster_time(state) > state.log.last_time().plus(within) {
             self.append_own(state, Payload::Blank, out);
             Self::end_rest(state);

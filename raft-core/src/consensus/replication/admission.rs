@@ -108,6 +108,7 @@ impl Leader {
         let is_over = |bytes_max| waiting + bytes > bytes_max;
         let is_full = waiting > 0
             && (is_over(state.config.unapplied_bytes_max) || share.is_some_and(is_over));
-        is_full.then_some(Refusal::Overloaded)
+        // A command after a jump would be void.
+        (is_full || state.jump.is_some()).then_some(Refusal::Overloaded)
     }
 }

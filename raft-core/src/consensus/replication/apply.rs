@@ -77,7 +77,7 @@ impl NodeState {
     /// durable on this node, so that the state machine never contains an entry that the log could still lose
     /// (rule 46).
     pub(crate) fn pump_apply(&mut self, out: &mut Effects) {
-        let through = self.committed.min(self.log.durable());
+        let through = self.until_jump(self.committed.min(self.log.durable()));
         while !self.apply.is_restoring() && self.apply.handed < through {
             let room = self
                 .config
@@ -107,7 +107,7 @@ impl NodeState {
     pub(crate) fn on_fetched_to_apply(&mut self, mut entries: Vec<Entry>, out: &mut Effects) {
         self.apply.fetching = false;
         let next = self.apply.handed.next();
-        let through = self.committed.min(self.log.durable());
+        let through = self.until_jump(self.committed.min(self.log.durable()));
         entries.retain(|entry| entry.index() <= through);
         let is_next = entries.first().is_some_and(|first| first.index() == next);
         if !self.apply.is_restoring() && is_next {

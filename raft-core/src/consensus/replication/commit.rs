@@ -77,7 +77,7 @@ impl Follower {
 
 impl NodeState {
     /// Commits everything through `index`. Does nothing if that is committed already.
-    pub(super) fn commit_through(&mut self, index: LogIndex, out: &mut Effects) {
+    pub(crate) fn commit_through(&mut self, index: LogIndex, out: &mut Effects) {
         assert!(
             index <= self.log.last().id.index,
             "commit {index} is past the last entry {}",

@@ -13,6 +13,7 @@ use crate::entry::{Entries, Entry};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use crate::message::{Acknowledged, Body, Round};
 use crate::snapshot::SnapshotMeta;
+use crate::time::ClusterTime;
 
 impl Raft {
     /// Becomes a follower of the sender, which leads the present term. Returns the parts that the message is
@@ -123,6 +124,9 @@ impl Follower {
             && self.verified.max(self.acknowledged) == LogIndex::ZERO;
         let has_previous = || state.log.term_at(previous.index) == Some(previous.term);
         if previous.index > known && (is_doubtful || !has_previous()) {
+            if state.awaits_landing(previous, out) {
+                return; // After a rejection the leader would send the backup again, as a snapshot.
+            }
             self.has_rejected_acknowledged |= previous.index <= self.acknowledged;
             let hint = match is_doubtful {
                 true => LogId::ORIGIN,
@@ -239,19 +243,29 @@ impl NodeState {
     /// Replaces the log and the state machine's state by a snapshot.
     fn install(&mut self, meta: SnapshotMeta, out: &mut Effects) {
         let header = &meta.header;
-        let base = header.last;
-        self.log.reset(base, header.time);
-        self.log.set_base_version(header.command_version);
-        self.pending.stage_reset(base);
+        self.continue_after(header.last, header.time, header.command_version);
         self.memberships
             .reset(header.membership_at, Arc::clone(&header.membership));
         self.announce_membership(out);
-        self.committed = header.last.id.index;
-        self.compaction.snapshot = Some(meta.id());
         self.compaction.snapshot_bytes = meta.size;
+        self.restore(meta, out);
+    }
+
+    /// Replaces the log by a durable snapshot that ends with `base`.
+    pub(crate) fn continue_after(
+        &mut self,
+        base: ChainLink,
+        time: ClusterTime,
+        command_version: u16,
+    ) {
+        self.log.reset(base, time);
+        self.log.set_base_version(command_version);
+        self.pending.stage_reset(base);
+        self.jump = None;
+        self.committed = base.id.index;
+        self.compaction.snapshot = Some(base.id);
         self.apply.bytes_since_snapshot = 0;
         self.timers.stop(Timer::Snapshot);
-        self.restore(meta, out);
     }
 
     /// Compares an entry of the leader with this log, for a fault that Raft excludes as long as no disk loses
@@ -281,7 +295,7 @@ impl NodeState {
         let ours = match self.log.term_at(theirs.index) {
             _ if is_rival => base,
             Some(ours) if ours != theirs.term => LogId::new(ours, theirs.index),
-            None if theirs.term > base.term => base,
+            None if theirs.term > base.term && !self.may_be_void(theirs) => base,
             Some(_) | None => return None,
         };
         Some(Fault::CommittedConflict { term, ours, theirs })

@@ -65,9 +65,10 @@ impl Leader {
         state.timers.set(Timer::Heartbeat, heartbeat);
         // This node now confirms the reads for which it has asked other leaders.
         let next = Round(self.round.0 + 1);
+        let timed_by = state.landing().map_or(self.first, LogIndex::next);
         for reads in state.take_forwarded_reads() {
             self.unconfirmed_reads
-                .push(ReadOrigin::Local(reads), self.first, next, self.first);
+                .push(ReadOrigin::Local(reads), self.first, next, timed_by);
         }
         self.start_full_round(state, out);
         self.replicate_to_all(state, out);
@@ -169,15 +170,19 @@ impl Leader {
         &mut self,
         state: &mut NodeState,
         from: NodeId,
-        matched: LogIndex,
+        mut matched: LogIndex,
         out: &mut Effects,
     ) {
         let Some(progress) = self.peers.get_mut(&from) else {
             return;
         };
         if matched > state.log.last().id.index {
-            let claim = "to store entries that were never sent";
-            return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
+            if state.landing() != Some(matched) {
+                let claim = "to store entries that were never sent";
+                return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
+            }
+            // The follower has landed first, so it lacks nothing of this log.
+            matched = state.log.last().id.index;
         }
         progress.last_contact = state.now;
         if progress.accepted(matched) {
@@ -300,7 +305,8 @@ impl Leader {
         let Some(progress) = self.peers.get_mut(&from) else {
             return;
         };
-        if round > self.round || verified > state.log.last().id.index {
+        let is_unsent = verified > state.log.last().id.index && state.landing() != Some(verified);
+        if round > self.round || is_unsent {
             let claim = "to answer what was never sent";
             return state.drop_invalid(InvalidMessage::Impossible { from, claim }, out);
         }

@@ -3,6 +3,7 @@
 //! If the newest snapshot cannot be read when a follower needs it, the node takes another one. Meanwhile it
 //! leaves the leadership to others (rule 67).
 
+mod jump;
 pub(super) mod restore;
 
 use std::collections::BTreeSet;
@@ -128,6 +129,7 @@ impl NodeState {
         if newest.is_none_or(|newest| newest.index <= meta.id().index) {
             // If the last snapshot was unreadable, this one replaces it.
             self.compaction.no_campaign_until = Timestamp::ZERO;
+            self.compaction.snapshot_bytes = meta.size;
         }
         if newest.is_some_and(|newest| newest.index >= meta.id().index) {
             // The snapshot is not newer than the known one: another was received meanwhile, or nothing was
@@ -136,7 +138,6 @@ impl NodeState {
         }
         let end = meta.id().index;
         self.compaction.previous = self.compaction.snapshot.replace(meta.id());
-        self.compaction.snapshot_bytes = meta.size;
         self.count_bytes_since_snapshot();
         let Config {
             trailing_entries,

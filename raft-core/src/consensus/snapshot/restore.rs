@@ -82,7 +82,7 @@ impl Gathering {
                 offset,
                 data,
             } => self.gather(*begin, *offset, data),
-            Restoration::End { begin, .. } => self.end(*begin),
+            Restoration::End { begin, .. } | Restoration::Jump { begin, .. } => self.end(*begin),
             Restoration::Abort { begin } => {
                 self.open.take_if(|open| open.begin.index == *begin);
                 Gathered::Part

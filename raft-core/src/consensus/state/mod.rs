@@ -28,9 +28,10 @@ use self::progress::Progress;
 use self::timer::Timers;
 use super::reasons::{LeadershipReason, Obstacle};
 use crate::config::Config;
+use crate::entry::Entry;
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
-use crate::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use crate::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 use crate::message::{ForwardId, ReadId};
 use crate::time::Timestamp;
@@ -54,6 +55,8 @@ pub(crate) struct NodeState {
     pub(crate) log: LogView,
     /// The memberships in the log (thesis §4.1).
     pub(crate) memberships: Memberships,
+    /// The last jump in the log, until it is applied (`jump`).
+    pub(crate) jump: Option<Box<Jump>>,
     /// Writes that are not durable yet, and the messages that wait for them.
     pub(crate) pending: Pending,
     /// The latest recovery of the group from the loss of its quorum.
@@ -117,6 +120,13 @@ pub(crate) struct NodeState {
     pub(crate) dropped: u64,
     /// Whether this node has stopped, because going on would lose data.
     pub(crate) halted: bool,
+}
+
+/// An entry after which the log continues at a much later index (`jump`).
+#[derive(Clone, Copy, Debug, Hash)]
+pub(crate) struct Jump {
+    pub(crate) at: LogIndex,
+    pub(crate) landing: ChainLink,
 }
 
 /// The entries that the state machine has, and those on their way to it (`apply`).
@@ -322,6 +332,16 @@ pub(crate) struct Hosting {
 
 /// A node with its incarnation.
 pub(crate) type Replica = (NodeId, Incarnation);
+
+impl Jump {
+    /// `None` for any other entry.
+    pub(crate) fn of(entry: &Entry) -> Option<Self> {
+        Some(Self {
+            at: entry.index(),
+            landing: entry.landing()?,
+        })
+    }
+}
 
 impl Hash for LostLeader {
     fn hash<H: Hasher>(&self, _: &mut H) {}

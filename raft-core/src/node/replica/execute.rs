@@ -97,9 +97,11 @@ impl Replica {
         self.counters.writes += 1;
         self.last_write = write.sequence;
         self.retention.appended(&write.append);
-        // A purge beyond the applied entries installs a snapshot, which cannot wait.
+        // A purge beyond the applied entries installs a snapshot, which cannot wait. Nor can the purge of a jump.
         write.purge_through = write.purge_through.filter(|through| {
-            through.id.index > self.applied || self.retention.permits(Removal::Entries(*through))
+            through.id.index > self.applied
+                || through.id.index == self.installed
+                || self.retention.permits(Removal::Entries(*through))
         });
         if write.truncate_from.is_some() || write.purge_through.is_some() {
             self.removals += 1;

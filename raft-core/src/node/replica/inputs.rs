@@ -211,6 +211,9 @@ impl Replica {
             self.queues.follow_ups.push_back(FollowUp::Delayed);
         }
         for replaced in progress.replaced {
+            if let Some(after) = replaced.jumps_after {
+                self.on_jump(after, replaced.meta.id());
+            }
             self.queues
                 .follow_ups
                 .push_back(FollowUp::Replaced(Box::new(replaced)));

@@ -97,9 +97,9 @@ impl Replica {
             Ok(Step::Wait) => return false,
             Ok(Step::Continue) => {}
             Ok(Step::Propose(parts)) => self.propose_parts(parts),
-            Ok(Step::Ask(members, question)) => {
+            Ok(Step::Ask(members, notice)) => {
                 for member in members {
-                    self.send_restore_notice(member, Notice::Question((*question).clone()));
+                    self.send_restore_notice(member, (*notice).clone());
                 }
             }
             Ok(Step::Snapshot) => self.core_asks_for_snapshot(),
@@ -214,6 +214,17 @@ impl Replica {
     fn on_restore_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Question(question) => self.on_restore_question(question),
+            Notice::JumpQuestion { leader } => {
+                if self.raft.leadership().leader == Some(leader) {
+                    let member = self.identity.node;
+                    self.send_restore_notice(leader, Notice::JumpAnswer { member });
+                }
+            }
+            Notice::JumpAnswer { member } => {
+                if let Some(attempt) = self.restoring.as_mut().and_then(|it| it.attempt.as_mut()) {
+                    attempt.note_upgraded(member);
+                }
+            }
             Notice::Answer {
                 member,
                 begin,

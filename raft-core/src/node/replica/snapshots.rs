@@ -125,7 +125,9 @@ impl Replica {
 
     /// A backup has become the state, and a snapshot.
     pub(super) fn on_replaced(&mut self, replaced: Replaced) {
-        let Replaced { meta, ends_delay } = replaced;
+        let Replaced {
+            meta, ends_delay, ..
+        } = replaced;
         self.published.restored.replace(());
         if self.history_end.is_some_and(|end| end < meta.id().index) {
             log!(self, info, %meta, "a backup has replaced the state");

@@ -5,6 +5,7 @@ use std::sync::Weak;
 use super::Replica;
 use super::output::Output;
 use crate::consensus::Write;
+use crate::id::{LogId, LogIndex};
 use crate::node::requests::retention::{Hold, Removal};
 use crate::node::workers::log_reader::LogRead;
 
@@ -18,6 +19,12 @@ impl Replica {
     pub(crate) fn read_log(&mut self, read: LogRead) {
         self.log_reads.retain(|read| !read.reply.is_closed());
         self.log_reads.push(read);
+    }
+
+    /// The whole log is about to be replaced by the backup at `landing`. It has no command after the index `after`.
+    pub(super) fn on_jump(&mut self, after: LogIndex, landing: LogId) {
+        self.installed = self.installed.max(landing.index);
+        self.retention.note_jump(after, landing);
     }
 
     /// Returns whether there was anything to do.

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use crate::entry::Entry;
-use crate::id::{ChainLink, LogIndex};
+use crate::id::{ChainLink, LogId, LogIndex};
 
 /// The claim of one subscription. It ends when it is dropped.
 #[derive(Debug)]
@@ -20,6 +20,8 @@ pub(crate) struct Hold {
     /// The stores may grow by this many bytes while a removal waits for it.
     pub(crate) bytes_max: u64,
     is_overrun: AtomicBool,
+    /// The first jump that has passed the position: the index after which it has purged no command, and its landing.
+    jump: OnceLock<(LogIndex, LogId)>,
 }
 
 /// A removal of data that the protocol no longer needs.
@@ -52,6 +54,7 @@ impl Hold {
             needs_snapshot,
             bytes_max,
             is_overrun: AtomicBool::new(false),
+            jump: OnceLock::new(),
         })
     }
 
@@ -62,6 +65,12 @@ impl Hold {
     /// Ends the claim, although the hold still exists.
     pub(crate) fn give_up(&self) {
         self.is_overrun.store(true, Ordering::Relaxed);
+    }
+
+    /// The landing of a jump, if that is the first change of the state at `next` or later.
+    pub(crate) fn landing_from(&self, next: LogIndex) -> Option<LogId> {
+        let &(after, landing) = self.jump.get()?;
+        (after < next && next <= landing.index).then_some(landing)
     }
 
     /// Whether the node has given up the hold.
@@ -85,6 +94,15 @@ impl Retention {
     pub(crate) fn add(&mut self, hold: Weak<Hold>) {
         self.holds.retain(|hold| hold.strong_count() > 0);
         self.holds.push(hold);
+    }
+
+    /// Tells the subscriptions of a jump, whose entry they can no longer read.
+    pub(crate) fn note_jump(&self, after: LogIndex, landing: LogId) {
+        for hold in self.holds.iter().filter_map(Weak::upgrade) {
+            if hold.position.load(Ordering::Relaxed) < landing.index.get() {
+                hold.jump.get_or_init(|| (after, landing));
+            }
+        }
     }
 
     pub(crate) fn appended(&mut self, entries: &[Entry]) {
@@ -169,7 +187,7 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{LogId, Term};
+    use crate::id::Term;
 
     fn index(index: u64) -> LogIndex {
         LogIndex::new(index)

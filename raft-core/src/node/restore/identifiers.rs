@@ -1,18 +1,16 @@
 //! Keeps identifiers from repeating after a restore.
 //!
 //! Entity tags, fencing tokens and the names of sessions are log indexes, and a backup contains those of a
-//! different log. So the group's log first grows beyond the backup's last index, and the backup's sessions are
-//! left out, because this group may have given their names to other clients. Both happen before the backup
-//! enters the log, so members of every release apply it alike.
+//! different log. So the group's log continues beyond the backup's last index (`replica/restore/gap.rs`), and the
+//! backup's sessions are left out, because this group may have given their names to other clients. They are left out
+//! before the backup enters the log, so members of every release apply it alike.
 
 use std::io::{self, Cursor, Read};
 
 use crate::id::LogIndex;
+use crate::restoration::BACKUP_INDEX_MAX;
 use crate::snapshot::{Digesting, SnapshotMeta};
 use crate::state_machine::{RestoreCheck, StateMachineError};
-
-/// No log reaches this index, so the description of such a backup is corrupt.
-const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
 
 /// Rejects the last index of a backup if no log can have reached it.
 pub(super) fn check_index(index: LogIndex) -> Result<(), String> {

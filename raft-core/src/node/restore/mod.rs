@@ -2,8 +2,8 @@
 //!
 //! In a running group the backup is written to the log:
 //!
-//! 1. The leader's replica pads the log beyond the backup's index (`identifiers.rs`), and proposes the backup in chunks
-//!    (`replica/restore/attempt.rs`). A thread reads them on demand (`reading.rs`).
+//! 1. The leader's replica decides how to pass the backup's index (`replica/restore/gap.rs`), and proposes the backup in
+//!    chunks (`replica/restore/attempt.rs`). A thread reads them on demand (`reading.rs`).
 //! 2. The backup is then staged in each member's log. The leader asks the members (`replica/restore/poll.rs`) to show that
 //!    it loads and fits (`workers/trial.rs`).
 //! 3. The leader proposes the end. A member that applies it turns the chunks into a snapshot, and restores the state
@@ -77,10 +77,10 @@ impl Node {
     /// [sessions](crate::sessions); a backup of a different group ends all of them. The group keeps its members
     /// and term. Its time never goes back, and continues from the backup's if that is later.
     ///
-    /// No log index repeats: if the backup ends at a later index than the log, the leader first appends empty
-    /// entries up to there. That takes time in proportion to the difference, and a call that has failed
-    /// continues where the last one stopped. [`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)
-    /// starts a new group at that index at once.
+    /// No log index repeats. If the backup ends more than 16,384 indexes after the log, the log jumps beyond it, by
+    /// at least 2³². Proposals then fail as [overloaded](super::ProposeError::Overloaded) while the leader loads the
+    /// backup. A smaller gap is filled with empty entries. So is any gap while a running member is of a release before
+    /// 0.1.3: that takes time in proportion to the gap, and a call that has failed continues where the last one stopped.
     ///
     /// `data` is read on a thread, in chunks, and verified against the size and the checksum in `backup`
     /// before the restore is completed. Until the restore ends or is cancelled, no member takes a

@@ -13,7 +13,8 @@
 //! 3. The newest intact snapshot is the base, if the log continues it. If another snapshot could replace
 //!    it, its data is read before anything relies on it. A placeholder counts only if the machine has its state.
 //! 4. A log that does not hold the base's last entry (the node was killed between receiving the snapshot
-//!    and purging the log) continues right after it.
+//!    and purging the log) continues right after it. It is purged only after step 6, so that a restore
+//!    which the machine cannot load can still be undone.
 //! 5. Every entry is verified against its predecessor, and passed to the core (`node/startup/scan.rs`).
 //! 6. The state machine restores the base, unless its own disk has every command of the base.
 
@@ -37,7 +38,7 @@ use crate::node::workers::applier::{Applier, open};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
 use crate::store::rng::entropy;
-use crate::store::walk::{LOG, SCAN_BYTES};
+use crate::store::walk::{LOG, continued};
 use crate::store::{
     LogReader, LogStore, MigrationMarker, ProtectiveStop, SnapshotStore, StableRecord, StableStore,
     StoreError, Stores, contents, finish_new_incarnation,
@@ -170,10 +171,11 @@ pub(crate) fn recover(
     // A lost or corrupt snapshot may have named a checkpoint.
     let knows_all_snapshots = contents.is_some() && unreadable.is_none() && !is_repairing;
     let base = newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?;
-    if let Some(base) = &base {
-        align(log.as_mut(), reader.as_mut(), base.header.last)?;
-    }
-    let bounds = log.bounds()?;
+    let stored = log.bounds()?;
+    let bounds = match &base {
+        Some(base) => continued(stored, reader.as_mut(), base.header.last)?,
+        None => stored,
+    };
     let hard_state = hard_state.unwrap_or_default(); // New stores have none.
     // A machine with its own disk survives damage of the log, and its state says nothing about the new log.
     let (kept, ahead) = match is_repairing {
@@ -194,6 +196,11 @@ pub(crate) fn recover(
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_with(&mut applier, base.as_ref(), kept.or(ahead))?;
+    if bounds.purged != stored.purged {
+        tracing::info!(base = %bounds.purged, "the log continues after the snapshot");
+        log.purge_prefix(bounds.purged)?;
+        log.sync()?;
+    }
     let restore_check = applier.restore_check().map_err(StartError::StateMachine)?;
     if knows_all_snapshots {
         snapshots.remove_unfinished();
@@ -405,36 +412,6 @@ fn machine_behind(placeholder: &SnapshotMeta, kept: Option<LogId>) -> StoreError
          removed, replaced or not fsynced"
     );
     StoreError::damaged("state machine", placeholder.id().to_string(), &detail)
-}
-
-/// Lets the log continue right after `base`, unless it holds exactly that entry.
-fn align(
-    log: &mut dyn LogStore,
-    reader: &mut dyn LogReader,
-    base: ChainLink,
-) -> Result<(), StartError> {
-    let bounds = log.bounds()?;
-    let at = base.id.index;
-    if at == bounds.purged.id.index {
-        return if bounds.purged == base {
-            Ok(())
-        } else {
-            let detail = format!("the snapshot there ends with {base}");
-            Err(StoreError::damaged(LOG, bounds.purged.to_string(), &detail).into())
-        };
-    }
-    let held = if bounds.range().contains(&at) {
-        let entries = reader.read(at..at.next(), SCAN_BYTES)?;
-        entries.first().map(Entry::link)
-    } else {
-        None
-    };
-    if held != Some(base) {
-        tracing::info!(%base, "the log continues after the snapshot");
-        log.purge_prefix(base)?;
-        log.sync()?;
-    }
-    Ok(())
 }
 
 /// Checks the addresses in the initial membership, unless the stores have a state and so ignore it. Blocks.

@@ -51,6 +51,8 @@ pub struct Applier {
     pub(crate) is_overtaken: bool,
     /// Commands for the next call of the machine.
     batch: Vec<Committed>,
+    /// No entry after this index has changed the state.
+    changed_at: LogIndex,
     /// The last command that the machine has stored itself, if the log that contained it is lost. Earlier
     /// commands are skipped when they come again.
     kept: Option<LogId>,
@@ -114,6 +116,7 @@ impl Applier {
     ) -> Self {
         Self {
             machine,
+            changed_at: position.last.id.index,
             position,
             snapshots,
             log: SharedLog::new(log),
@@ -279,6 +282,7 @@ impl Applier {
             Ok(()) | Err(_) => reason,
         })?;
         self.kept = None;
+        self.changed_at = meta.id().index;
         self.position = Position::after(&meta.header);
         // No snapshot with a state ends within a restoration.
         self.gathering = Gathering::default();
@@ -319,7 +323,10 @@ impl Applier {
                     self.pass(entry, reason, progress)?;
                     self.take_verification(entry, entries, progress)?;
                 }
-                Gathered::Whole(_) if self.has_kept(entry)? => self.pass(entry, "", progress)?,
+                // A jump needs its snapshot, whatever the machine has.
+                Gathered::Whole(_) if entry.landing().is_none() && self.has_kept(entry)? => {
+                    self.pass(entry, "", progress)?;
+                }
                 Gathered::Whole(backup) => {
                     self.flush(progress)?;
                     self.replace(entry, &backup, progress)?;
@@ -395,13 +402,16 @@ impl Applier {
     ) -> Result<(), StopReason> {
         let mut position = self.position.clone();
         position.advance(end);
+        position.last = end.landing().unwrap_or(position.last);
+        let jumps_after = end.landing().map(|_| self.changed_at);
         let header = position.header().ok_or_else(|| {
             let text = format!("entry {} comes before every membership", end.id());
             failed(StateMachineError::new(text))
         })?;
         let log = &mut self.log;
         let snapshots = self.snapshots.as_ref();
-        let spooled = self.spooling.as_mut().map(|it| it.finish(log, &header));
+        let spooling = self.spooling.as_mut();
+        let spooled = spooling.map(|it| it.finish(log, &header, end.index()));
         let made = spooled.and_then(Result::transpose);
         match made.unwrap_or_else(|| make_snapshot(log, snapshots, &header, backup, end.index())) {
             Ok(meta) => {
@@ -409,7 +419,11 @@ impl Applier {
                 progress.through = Some(self.restore(&meta)?);
                 progress.responses.push((end.id(), Bytes::new()));
                 let ends_delay = std::mem::take(&mut self.is_delayed);
-                progress.replaced.push(Replaced { meta, ends_delay });
+                progress.replaced.push(Replaced {
+                    meta,
+                    ends_delay,
+                    jumps_after,
+                });
                 Ok(())
             }
             // A leader has sent a later state, which will be given to the machine. Until then the machine
@@ -427,7 +441,7 @@ impl Applier {
         progress.through = Some(entry.id());
         match entry.payload() {
             Payload::Blank | Payload::Restoration { .. } => {}
-            Payload::Command(_) if self.has_kept(entry)? => {}
+            Payload::Command(_) if self.has_kept(entry)? => self.changed_at = entry.index(),
             Payload::Command(command) => {
                 let (id, time, mut command) = (entry.id(), entry.time(), command.clone());
                 if entry.is_of_first_format() {
@@ -457,9 +471,10 @@ impl Applier {
 
     /// Applies the collected commands.
     fn flush(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
-        if self.batch.is_empty() {
+        let Some(last) = self.batch.last() else {
             return Ok(());
-        }
+        };
+        self.changed_at = last.id.index;
         let mut batch = std::mem::take(&mut self.batch);
         let responses = self.call(|machine| machine.apply(&batch))?;
         if responses.len() != batch.len() {

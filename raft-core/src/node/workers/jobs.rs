@@ -90,10 +90,8 @@ impl Job {
 
 /// Whether the entry may need more than the machine.
 fn may_end_restoration(entry: &Entry) -> bool {
-    matches!(
-        entry.payload().as_restoration(),
-        Some(Restoration::End { .. })
-    )
+    let part = entry.payload().as_restoration();
+    part.is_some_and(Restoration::is_end)
 }
 
 /// A snapshot that is not written yet.
@@ -118,4 +116,6 @@ pub struct Replaced {
     pub meta: SnapshotMeta,
     /// Whether this is also the snapshot that was requested meanwhile.
     pub ends_delay: bool,
+    /// Set if the log jumps to the snapshot. No entry between this index and the jump has changed the state.
+    pub(crate) jumps_after: Option<LogIndex>,
 }

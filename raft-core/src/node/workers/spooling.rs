@@ -140,10 +140,11 @@ impl Spooling {
         &mut self,
         log: &mut dyn LogReader,
         header: &SnapshotHeader,
+        end: LogIndex,
     ) -> Result<Option<SnapshotMeta>, StoreError> {
         let whole = self.restore.expected;
         let snapshots = Arc::clone(&self.snapshots);
-        let spool = self.complete(log, header.last.id.index)?;
+        let spool = self.complete(log, end)?;
         let stored = spool.map(|spool| snapshots.store_spool(header, spool, whole));
         stored.transpose()
     }

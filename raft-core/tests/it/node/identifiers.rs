@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use raft_core::change::MembershipChange;
 use raft_core::id::LogIndex;
-use raft_core::node::{BackupDescription, Node, RestoreError};
+use raft_core::node::{BackupDescription, Node, RestoreError, SubscriptionError};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits, Sessions};
 use raft_test_support::{
-    Book, Cluster, assert_matches, cluster_test, found_if_new, in_memory, succeeds,
+    Book, Cluster, assert_matches, cluster_test, fails, found_if_new, in_memory, succeeds,
 };
+
+use super::staged_backups::FAR;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -56,14 +58,17 @@ async fn the_log_continues_above_the_backup() {
     let (former, _, _session) = group_with_session().await;
     let (mut meta, data) = backup_of(&former).await;
     let (node, _, _) = group_with_session().await;
-    // More than one batch of entries.
-    let last = LogIndex::new(20_000);
+    // A gap of this size is filled.
+    let last = LogIndex::new(2_000);
     meta.snapshot.header.last.id.index = last;
     let restored = node
         .restore_backup(meta.clone(), data.clone())
         .await
         .unwrap();
-    assert!(restored.id.index > last, "{restored:?}");
+    assert!(
+        (last.next()..last.plus(100)).contains(&restored.id.index),
+        "{restored:?}"
+    );
     meta.snapshot.header.last.id.index = LogIndex::new(u64::MAX);
     let error = node.restore_backup(meta, data).await.unwrap_err();
     assert_matches!(error, RestoreError::Data(_));
@@ -93,4 +98,24 @@ async fn only_found_bootstraps_a_group_of_one_and_it_then_accepts_changes() {
     succeeds(node.found()).await;
     let change = MembershipChange::new().add_learner(2, "node-2");
     succeeds(node.change_membership(change)).await;
+}
+
+#[cluster_test]
+async fn sessions_and_their_subscriptions_begin_again_after_a_jump() {
+    let (former, _, _session) = group_with_session().await;
+    let (mut meta, data) = backup_of(&former).await;
+    meta.snapshot.header.last.id.index = FAR;
+    let (node, book, earlier) = group_with_session().await;
+    earlier.execute("before", WITHIN).await.unwrap();
+    let mut commands = node.subscribe(LogIndex::FIRST, u64::MAX);
+    assert_eq!(succeeds(commands.next()).await.command, "before");
+    let restored = node.restore_backup(meta, data).await.unwrap();
+    assert_matches!(fails(commands.next()).await, SubscriptionError::Restored { at, .. } if at == restored.id);
+    let error = earlier.execute("late", WITHIN).await.unwrap_err();
+    assert_matches!(error, SessionError::Expired { .. });
+    let mut commands = node.subscribe(restored.id.index.next(), u64::MAX);
+    let next = succeeds(SessionClient::open(node, SessionLimits::default(), WITHIN)).await;
+    next.execute("after", WITHIN).await.unwrap();
+    assert_eq!(succeeds(commands.next()).await.command, "after");
+    assert_eq!(book.lines(), ["after"]);
 }

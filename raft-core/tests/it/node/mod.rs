@@ -16,6 +16,7 @@ mod forwarding;
 mod full_disk;
 mod identifiers;
 mod joining;
+mod jumps;
 mod large_state;
 mod leading;
 mod limits;

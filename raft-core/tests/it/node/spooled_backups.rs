@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::node::repair::rebuild;
+use crate::node::staged_backups::FAR;
 
 const FILES: u64 = 30;
 const CHUNK_BYTES: u64 = 1024;
@@ -126,7 +127,13 @@ impl Group {
     }
 
     async fn begin_restore(&self) -> Paused {
-        let ((description, mut first), (resume, pause)) = (backup(), mpsc::channel());
+        self.restore_from(LogIndex::FIRST).await
+    }
+
+    async fn restore_from(&self, index: LogIndex) -> Paused {
+        let (mut description, mut first) = backup();
+        description.snapshot.header.last.id.index = index;
+        let (resume, pause) = mpsc::channel();
         let rest = first.split_off(usize::try_from(CHUNKS_BEFORE_PAUSE * CHUNK_BYTES).unwrap());
         let (reached, is_reached) = watch::channel(false);
         let data = Cursor::new(first)
@@ -439,4 +446,27 @@ async fn a_machine_on_the_event_loop_needs_room_for_the_backup_twice() {
         let needed = copies * description.snapshot.size;
         assert!(fits(needed) && !fits(needed - 1), "{copies}");
     }
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_machine_on_disk_jumps_with_its_checkpoint_and_restarts_from_there() {
+    let mut group = Group::start().await;
+    let restore = group.restore_from(FAR).await;
+    group.purges_within(1, &restore).await;
+    let restored = restore.finish().await.unwrap();
+    assert_eq!(restored.id.index, FAR.next());
+    for rank in 0..3 {
+        group.has_backup(rank, restored).await;
+    }
+    succeeds(group.node(1).shutdown()).await;
+    group.start_node(1).await;
+    succeeds(
+        group
+            .node(1)
+            .wait_for(|it| it.raft.applied > restored.id.index),
+    )
+    .await;
+    group.has_backup(1, restored).await;
+    let (_, restores) = group.shelves[group.place(1)].snapshots_and_restores();
+    assert_eq!(restores, 1);
 }

@@ -16,20 +16,25 @@ use raft_core::state_machine::{
     Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
 use raft_core::store::ProtectiveStop;
+use raft_core::{ProposeError, ReadMode};
 use raft_test_support::{
-    Altered, Cluster, Shelf, assert_matches, assert_says, cluster_test, event, fails, id,
+    Altered, Book, Cluster, Shelf, assert_matches, assert_says, cluster_test, event, fails, id,
     known_leader, lines, sampled, snapshot_of, soon, succeeds,
 };
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+/// The index of a backup for which the log is padded, and of one for which it jumps.
+const NEAR: LogIndex = LogIndex::new(12);
+pub(super) const FAR: LogIndex = LogIndex::new(1_000_000_000_000);
+
 type Call = JoinHandle<Result<Restored, RestoreError>>;
 
-fn old_state() -> Vec<String> {
+pub(super) fn old_state() -> Vec<String> {
     lines(0..3)
 }
 
-fn new_state() -> Vec<String> {
+pub(super) fn new_state() -> Vec<String> {
     lines(100..110)
 }
 
@@ -38,14 +43,18 @@ fn backup_bytes() -> Vec<u8> {
 }
 
 fn begin_restore(cluster: &Cluster, leader: u64) -> Call {
+    restore_from(cluster, leader, NEAR)
+}
+
+pub(super) fn restore_from(cluster: &Cluster, leader: u64, index: LogIndex) -> Call {
     let bytes = backup_bytes();
-    let backup = BackupDescription::of_raw(bytes.as_slice(), LogIndex::new(12)).unwrap();
+    let backup = BackupDescription::of_raw(bytes.as_slice(), index).unwrap();
     let node = cluster.node(leader).clone();
     tokio::spawn(async move { node.restore_backup(backup, Cursor::new(bytes)).await })
 }
 
 /// Three members with the old state and disks of a known size, and their leader. A backup has several chunks.
-async fn group() -> (Cluster, u64) {
+pub(super) async fn group() -> (Cluster, u64) {
     let mut cluster = Cluster::unstarted(3);
     cluster.config.append_bytes_max = 64;
     for member in 1..=3 {
@@ -88,7 +97,7 @@ async fn is_trying(cluster: &Cluster, member: u64) {
     succeeds(cluster.node(member).wait_for(tries)).await;
 }
 
-async fn serves_old_state(cluster: &Cluster) {
+pub(super) async fn serves_old_state(cluster: &Cluster) {
     cluster.write_at_leader(3..4).await;
     cluster.all_hold(&lines(0..4)).await;
     for member in cluster.members.values() {
@@ -199,6 +208,23 @@ async fn an_empty_machine_on_disk_needs_room_for_its_new_database_too() {
     }
 }
 
+/// Such a restore can reach its end before the next heartbeat, with which members report their disks.
+#[cluster_test(start_paused = true)]
+async fn even_the_smallest_restore_notices_a_follower_without_room() {
+    let (cluster, leader) = group().await;
+    let follower = cluster.other_than(leader);
+    let disk = &cluster.disks[&follower];
+    disk.set_free_bytes(cluster.config.disk_reserve + 1);
+    let call = restore_from(&cluster, leader, LogIndex::FIRST);
+    assert_matches!(
+        succeeds(call).await.unwrap_err(),
+        RestoreError::Rejected(BackupRejection::NoSpace { member, .. })
+        | RestoreError::Refused(ProposeError::DiskFull { node: member }) if member == id(follower)
+    );
+    disk.set_free_bytes(1 << 40);
+    serves_old_state(&cluster).await;
+}
+
 #[cluster_test(start_paused = true)]
 async fn an_abort_that_a_transfer_rejects_is_repeated() {
     let (mut cluster, leader) = group().await;
@@ -224,7 +250,7 @@ async fn shut_down(cluster: &mut Cluster, member: u64) {
 }
 
 /// Kills a member when the group sends its message number `step` of a restore. Returns whether there were that many.
-async fn kill_at(step: usize, rank: u64) -> bool {
+async fn kill_at(step: usize, rank: u64, index: LogIndex) -> bool {
     let (mut cluster, leader) = group().await;
     let victim = (leader + rank - 1) % 3 + 1;
     let (dies, mut is_dead) = watch::channel(false);
@@ -242,7 +268,7 @@ async fn kill_at(step: usize, rank: u64) -> bool {
         }
         is_its_own && *dies.borrow()
     });
-    let mut call = begin_restore(&cluster, leader);
+    let mut call = restore_from(&cluster, leader, index);
     let ended = tokio::select! {
         ended = succeeds(&mut call) => Some(ended),
         _ = is_dead.wait_for(|it| *it) => None,
@@ -255,9 +281,11 @@ async fn kill_at(step: usize, rank: u64) -> bool {
     };
     // The other two serve without it.
     let next = cluster.leader_other_than(victim).await;
-    succeeds(cluster.node(next).propose("after")).await;
+    succeeds(cluster.node(next).read_barrier(ReadMode::Linearizable)).await;
+    let after = succeeds(cluster.node(next).propose("after")).await;
     let state = cluster.book(next).lines();
     let (_, before) = state.split_last().unwrap();
+    assert!(before == old_state() || after.id.index > index);
     let is_allowed = match result.as_ref().map_err(RestoreError::outcome) {
         Ok(_) => before == new_state(),
         Err(Outcome::NeverApplied) => before == old_state(),
@@ -276,14 +304,16 @@ async fn kill_at(step: usize, rank: u64) -> bool {
     *is_dead.borrow()
 }
 
-#[cluster_test(
-    start_paused = true,
-    memory = "only that store loses its unsynced writes in a crash"
-)]
+#[cluster_test(start_paused = true)]
 async fn the_group_has_the_old_state_or_the_new_whichever_member_is_killed_at_any_step() {
+    kill_at_each_step(NEAR).await;
+}
+
+/// Only the store in memory also loses its unsynced writes.
+pub(super) async fn kill_at_each_step(index: LogIndex) {
     for rank in 0..3 {
         let mut step = sampled(usize::try_from(rank).unwrap(), 0);
-        while kill_at(step, rank).await {
+        while kill_at(step, rank, index).await {
             step += sampled(3, 1);
         }
         assert!(step >= 8, "rank {rank} took part in only {step} steps");
@@ -344,21 +374,35 @@ async fn a_backup_ends_before_it_takes_the_disk_reserve() {
 
 #[cluster_test(start_paused = true)]
 async fn a_restore_that_has_stopped_the_members_is_undone_offline() {
+    stop_members_and_undo(NEAR).await;
+}
+
+fn unable_to_restore(book: Book) -> Altered {
+    let mut machine = Altered::new(book);
+    machine.restore = Some(Box::new(|_, _| Err(StateMachineError::new("unreadable"))));
+    machine
+}
+
+pub(super) async fn stop_members_and_undo(index: LogIndex) {
     let mut cluster = Cluster::unstarted(3);
     for member in 1..=3 {
-        let build = |cluster: &Cluster, book| {
-            let mut machine = Altered::new(book);
-            machine.restore = Some(Box::new(|_, _| Err(StateMachineError::new("unreadable"))));
-            cluster.builder(member, machine)
-        };
+        let build = |it: &Cluster, book| it.builder(member, unable_to_restore(book));
         cluster.start_by(member, build).await;
     }
     let leader = cluster.write_at_leader(0..2).await;
     succeeds(cluster.node(leader).snapshot()).await;
     cluster.write(leader, 2..3).await;
-    succeeds(begin_restore(&cluster, leader)).await.unwrap_err();
+    succeeds(restore_from(&cluster, leader, index))
+        .await
+        .unwrap_err();
     for member in 1..=3 {
         shut_down(&mut cluster, member).await;
+    }
+    // A start that fails leaves the way back open.
+    let again = cluster.builder(leader, unable_to_restore(Book::new()));
+    assert_says(fails(again.start()).await, "could not be restored");
+    if let Some(host) = cluster.host_of(leader) {
+        drop(soon(host.shutdown()).await);
     }
     let mut stores = cluster.disks[&leader].open_replica();
     let end = stores.snapshots.list().unwrap()[0].id().index;
@@ -373,8 +417,9 @@ async fn a_restore_that_has_stopped_the_members_is_undone_offline() {
         let mut stores = cluster.disks[&member].open_replica();
         undo_restore(&mut stores, end).unwrap();
         assert_eq!(undo_restore(&mut stores, end).unwrap(), 0);
+        let last = stores.log.bounds().unwrap().last.id;
         assert_says(
-            undo_restore(&mut stores, end.minus(2)).unwrap_err(),
+            undo_restore(&mut stores, last.index).unwrap_err(),
             "ends no restore",
         );
         ProtectiveStop::settle(stores.stable.as_mut())

@@ -78,6 +78,9 @@ pub(super) struct ModelOptions {
     /// Begin where two leaders have each left an entry in their own logs (thesis figure 3.7, b).
     #[arg(long)]
     pub(super) two_rivals: bool,
+    /// Make the first rival's entry the jump of a restore.
+    #[arg(long, requires = "two_rivals")]
+    pub(super) jump: bool,
     /// Begin before the first election, with no incarnations recorded.
     #[arg(long, conflicts_with_all = ["two_rivals", "elected"])]
     pub(super) bootstrap: bool,
@@ -138,7 +141,9 @@ impl ModelOptions {
         bounds.depth = self.depth;
         bounds.nodes = self.nodes;
         bounds.timeouts_each = self.timeouts_each.unwrap_or(u8::MAX);
-        if self.two_rivals {
+        if self.jump {
+            bounds.start = Start::RivalJump;
+        } else if self.two_rivals {
             bounds.start = Start::TwoRivals;
         } else if self.bootstrap {
             bounds.start = Start::Bootstrap;

@@ -11,6 +11,7 @@ use raft_core::internal::Contact;
 use raft_core::membership::Membership;
 
 use super::super::action::{Action, What, place_of};
+use super::super::bounds::Start;
 use super::super::network::Parcel;
 use super::super::node::Node;
 use super::super::table::Id;
@@ -63,6 +64,7 @@ impl Search {
 
     fn run_calmly(&mut self, world: &mut World, transfers: &[Id]) -> CheckResult {
         self.end_wrong_contacts(world)?;
+        self.report_losses(world)?;
         let arrivals = transfers.iter().filter_map(|id| self.arrival(*id));
         self.settle(world, arrivals.collect::<Vec<_>>())?;
         let (mut proposed, mut turn) = (None::<LogId>, 0);
@@ -105,6 +107,19 @@ impl Search {
                 format!("the group does not recover in {ROUNDS_MAX} rounds"),
             ),
         }
+    }
+
+    /// On the model's clocks no append is ever overdue, so a leader notices a loss only by its next command. After a
+    /// jump it accepts none, so it is told.
+    fn report_losses(&mut self, world: &mut World) -> CheckResult {
+        let has_jump = self.bounds.start == Start::RivalJump;
+        let Some((leader, _)) = self.leader(world).filter(|_| has_jump) else {
+            return Ok(());
+        };
+        for peer in (0..self.bounds.nodes).filter(|peer| *peer != leader) {
+            self.step(world, action(leader, What::LearnsOfLoss(peer)))?;
+        }
+        Ok(())
     }
 
     /// A contact may be wrong only for a bounded time (rule 196).

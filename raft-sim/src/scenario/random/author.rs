@@ -442,7 +442,7 @@ impl Author {
     /// Takes a backup, and restores it. Parts may be missing, and other commands come between them.
     fn restore(&mut self, script: &Script) -> String {
         let leader = self.leader(script);
-        let last = self.one_of(&["end", "end", "end late", "abort"]);
+        let last = self.one_of(&["end", "jump", "end late", "abort"]);
         let parts = ["begin", "piece", "piece bytes=100000", last];
         self.plot.push_back(format!("backup {leader}"));
         self.plot

@@ -1,12 +1,12 @@
 //! One restore on its leader, from the caller's request to the entry that switches the state.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::notice::{Question, Readiness};
+use super::gap::{Crossing, Gap};
+use super::notice::{Notice, Question, Readiness};
 use super::parts::{Answer, Parts, chunk_bytes, failed_at_end, failed_before_end, has_room};
 use super::poll::Poll;
 use crate::consensus::{Raft, RaftStatus, RoleName};
@@ -21,8 +21,6 @@ use crate::time::Timestamp;
 
 /// The largest number of chunks that were read and are not applied yet.
 const CHUNKS_MAX: usize = 4;
-/// The time between two log lines about the progress of the padding.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Attempt {
     pub(crate) order: RestoreOrder,
@@ -33,6 +31,8 @@ pub(crate) struct Attempt {
     /// The parts that are not applied yet, except for the end.
     unapplied: VecDeque<Answer>,
     pub(crate) placeholders: Placeholders,
+    /// Whether the restore ends with a jump.
+    jumps: bool,
     /// The number of bytes in the log.
     sent: u64,
     /// The value of `sent` at the last attempt to let the log be purged.
@@ -45,11 +45,8 @@ pub(crate) struct Attempt {
 /// The thing that the restore waits for, in the usual order.
 enum Phase {
     Opening(oneshot::Receiver<Result<OpenedBackup, RestoreError>>),
-    /// The log has not reached the backup's index (`node/restore/identifiers.rs`).
-    Padding {
-        resumes_at: Timestamp,
-        logged_at: Timestamp,
-    },
+    /// The log has not reached the backup's index.
+    Crossing(Gap),
     /// The begin waits for room, and maybe for the voters to have the log through this index.
     Beginning(LogIndex),
     /// Earlier parts have to be applied before more is read.
@@ -62,7 +59,7 @@ enum Phase {
     /// The last chunks are not applied yet.
     Draining,
     Trying(Box<Poll>),
-    /// The end was proposed as this entry.
+    /// The end was proposed. The backup becomes the state at this entry, which is its own or its landing.
     Ending(LogId, Answer),
 }
 
@@ -72,7 +69,7 @@ pub(crate) enum Step {
     /// The phase has changed.
     Continue,
     Propose(Parts),
-    Ask(Vec<NodeId>, Box<Question>),
+    Ask(Vec<NodeId>, Box<Notice>),
     /// Take a snapshot for which a placeholder is enough.
     Snapshot,
     Done(Restored),
@@ -124,6 +121,7 @@ impl Attempt {
             begin: None,
             unapplied: VecDeque::new(),
             placeholders: Placeholders::Unasked,
+            jumps: false,
             sent: 0,
             purge_step_at: 0,
             purge_step_bytes: None,
@@ -156,6 +154,12 @@ impl Attempt {
         }
     }
 
+    pub(crate) fn note_upgraded(&mut self, member: NodeId) {
+        if let Phase::Crossing(gap) = &mut self.phase {
+            gap.note_upgraded(member);
+        }
+    }
+
     pub(crate) fn status(&self, raft: &Raft) -> RestoreStatus {
         let mut awaited = Vec::new();
         let phase = match &self.phase {
@@ -178,10 +182,11 @@ impl Attempt {
 
     /// Decides the next step. After an error or [`Step::Done`] the attempt is over.
     pub(crate) fn advance(&mut self, raft: &Raft, now: Timestamp, busy: Busy) -> StepResult {
-        if let Phase::Ending(_, answer) = &mut self.phase
+        if let Phase::Ending(id, answer) = &mut self.phase
             && let Ok(result) = answer.try_recv()
         {
-            let id = check_response(&result.map_err(failed_at_end)?)?;
+            let id = *id;
+            check_response(&result.map_err(|error| failed_at_end(error, id))?)?;
             self.begin = None;
             return Ok(Step::Done(Restored { id }));
         }
@@ -197,7 +202,10 @@ impl Attempt {
         }
         self.collect_answers(raft, now)?;
         // A transfer may fail, and then ends nothing. Before the begin, the core rejects the restore.
-        if busy.with_abort || (self.begin.is_some() && raft.is_transferring()) {
+        if busy.with_abort
+            || raft.has_open_jump()
+            || (self.begin.is_some() && raft.is_transferring())
+        {
             return Ok(Step::Wait);
         }
         self.advance_phase(raft, now, busy)
@@ -209,19 +217,10 @@ impl Attempt {
                 Some(opened) => self.on_opened(opened, now),
                 None => Step::Wait,
             }),
-            Phase::Padding { .. } | Phase::Draining if !self.unapplied.is_empty() => Ok(Step::Wait),
-            Phase::Padding { resumes_at, .. } if now < *resumes_at => Ok(Step::Wait),
-            Phase::Padding { logged_at, .. } => {
-                let reached = raft.last_index();
-                let target = self.order.backup.id().index;
-                if reached >= target {
-                    return Ok(self.enter(Phase::Beginning(reached)));
-                }
-                if now.since(*logged_at) >= PROGRESS_INTERVAL {
-                    *logged_at = now;
-                    tracing::warn!(%reached, %target, "the restore waits until the log has reached the backup's index");
-                }
-                Ok(self.propose(Parts::padding(raft, target.distance_from(reached))))
+            Phase::Crossing(_) | Phase::Draining if !self.unapplied.is_empty() => Ok(Step::Wait),
+            Phase::Crossing(gap) => {
+                let crossing = gap.advance(raft, now);
+                Ok(self.cross(raft, crossing))
             }
             &mut Phase::Beginning(wanted) => self.propose_begin(raft, wanted, now, busy),
             Phase::Applying => Ok(self.read_on(raft)),
@@ -244,12 +243,15 @@ impl Attempt {
                 let status = raft.status();
                 let mut members = poll.awaited(&status, raft.config())?;
                 if members.is_empty() {
+                    if self.jumps {
+                        poll.check_jump(&status)?;
+                    }
                     return self.propose_end(raft);
                 }
                 members.retain(|id| poll.asks(*id, &status, raft.config(), now));
                 Ok(match members.is_empty() {
                     true => Step::Wait,
-                    false => Step::Ask(members, Box::new(poll.question.clone())),
+                    false => Step::Ask(members, Box::new(Notice::Question(poll.question.clone()))),
                 })
             }
             Phase::Sending(_) | Phase::Ending(..) => Ok(Step::Wait),
@@ -261,8 +263,8 @@ impl Attempt {
         for mut answer in std::mem::take(&mut self.unapplied) {
             match (answer.try_recv(), &mut self.phase) {
                 (Err(_), _) => self.unapplied.push_back(answer),
-                (Ok(Err(ProposeError::Overloaded)), Phase::Padding { resumes_at, .. }) => {
-                    *resumes_at = now + raft.config().heartbeat_interval;
+                (Ok(Err(ProposeError::Overloaded)), Phase::Crossing(gap)) => {
+                    gap.pause_until(now + raft.config().heartbeat_interval);
                 }
                 (Ok(result), _) => {
                     check_response(&result.map_err(failed_before_end)?)?;
@@ -278,10 +280,23 @@ impl Attempt {
             self.placeholders = Placeholders::Used;
         }
         self.purge_step_bytes = opened.purge_step_bytes;
-        self.enter(Phase::Padding {
-            resumes_at: now,
-            logged_at: now,
-        })
+        let gap = Gap::new(self.order.backup.id().index, now);
+        self.enter(Phase::Crossing(gap))
+    }
+
+    fn cross(&mut self, raft: &Raft, crossing: Crossing) -> Step {
+        match crossing {
+            Crossing::Wait => Step::Wait,
+            Crossing::Ask(members) => {
+                let leader = raft.status().id;
+                Step::Ask(members, Box::new(Notice::JumpQuestion { leader }))
+            }
+            Crossing::Pad(count) => self.propose(Parts::padding(raft, count)),
+            Crossing::Jump | Crossing::Done => {
+                self.jumps = matches!(crossing, Crossing::Jump);
+                self.enter(Phase::Beginning(raft.last_index()))
+            }
+        }
     }
 
     fn propose_begin(
@@ -367,13 +382,18 @@ impl Attempt {
         }
         check_disks(raft)?;
         let header = &self.order.backup.header;
-        let (mut end, answer) = Parts::one(&Restoration::End {
-            begin: self.begun().index,
-            time: header.time,
-        });
+        let begin = self.begun().index;
+        let time = header.time;
+        let above = header.last.id.index;
+        let part = match self.jumps {
+            true => Restoration::Jump { begin, time, above },
+            false => Restoration::End { begin, time },
+        };
+        let (mut end, answer) = Parts::one(&part);
         // Only the end needs the backup's command version, so a failed restore does not raise the group's.
         end.proposal = end.proposal.needing(header.command_version);
-        self.phase = Phase::Ending(self.next_entry(raft), answer);
+        let entry = self.next_entry(raft);
+        self.phase = Phase::Ending(part.landing(entry).unwrap_or(entry), answer);
         Ok(Step::Propose(end))
     }
 
@@ -428,9 +448,9 @@ fn check_disks(raft: &Raft) -> Result<(), RestoreError> {
 }
 
 /// The response to a part is empty, or says why the restore cannot complete.
-fn check_response(applied: &Applied) -> Result<LogId, RestoreError> {
+fn check_response(applied: &Applied) -> Result<(), RestoreError> {
     if applied.response.is_empty() {
-        return Ok(applied.id);
+        return Ok(());
     }
     let reason = String::from_utf8_lossy(&applied.response);
     Err(RestoreError::Incomplete(reason.into_owned()))

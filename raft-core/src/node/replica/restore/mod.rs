@@ -1,6 +1,7 @@
 //! The state of a restore in a replica. `node/restore/mod.rs` has the steps.
 
 pub(super) mod attempt;
+mod gap;
 pub(super) mod notice;
 pub(super) mod parts;
 mod poll;

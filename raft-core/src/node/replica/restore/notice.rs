@@ -1,4 +1,4 @@
-//! The messages in which a leader asks the members to try a staged backup.
+//! The messages in which a leader asks the members whether they know jumps, and to try a staged backup.
 //!
 //! Each travels as the response to [`LogId::ORIGIN`], which no command has. A member of a release before 0.1.3 ignores
 //! such a response. The leader repeats its question, so any message may be lost.
@@ -23,6 +23,14 @@ pub(crate) enum Notice {
         member: NodeId,
         begin: LogId,
         readiness: Readiness,
+    },
+    /// Asks whether the member knows jumps.
+    JumpQuestion {
+        leader: NodeId,
+    },
+    /// It does.
+    JumpAnswer {
+        member: NodeId,
     },
 }
 

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use crate::config::Config;
 use crate::consensus::Raft;
 use crate::entry::{Payload, Proposal};
-use crate::id::LogIndex;
+use crate::id::{LogId, LogIndex};
 use crate::node::error::{Outcome, ProposeError, RestoreError};
 use crate::node::results::ProposeResult;
 use crate::restoration::{CHUNK_HEAD_BYTES, Restoration};
@@ -92,12 +92,10 @@ pub(crate) fn failed_before_end(error: ProposeError) -> RestoreError {
 }
 
 /// The error for the end, which may be in the log.
-pub(crate) fn failed_at_end(error: ProposeError) -> RestoreError {
+pub(crate) fn failed_at_end(error: ProposeError, end: LogId) -> RestoreError {
     match error {
-        ProposeError::LeadershipLost { appended } | ProposeError::ResponseLost { appended } => {
-            RestoreError::LeadershipLost {
-                end: Some(appended),
-            }
+        ProposeError::LeadershipLost { .. } | ProposeError::ResponseLost { .. } => {
+            RestoreError::LeadershipLost { end: Some(end) }
         }
         ProposeError::Stopped { reason, outcome } => RestoreError::Stopped { reason, outcome },
         other => failed_before_end(other),

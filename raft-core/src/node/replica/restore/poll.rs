@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::notice::{Question, Readiness};
 use crate::config::Config;
-use crate::consensus::RaftStatus;
+use crate::consensus::{RaftStatus, has_majority};
 use crate::id::{LogIndex, NodeId};
 use crate::node::backup::BackupRejection;
 use crate::node::error::RestoreError;
@@ -16,7 +16,7 @@ use crate::node::workers::trial::Objection;
 use crate::time::Timestamp;
 
 /// A member is silent after the questions of this many election timeouts. A leader without a quorum steps down earlier.
-const SILENT_TIMEOUTS: u32 = 2;
+pub(super) const SILENT_TIMEOUTS: u32 = 2;
 
 pub(super) struct Poll {
     pub(super) question: Question,
@@ -78,6 +78,24 @@ impl Poll {
             }
         }
         Ok(awaited)
+    }
+
+    /// Checks that a quorum still knows jumps. A jump that cannot be committed would stop all writes.
+    pub(super) fn check_jump(&self, status: &RaftStatus) -> Result<(), RestoreError> {
+        let has_answered = |id| {
+            self.members
+                .get(&id)
+                .is_some_and(|it| it.readiness.is_some())
+        };
+        let membership = &status.membership;
+        let mut members = membership.members().keys().copied();
+        match members.find(|id| membership.is_voter(*id) && !has_answered(*id)) {
+            Some(silent) if !has_majority(membership, has_answered) => {
+                let reason = "it no longer answers, and may run a release before 0.1.3 now".into();
+                Err(rejection(silent, Objection::NotStaged(reason)))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Returns whether the member is to be asked now, and counts that question.

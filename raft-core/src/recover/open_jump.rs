@@ -1,0 +1,49 @@
+//! Finds a jump that a stopped member has not applied (`consensus/snapshot/jump.rs`).
+//!
+//! A recovery removes it, and so cancels its restore, because a forced membership after it would be void.
+
+use crate::entry::{Entry, Payload};
+use crate::id::{ChainLink, LogId};
+use crate::store::walk::SCAN_BYTES;
+use crate::store::{LogBounds, LogReader, LogStore, StoreError};
+
+/// The jump in the log, if only blank entries follow it.
+pub(super) fn last_jump(
+    bounds: LogBounds,
+    reader: &mut dyn LogReader,
+) -> Result<Option<Entry>, StoreError> {
+    let mut at = bounds.last.id.index;
+    while bounds.range().contains(&at) {
+        match reader.read(at..at.next(), SCAN_BYTES)?.pop() {
+            Some(entry) if *entry.payload() == Payload::Blank => at = at.previous(),
+            entry => return Ok(entry.filter(|it| it.landing().is_some())),
+        }
+    }
+    Ok(None)
+}
+
+/// The bounds of a log that continues `snapshot`, without an open jump and the entries after it.
+pub(super) fn before_open_jump(
+    mut bounds: LogBounds,
+    reader: &mut dyn LogReader,
+    snapshot: Option<LogId>,
+) -> Result<LogBounds, StoreError> {
+    let is_open = |jump: &Entry| snapshot.is_none_or(|last| last.index < jump.index());
+    if let Some(jump) = last_jump(bounds, reader)?.filter(is_open) {
+        // A restore has one term, and the jump is not its first entry.
+        bounds.last.id = LogId::new(jump.term(), jump.index().previous());
+        bounds.last.checksum = jump.previous_checksum();
+    }
+    Ok(bounds)
+}
+
+/// Removes the entries after `last` that [`before_open_jump`] has left out, durably.
+pub(super) fn remove_open_jump(log: &mut dyn LogStore, last: ChainLink) -> Result<(), StoreError> {
+    let jump = last_jump(log.bounds()?, log.reader()?.as_mut())?;
+    let Some(jump) = jump.filter(|it| it.follows(last)) else {
+        return Ok(());
+    };
+    tracing::warn!(entry = %jump.id(), "the recovery cancels a restore that this node has not applied; restore the backup again");
+    log.truncate_suffix(jump.index())?;
+    log.sync()
+}
