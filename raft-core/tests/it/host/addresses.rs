@@ -7,11 +7,11 @@ use raft_core::consensus::TransferTarget;
 use raft_core::host::Host;
 use raft_core::id::NodeId;
 use raft_core::transport::Inbox;
-use raft_test_support::{AlteredTransport, Hosts, TIMEOUT, group, members, succeeds};
+use raft_test_support::{AlteredTransport, Disk, Hosts, TIMEOUT, group, members, succeeds};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-async fn start_stating(hosts: &mut Hosts, id: u64) -> Inbox {
+pub(super) async fn start_stating(hosts: &mut Hosts, id: u64) -> Inbox {
     let mut transport = AlteredTransport::new(hosts.network.transport(id));
     transport.stated_address = Some(format!("memory:{id}"));
     let inbox = Arc::clone(&transport.inbox);
@@ -103,4 +103,47 @@ async fn a_new_replica_learns_the_addresses_that_its_host_has_heard_before() {
     succeeds(hosts.node(1, 1).transfer_leadership(to)).await;
     let is_recorded = async || address_of(&hosts, 2).await == "stated:2";
     hosts.until(is_recorded).await;
+}
+
+/// The leader believes the report, because the member has stated the same address to the leader's host.
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_reports_that_its_host_has_moved() {
+    let mut hosts = Hosts::unstarted(3);
+    let inbox = start_stating(&mut hosts, 1).await;
+    hosts.start(2).await;
+    hosts.start(3).await;
+    succeeds(hosts.host(1).create(group(1), members(3)).into_future()).await;
+    inbox.address_stated(NodeId::new(2), "memory:2".to_owned());
+    hosts.become_idle().await;
+    hosts.crash(2).await;
+    hosts.disks.insert(2, Disk::default());
+    let outdated = MembershipChange::new().set_address(2, "former:2");
+    hosts.change(1, 1, outdated).await;
+    start_stating(&mut hosts, 2).await;
+    let is_recorded = async || address_of(&hosts, 2).await == "memory:2";
+    hosts.until(is_recorded).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_leader_does_not_repeat_the_reports_of_others() {
+    let mut hosts = Hosts::unstarted(3);
+    let leader = start_stating(&mut hosts, 1).await;
+    let follower = start_stating(&mut hosts, 2).await;
+    hosts.start(3).await;
+    succeeds(hosts.host(1).create(group(1), members(3)).into_future()).await;
+    hosts.become_idle().await;
+    hosts.shut_down(3).await;
+    // The leader records the first address. The report of the second comes too soon after that, and is then outdated.
+    for (inbox, address) in [
+        (&leader, "first:3"),
+        (&follower, "second:3"),
+        (&follower, "first:3"),
+    ] {
+        inbox.address_stated(NodeId::new(3), address.to_owned());
+        sleep(5 * TIMEOUT).await;
+    }
+    let to = TransferTarget::Node(NodeId::new(2));
+    succeeds(hosts.node(1, 1).transfer_leadership(to)).await;
+    sleep(50 * TIMEOUT).await;
+    assert_eq!(address_of(&hosts, 3).await, "first:3");
 }

@@ -2,6 +2,8 @@
 
 use raft_core::Identity;
 use raft_core::host::{GroupError, GroupState};
+use raft_core::id::RecoveryEpoch;
+use raft_core::message::{Body, Message};
 use raft_core::node::{ProposeError, StopReason};
 use raft_core::store::{HostStore as _, StableRecord as _};
 use raft_test_support::{
@@ -9,6 +11,8 @@ use raft_test_support::{
     remove, soon, succeeds,
 };
 use tokio::time::sleep;
+
+use super::addresses::start_stating;
 
 /// Whether the stores of a group are empty, on a host that has stopped.
 fn is_erased(hosts: &Hosts, id: u64, number: u64) -> bool {
@@ -54,6 +58,55 @@ async fn a_replica_that_is_removed_while_its_host_is_cut_off_finds_out() {
     hosts.network.heal();
     hosts.reaches(3, 1, None).await;
     hosts.reaches(4, 1, None).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_replica_asks_the_hosts_although_a_member_is_a_lone_node() {
+    let mut hosts = Hosts::with_groups(4, 1).await;
+    hosts.shut_down(4).await;
+    let inbox = start_stating(&mut hosts, 4).await;
+    hosts.change(1, 1, add_learner(4)).await;
+    hosts.become_idle().await;
+    hosts.shut_down(3).await;
+    inbox.lone_node(3.into());
+    hosts.network.isolate(4);
+    hosts.change(1, 1, remove(4)).await;
+    sleep(50 * TIMEOUT).await;
+    hosts.network.heal();
+    hosts.reaches(4, 1, None).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_knows_of_its_removal_asks_again_as_soon_as_a_link_is_back() {
+    let mut hosts = Hosts::with_groups(4, 1).await;
+    hosts.shut_down(4).await;
+    let inbox = start_stating(&mut hosts, 4).await;
+    hosts.change(1, 1, add_voter(4)).await;
+    hosts.become_idle().await;
+    hosts.network.isolate(4);
+    hosts.change(1, 1, remove(4)).await;
+    sleep(10 * TIMEOUT).await;
+    // A late rejection tells the replica of its removal, while no link takes its question.
+    let leader = hosts.node(1, 1).status().await.unwrap().raft;
+    let rejection = Message {
+        group: group(1),
+        from: leader.id,
+        incarnation: leader.incarnation,
+        founding: leader.membership.founding(),
+        to: 4.into(),
+        term: leader.leadership.term,
+        body: Body::PreVoteReply {
+            granted: false,
+            transfer: false,
+            removed: Some(leader.membership_at),
+        },
+    };
+    assert!(inbox.try_deliver_envelope(RecoveryEpoch::default(), rejection));
+    sleep(20 * TIMEOUT).await;
+    assert_eq!(hosts.state(4, 1).await, Some(GroupState::Leaderless));
+    hosts.network.heal();
+    sleep(2 * TIMEOUT).await;
+    assert_eq!(hosts.state(4, 1).await, None);
 }
 
 #[tokio::test(start_paused = true)]
