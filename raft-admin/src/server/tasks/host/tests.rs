@@ -137,7 +137,9 @@ async fn looks(hosts: &[Sums], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<Str
     for _ in 0..seconds / LOOK_EVERY.as_secs() {
         let mut seen = Vec::new();
         for host in &hosts[..2] {
-            seen.push(observation(&HostReport::of(&host.status().await.unwrap())));
+            seen.push(HostObservation::of(&HostReport::of(
+                &host.status().await.unwrap(),
+            )));
         }
         for (own, pilot) in pilots.iter_mut().enumerate() {
             let other = [seen[1 - own].clone()];
@@ -218,7 +220,7 @@ async fn a_spare_with_a_full_disk_replaces_nobody() {
     let (network, hosts) = with_spares(GROUPS).await;
     network.isolate(3);
     until_silent(&hosts).await;
-    let own = observation(&HostReport::of(&hosts[0].status().await.unwrap()));
+    let own = HostObservation::of(&HostReport::of(&hosts[0].status().await.unwrap()));
     let full = HostObservation {
         id: 4,
         disk_is_full: true,
