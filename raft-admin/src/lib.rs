@@ -63,7 +63,7 @@ pub mod server;
 #[cfg(feature = "server")]
 pub mod signals;
 #[cfg(test)]
-#[cfg(feature = "server")]
+#[cfg(feature = "client")]
 mod simulation;
 
 #[cfg(feature = "certs")]

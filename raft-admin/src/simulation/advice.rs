@@ -6,16 +6,16 @@ use std::time::Duration;
 use raft_core::id::NodeId;
 
 use super::faults::{Fault, PAUSE_MAX};
-use super::group::{Group, Mutation, Outcome, Requester, SECOND};
+use super::group::{Group, Layout, Mutation, Outcome, Requester, SECOND};
 use super::{finds, holds};
 use crate::api::{ChangeRequest, NewMember};
 use crate::health::HealthState;
 
-const HEADLINE: &str = "the headline is true";
-const PROPERTY: &str = "the advice ends every outage";
+pub(super) const HEADLINE: &str = "the headline is true";
+pub(super) const PROPERTY: &str = "the advice ends every outage";
 
 /// The operator acts on advice that is still there after this time.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+pub(super) const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// An instruction in the text of a trouble. The operator follows them in this order, so a recovery comes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,16 +35,7 @@ enum Remedy {
 
 fn check(group: &mut Group) -> Outcome {
     group.begin()?;
-    let faults = group.some_of(&Fault::ALL);
-    for _ in 0..group.chance().between(1, 7) {
-        let pause = group.chance().duration(Duration::ZERO, SECOND);
-        group.run_for(pause)?;
-        group.strike_any(&faults);
-    }
-    if faults.contains(&Fault::Pause) {
-        group.run_for(PAUSE_MAX)?;
-    }
-    group.run_for(5 * SECOND)?;
+    cause_troubles(group, &Fault::ALL)?;
     judge_headline(group)?;
     let mut last = BTreeSet::new();
     let is_healthy = group.wait_for(120 * SECOND, LOOK_EVERY, |group| {
@@ -67,6 +58,20 @@ fn check(group: &mut Group) -> Outcome {
         true => Ok(()),
         false => Err(format!("{PROPERTY}: the group does not become healthy")),
     }
+}
+
+/// Lets some of these faults strike, and waits until they show.
+pub(super) fn cause_troubles(group: &mut Group, faults: &[Fault]) -> Outcome {
+    let faults = group.some_of(faults);
+    for _ in 0..group.chance().between(1, 7) {
+        let pause = group.chance().duration(Duration::ZERO, SECOND);
+        group.run_for(pause)?;
+        group.strike_any(&faults);
+    }
+    if faults.contains(&Fault::Pause) {
+        group.run_for(PAUSE_MAX)?;
+    }
+    group.run_for(5 * SECOND)
 }
 
 fn judge_headline(group: &mut Group) -> Outcome {
@@ -167,7 +172,7 @@ fn follow(group: &mut Group, remedy: Remedy) -> Outcome<bool> {
 }
 
 /// Whether half of the voters or more have lost the disk that has their vote, by the membership in the newest log.
-fn is_quorum_lost(group: &Group) -> bool {
+pub(super) fn is_quorum_lost(group: &Group) -> bool {
     let all = group.machines.keys().filter_map(|id| group.sim.status(*id));
     let Some((_, newest)) = all.max_by_key(|(_, raft)| raft.last) else {
         return false;
@@ -204,11 +209,11 @@ fn recover(group: &mut Group) {
 
 #[test]
 fn following_the_advice_ends_every_outage() {
-    holds(check, 6, &["service", "outage", "command"]);
+    holds(Layout::Lone, check, 6, &["service", "outage", "command"]);
 }
 
 #[test]
 fn advice_that_hides_a_fault_is_found() {
-    finds(check, Mutation::FullDiskIgnored, HEADLINE, 22);
-    finds(check, Mutation::ChangeIgnored, PROPERTY, 159);
+    finds(Layout::Lone, check, Mutation::FullDiskIgnored, HEADLINE, 22);
+    finds(Layout::Lone, check, Mutation::ChangeIgnored, PROPERTY, 159);
 }

@@ -7,7 +7,7 @@ use raft_core::id::NodeId;
 use raft_core::units::HumanDuration;
 
 use super::faults::{Fault, PAUSE_MAX};
-use super::group::{Group, Mutation, Outcome, Requested, Requester, SECOND, TICK};
+use super::group::{Group, Layout, Mutation, Outcome, Requested, Requester, SECOND, TICK};
 use super::{finds, holds};
 use crate::autopilot::{Autopilot, Mode};
 use crate::health::SILENT_MILLIS;
@@ -78,20 +78,22 @@ fn check(group: &mut Group) -> Outcome {
         group.crash(id);
     }
     group.fix_all();
-    let mut open = None;
+    let mut open = Vec::new();
     let (calm, end) = (
         group.sim.now() + 3 * SECOND,
         group.sim.now() + PAUSE_MAX + 90 * SECOND,
     );
-    while group.sim.now() < calm || (open.is_some() && group.sim.now() < end) {
+    while group.sim.now() < calm || (open.iter().any(Option::is_some) && group.sim.now() < end) {
         truth.tick(group, false)?;
-        open = truth.open_work(group);
+        open = group.in_each(|group, of| Some((of, truth.open_work(group)?)));
     }
-    match open {
+    for (of, work) in open.into_iter().flatten() {
         // Without a quorum, nothing can be completed.
-        Some(work) if group.serves()? => Err(format!("{COMPLETE}: {work}")),
-        _ => Ok(()),
+        if group.within(of, Group::serves)? {
+            return Err(format!("{COMPLETE}: in group {of}, {work}"));
+        }
     }
+    Ok(())
 }
 
 impl Truth {
@@ -201,9 +203,19 @@ impl Truth {
 
     /// The work that the autopilot or a joiner has yet to do.
     fn open_work(&self, group: &Group) -> Option<String> {
-        let Some((_, membership)) = group.leader() else {
+        let Some((leader, membership)) = group.leader() else {
             return Some("there is no leader".into());
         };
+        if let Some(host) = group.sim.host_status(leader) {
+            // A host that reaches no majority of the hosts doubts its own network.
+            let lost = host
+                .peers
+                .iter()
+                .filter(|it| group.machines[&it.id.get()].is_lost);
+            if 2 * lost.count() > host.peers.len() {
+                return None;
+            }
+        }
         let machines = || group.machines.iter().map(|(id, it)| (NodeId::new(*id), it));
         let is_dead = |id: &NodeId| {
             group.machines[&id.get()].is_lost && !group.autopilot.keep.contains(&id.get())
@@ -231,18 +243,45 @@ impl Truth {
 
 #[test]
 fn the_autopilot_and_joiners_do_no_harm_and_complete_their_work() {
-    holds(check, 4, &["promotion", "removal", "replacement"]);
+    holds(
+        Layout::Lone,
+        check,
+        4,
+        &["promotion", "removal", "replacement"],
+    );
 }
 
 #[test]
 fn a_harmful_automatic_change_is_found() {
-    finds(check, Mutation::HastyAutopilot, HARMLESS, 1);
-    finds(check, Mutation::FullDiskIgnored, HARMLESS, 1);
-    finds(check, Mutation::JoinerStaysMarked, HARMLESS, 11);
+    finds(Layout::Lone, check, Mutation::HastyAutopilot, HARMLESS, 1);
+    finds(Layout::Lone, check, Mutation::FullDiskIgnored, HARMLESS, 1);
+    finds(
+        Layout::Lone,
+        check,
+        Mutation::JoinerStaysMarked,
+        HARMLESS,
+        11,
+    );
 }
 
 #[test]
 fn automatic_work_that_is_left_undone_is_found() {
-    finds(check, Mutation::JoinerForgets, COMPLETE, 37);
-    finds(check, Mutation::AutopilotNeverAborts, COMPLETE, 19);
+    finds(Layout::Lone, check, Mutation::JoinerForgets, COMPLETE, 37);
+    finds(
+        Layout::Lone,
+        check,
+        Mutation::AutopilotNeverAborts,
+        COMPLETE,
+        19,
+    );
+}
+
+#[test]
+fn the_autopilot_of_hosts_does_no_harm_and_completes_its_work() {
+    holds(Layout::Hosts, check, 3, &["removal", "replacement"]);
+}
+
+#[test]
+fn a_hasty_autopilot_of_hosts_is_found() {
+    finds(Layout::Hosts, check, Mutation::HastyAutopilot, HARMLESS, 0);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::group::{Group, Requester, SECOND};
+use super::group::{Group, Layout, Requester, SECOND};
 use crate::api::{ChangeRequest, NewMember};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +64,16 @@ impl Group {
         self.strike(fault, id);
     }
 
-    pub(super) fn strike(&mut self, fault: Fault, id: u64) {
-        self.note(&format!("{fault:?} {id}"));
+    pub(super) fn strike(&mut self, mut fault: Fault, id: u64) {
+        if self.layout == Layout::Hosts {
+            let groups = self.groups.clone();
+            let group = *self.chance().pick(&groups).unwrap();
+            self.sim.select(group);
+            if fault == Fault::Joiner {
+                fault = Fault::Spare; // A host never joins by itself.
+            }
+        }
+        self.note(&format!("{fault:?} {id}, group {}", self.sim.selected()));
         let mut change = ChangeRequest::default();
         match fault {
             Fault::Crash => self.crash(id),

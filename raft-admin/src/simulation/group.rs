@@ -4,13 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_core::config::Config;
+use raft_core::id::GroupId;
 use raft_core::membership::Membership;
 use raft_sim::driven::{Driven, Reply};
 use raft_sim::{Adversary, Bandwidth, Chance, Mishaps, Plan};
 
-use crate::api::{ChangeRequest, EventReport, NodeReport, NodeView};
+use super::host_api::HostApi;
+use crate::api::{ChangeRequest, EventReport, HostReport, HostView, NodeReport, NodeView};
+use crate::autopilot::dead_hosts::HostObservation;
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, LOOK_EVERY, Pilot};
-use crate::health::{ClusterReport, has_vote, readiness};
+use crate::health::hosts::HostsReport;
+use crate::health::listed::Listed;
+use crate::health::{ClusterReport, HealthState, has_vote, readiness};
 use crate::join::{Step, next_step, request, unmark_promoted};
 
 /// The error is a violation: the property, a colon, and the observation.
@@ -47,8 +52,19 @@ pub(super) enum Mutation {
     JoinerStaysMarked,
 }
 
+/// The kind of the processes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Layout {
+    Lone,
+    /// They have several groups, of which the simulator has selected one.
+    Hosts,
+}
+
 pub(super) struct Group {
     pub(super) sim: Driven,
+    pub(super) layout: Layout,
+    /// The ids of the groups.
+    pub(super) groups: Vec<GroupId>,
     pub(super) machines: BTreeMap<u64, Machine>,
     /// The links that are cut, each from its first node to its second.
     pub(super) cuts: BTreeSet<(u64, u64)>,
@@ -81,6 +97,8 @@ pub(super) struct Machine {
 
 /// The background tasks of a running node.
 struct Process {
+    /// `None` on a lone node. A host has none of the other tasks.
+    host: Option<HostApi>,
     pilot: Pilot,
     piloting: Waiting,
     /// `None` when the node has nothing more to do for its join.
@@ -110,7 +128,7 @@ pub(super) enum Requester {
 
 impl Group {
     /// Three to five initial members under load, on a network that loses and repeats some messages.
-    pub(super) fn new(seed: u64, mutation: Option<Mutation>) -> Self {
+    pub(super) fn new(layout: Layout, seed: u64, mutation: Option<Mutation>) -> Self {
         let drawn = Plan::from_seed(seed);
         let mut config = Config::default();
         if seed.is_multiple_of(2) {
@@ -140,7 +158,12 @@ impl Group {
         Self {
             machines: (1..=plan.nodes).map(initial).collect(),
             latency: plan.latency.1,
-            sim: Driven::new(plan),
+            sim: match layout {
+                Layout::Lone => Driven::new(plan),
+                Layout::Hosts => Driven::with_hosts(plan),
+            },
+            layout,
+            groups: vec![GroupId::default()],
             cuts: BTreeSet::new(),
             autopilot: Autopilot::default(),
             requests: Vec::new(),
@@ -153,11 +176,48 @@ impl Group {
     /// Starts the background tasks, and waits until the group is healthy.
     pub(super) fn begin(&mut self) -> Outcome {
         self.ids().into_iter().for_each(|id| self.start(id));
-        let is_healthy = |group: &mut Self| Ok(group.ask_all().health.troubles.is_empty());
+        if self.layout == Layout::Hosts {
+            self.create_groups();
+            self.run_for(SECOND)?;
+        }
+        let is_healthy = |group: &mut Self| Ok(group.health().0 == HealthState::Healthy);
         match self.wait_for(30 * SECOND, TICK, is_healthy)? {
             true => self.run_for(SECOND),
             false => Err("bootstrap: the group does not become healthy".into()),
         }
+    }
+
+    /// Creates one or two further groups of three or more voters. In half of the runs all groups are idle.
+    fn create_groups(&mut self) {
+        let mut hosts = self.ids();
+        for _ in 0..self.chance().between(1, 2) {
+            let count = self.chance().between(3, hosts.len() as u64);
+            let voters = &hosts[..usize::try_from(count).unwrap()];
+            self.note(&format!("a group is created on {voters:?}"));
+            let members = voters.iter().map(|id| (*id, self.sim.address(*id)));
+            let members = Membership::of_voters(members).unwrap();
+            self.groups.push(self.sim.create(voters[0], members));
+            hosts.rotate_left(2);
+        }
+        if self.chance().coin() {
+            self.sim.silence_clients();
+        }
+    }
+
+    /// Selects each group in turn, and returns the results of `work`.
+    pub(super) fn in_each<T>(&mut self, mut work: impl FnMut(&mut Self, GroupId) -> T) -> Vec<T> {
+        let groups = self.groups.clone().into_iter();
+        let each = groups.map(|id| self.within(id, |group| work(group, id)));
+        each.collect()
+    }
+
+    /// Selects a group during `work`.
+    pub(super) fn within<T>(&mut self, group: GroupId, work: impl FnOnce(&mut Self) -> T) -> T {
+        let former = self.sim.selected();
+        self.sim.select(group);
+        let done = work(self);
+        self.sim.select(former);
+        done
     }
 
     pub(super) fn ids(&self) -> Vec<u64> {
@@ -197,7 +257,10 @@ impl Group {
         if self.mutation == Some(Mutation::HastyAutopilot) {
             settings.dead_after.0 = SECOND;
         }
+        let api = || HostApi::new(id, settings.clone(), self.sim.now());
+        let host = (self.layout == Layout::Hosts).then(api);
         self.machine(id).process = Some(Process {
+            host,
             pilot: Pilot::new(settings),
             piloting: Waiting(Duration::ZERO, None),
             joining: joins.then_some(Waiting(Duration::ZERO, None)),
@@ -257,6 +320,44 @@ impl Group {
         self.survey(|_| true)
     }
 
+    /// The state and the text of `raftctl status`.
+    pub(super) fn health(&mut self) -> (HealthState, String) {
+        if self.layout == Layout::Lone {
+            let health = self.ask_all().health;
+            return (health.state, health.to_string());
+        }
+        let views = self.ids().into_iter().map(|id| HostView {
+            id,
+            report: self.host_report(id),
+            ..HostView::default()
+        });
+        let health = HostsReport::new(views.collect()).health;
+        (health.state, health.to_string())
+    }
+
+    /// The answer of `raftctl can-stop`.
+    pub(super) fn can_stop(&self, id: u64) -> bool {
+        if self.layout == Layout::Lone {
+            return self.ask_all().can_stop(id).safe;
+        }
+        let lists = self.machines.iter().filter_map(|(host, machine)| {
+            let api = machine.process.as_ref()?.host.as_ref()?;
+            Some((*host, api.groups_with(&self.sim, id)))
+        });
+        let listed = Listed::merge(lists.collect());
+        listed.values().all(|it| it.can_stop(id) == Some(true))
+    }
+
+    /// `None` unless this is a host that answers.
+    pub(super) fn host_report(&mut self, id: u64) -> Option<HostReport> {
+        let process = self.machines.get_mut(&id)?.process.as_mut()?;
+        process.host.as_mut()?.report(&self.sim)
+    }
+
+    fn ask_host(&mut self, from: u64, to: u64) -> Option<HostReport> {
+        self.are_in_touch(from, to).then(|| self.host_report(to))?
+    }
+
     fn survey(&self, is_reached: impl Fn(u64) -> bool) -> ClusterReport {
         let views = self.machines.keys().map(|&id| {
             let repair = self.sim.has_announced_repair(id).then(|| EventReport {
@@ -297,6 +398,10 @@ impl Group {
 
     /// The answer of a node's readiness probe.
     pub(super) fn is_ready(&mut self, id: u64) -> Outcome<bool> {
+        if self.layout == Layout::Hosts {
+            let verdict = self.host_report(id).and_then(|it| it.verdict);
+            return Ok(verdict.is_some_and(|it| it.unready.is_none()));
+        }
         if self.mutation == Some(Mutation::ReadyWithLeader) {
             return Ok(self.report(id).is_some_and(|it| it.leader.is_some()));
         }
@@ -327,6 +432,12 @@ impl Group {
             writes.extend(group.leader().map(|(id, _)| group.sim.write(id)));
             Ok(false)
         })
+    }
+
+    /// Whether every group [serves](Self::serves).
+    pub(super) fn all_serve(&mut self) -> Outcome<bool> {
+        let mut each = self.in_each(|group, _| group.serves()).into_iter();
+        each.try_fold(true, |all, serves| Ok(serves? && all))
     }
 
     /// Waits for a reply. `None` if it does not come in time.
@@ -369,13 +480,57 @@ impl Group {
                 if self.sim.answers(id)
                     && let Some(mut process) = self.machine(id).process.take()
                 {
-                    self.pilot(id, &mut process);
-                    self.join(id, &mut process);
+                    if let Some(api) = &mut process.host {
+                        self.enter_service(id, api);
+                        self.pilot_host(id, api);
+                    } else {
+                        self.pilot(id, &mut process);
+                        self.join(id, &mut process);
+                    }
                     self.machine(id).process = Some(process);
                 }
             }
         }
         Ok(())
+    }
+
+    /// One turn of the task that asks the other hosts which replicas they expect.
+    fn enter_service(&mut self, id: u64, api: &mut HostApi) {
+        if api.asks_peers(self.sim.now()) {
+            let others = self.ids().into_iter().filter(|other| *other != id);
+            let answers = others.map(|other| Vec::from_iter(self.ask_host(id, other)));
+            let answers: Vec<_> = answers.collect();
+            api.hear(&self.sim, &answers);
+        }
+    }
+
+    /// One turn of a host's autopilot.
+    fn pilot_host(&mut self, id: u64, api: &mut HostApi) {
+        for overdue in api.overdue_changes(self.sim.now()) {
+            self.within(overdue, |group| group.abort(id));
+        }
+        let Some(own) = api.observe(&self.sim) else {
+            return;
+        };
+        let reports = own
+            .witnesses()
+            .into_iter()
+            .filter_map(|other| self.ask_host(id, other));
+        let others: Vec<_> = reports.map(|it| HostObservation::of(&it)).collect();
+        for (changed, change) in api.decide(&mut self.sim, &own, &others) {
+            let reply = self.within(changed, |group| {
+                group.change(Requester::Autopilot, id, change)
+            });
+            api.await_change(changed, reply);
+        }
+    }
+
+    fn abort(&mut self, id: u64) {
+        let abort = ChangeRequest {
+            abort: true,
+            ..ChangeRequest::default()
+        };
+        self.change(Requester::Autopilot, id, abort);
     }
 
     /// One turn of the autopilot's task.
@@ -388,11 +543,7 @@ impl Group {
         let has_asked = reply.is_some();
         process.piloting = Waiting(now + LOOK_EVERY, None);
         if has_asked && !has_ended {
-            let abort = ChangeRequest {
-                abort: true,
-                ..ChangeRequest::default()
-            };
-            self.change(Requester::Autopilot, id, abort);
+            self.abort(id);
         }
         let own = self.sim.status(id).zip(self.report(id));
         let Some(((_, raft), report)) = own.filter(|_| !has_asked) else {

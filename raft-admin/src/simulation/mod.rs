@@ -1,8 +1,8 @@
 //! Runs the health verdict, the autopilot and the join decisions on simulated clusters, under seeded faults.
 //!
-//! `group` plays the admin API of each node, and `faults` breaks things. Each other file checks one promise against
-//! the true state of the simulation, and has [mutations](Mutation) that the check must find. The simulator's own
-//! safety checkers run throughout.
+//! `group` plays the admin API of each node, `host_api` that of a host, and `faults` breaks things. Each other file checks
+//! one promise against the true state of the simulation, and has [mutations](Mutation) that the check must find. The
+//! simulator's own safety checkers run throughout. The mutations of hosts are in `raft-sim/tests/faults/health.txt`.
 //!
 //! `RAFT_LONG=1` runs many more seeds, from `RAFT_SEED` on. `HEALTH_SEEDS=7..8` repeats one run.
 
@@ -10,13 +10,15 @@ mod advice;
 mod autopilot;
 mod faults;
 mod group;
+mod host_advice;
+mod host_api;
 mod ready;
 mod stop;
 
 use std::collections::BTreeMap;
 use std::env;
 
-use group::{Group, Mutation, Outcome};
+use group::{Group, Layout, Mutation, Outcome};
 
 /// One run of a check.
 type Check = fn(&mut Group) -> Outcome;
@@ -26,7 +28,7 @@ const LONG_SEEDS: u64 = 1_000;
 
 /// Runs a check with `quick` seeds, and with more until each of the `events` has occurred. Without those, the runs would
 /// prove nothing.
-fn holds(check: Check, quick: u64, events: &[&str]) {
+fn holds(layout: Layout, check: Check, quick: u64, events: &[&str]) {
     let chosen = env::var("HEALTH_SEEDS").ok().map(|seeds| {
         let (first, end) = seeds.split_once("..").expect("HEALTH_SEEDS=FIRST..END");
         first.parse().unwrap()..end.parse().unwrap()
@@ -34,6 +36,7 @@ fn holds(check: Check, quick: u64, events: &[&str]) {
     let first = env::var("RAFT_SEED").map_or(0, |seed| seed.parse().unwrap());
     let long = env::var_os("RAFT_LONG").map(|_| first..first + LONG_SEEDS);
     let events = if chosen.is_some() { &[] } else { events };
+    let lists_all = chosen.is_some();
     let seeds = chosen.or(long).unwrap_or(0..quick);
     let (mut counts, mut failed) = (BTreeMap::<_, u64>::new(), Vec::new());
     for seed in seeds.start.. {
@@ -42,10 +45,12 @@ fn holds(check: Check, quick: u64, events: &[&str]) {
             None if seed >= seeds.end => break,
             _ => assert!(seed < seeds.end + LONG_SEEDS, "no run has {missing:?}"),
         }
-        let mut group = Group::new(seed, None);
+        let mut group = Group::new(layout, seed, None);
         if let Err(violation) = check(&mut group) {
-            let (log, health) = (group.log.join("\n"), group.ask_all().health);
+            let log = group.log.join("\n");
+            let (_, health) = group.health();
             println!("{log}\n{health}\nseed {seed}: {violation}\n");
+            assert!(lists_all, "with seed {seed}, {violation}");
             failed.push(seed);
         }
         for event in group.events {
@@ -58,11 +63,11 @@ fn holds(check: Check, quick: u64, events: &[&str]) {
 
 /// Asserts that a check finds a mutation, as a violation of `property`. The seeds begin with one that is known to find it.
 /// The following ones keep the test valid when a change of the simulator or the protocol changes the runs.
-fn finds(check: Check, mutation: Mutation, property: &str, first: u64) {
+fn finds(layout: Layout, check: Check, mutation: Mutation, property: &str, first: u64) {
     let found = (first..first + LONG_SEEDS).find(|seed| {
-        let outcome = check(&mut Group::new(*seed, Some(mutation)));
+        let outcome = check(&mut Group::new(layout, *seed, Some(mutation)));
         outcome.is_err_and(|violation| violation.starts_with(property))
-            && check(&mut Group::new(*seed, None)).is_ok()
+            && check(&mut Group::new(layout, *seed, None)).is_ok()
     });
     println!("{mutation:?} is found by seed {found:?}");
     assert!(found.is_some(), "no seed finds {mutation:?}");

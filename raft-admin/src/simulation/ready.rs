@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use raft_core::id::NodeId;
+use raft_sim::driven::Reply;
 
 use super::faults::Fault;
-use super::group::{Group, MOMENT, Mutation, OUTAGE, Outcome, SECOND, TICK};
+use super::group::{Group, Layout, MOMENT, Mutation, OUTAGE, Outcome, SECOND, TICK};
 use super::{finds, holds};
+use crate::health::HealthState;
 
 const PROPERTY: &str = "a ready node serves";
 const ROLLING: &str = "rolling replacement";
@@ -101,20 +103,123 @@ fn replace_every_disk(group: &mut Group) -> Outcome {
     }
 }
 
+fn check_hosts(group: &mut Group) -> Outcome {
+    group.begin()?;
+    let faults = group.some_of(&Fault::ALL);
+    for _ in 0..6 {
+        let fault = *group.chance().pick(&faults).unwrap();
+        let victim = group.any_node();
+        group.strike(fault, victim);
+        let pause = group.chance().duration(MOMENT, 3 * SECOND);
+        group.run_for(pause)?;
+        for id in [victim, group.any_node()] {
+            probe_host(group, id)?;
+        }
+        if group.chance().coin() {
+            group.fix_all();
+        }
+    }
+    Ok(())
+}
+
+/// The probe of a host makes no read, and so learns late of a fault. A host that stays ready must serve one of its groups.
+fn probe_host(group: &mut Group, id: u64) -> Outcome {
+    if !group.is_ready(id)? {
+        group.events.push("not ready");
+        return Ok(());
+    }
+    group.events.push("ready");
+    if group.machine(id).is_full {
+        return Err(format!(
+            "{PROPERTY}: host {id} is ready, and its disk is full"
+        ));
+    }
+    let has_replica = group
+        .host_report(id)
+        .is_some_and(|it| it.groups.total() > 0);
+    if !has_replica || !group.all_serve()? {
+        return Ok(());
+    }
+    let mut reads: Vec<Reply> = Vec::new();
+    let is_true = group.wait_for(OUTAGE, TICK, |group| {
+        let has_read = reads.iter_mut().any(|read| read.take() == Some(Ok(())));
+        let is_empty = group
+            .host_report(id)
+            .is_some_and(|it| it.groups.total() == 0);
+        reads.extend(group.in_each(|group, _| group.sim.read(id)));
+        Ok(has_read || is_empty || !group.is_ready(id)?)
+    })?;
+    match is_true {
+        true => Ok(()),
+        false => Err(format!(
+            "{PROPERTY}: host {id} stays ready, and serves no read"
+        )),
+    }
+}
+
+fn replace_disks_when_ready(group: &mut Group) -> Outcome {
+    replace_disks_of_hosts(group, Group::is_ready)
+}
+
+fn replace_disks_when_healthy(group: &mut Group) -> Outcome {
+    replace_disks_of_hosts(group, |group, _| {
+        Ok(group.health().0 == HealthState::Healthy)
+    })
+}
+
+/// Replaces the disk of each host as soon as the last one has passed the gate.
+fn replace_disks_of_hosts(
+    group: &mut Group,
+    gate: fn(&mut Group, u64) -> Outcome<bool>,
+) -> Outcome {
+    group.begin()?;
+    for id in group.ids() {
+        group.crash(id);
+        if group.chance().coin() && !group.all_serve()? {
+            return Err(format!("{ROLLING}: there is an outage without host {id}"));
+        }
+        group.replace_disk(id, false);
+        if !group.wait_for(60 * SECOND, MOMENT, |group| gate(group, id))? {
+            return Err(format!("{ROLLING}: host {id} does not pass the gate"));
+        }
+    }
+    match group.all_serve()? {
+        true => Ok(()),
+        false => Err(format!("{ROLLING}: there is an outage at the end")),
+    }
+}
+
 #[test]
 fn a_ready_node_has_every_acknowledged_write_and_room_and_its_vote() {
-    holds(check, 4, &["ready", "not ready"]);
+    holds(Layout::Lone, check, 4, &["ready", "not ready"]);
 }
 
 #[test]
 fn replacing_every_disk_in_turn_gated_on_readiness_loses_no_write_and_causes_no_outage() {
-    holds(replace_every_disk, 8, &["leader", "follower"]);
+    holds(Layout::Lone, replace_every_disk, 8, &["leader", "follower"]);
 }
 
 #[test]
 fn a_probe_that_checks_too_little_is_found() {
-    finds(check, Mutation::FullDiskIgnored, PROPERTY, 1);
-    finds(check, Mutation::ReadyWithLeader, PROPERTY, 0);
-    finds(check, Mutation::ReadyWithoutVote, PROPERTY, 8);
-    finds(replace_every_disk, Mutation::ReadyWithLeader, ROLLING, 0);
+    finds(Layout::Lone, check, Mutation::FullDiskIgnored, PROPERTY, 1);
+    finds(Layout::Lone, check, Mutation::ReadyWithLeader, PROPERTY, 0);
+    finds(Layout::Lone, check, Mutation::ReadyWithoutVote, PROPERTY, 8);
+    finds(
+        Layout::Lone,
+        replace_every_disk,
+        Mutation::ReadyWithLeader,
+        ROLLING,
+        0,
+    );
+}
+
+#[test]
+fn a_ready_host_serves() {
+    holds(Layout::Hosts, check_hosts, 4, &["ready", "not ready"]);
+}
+
+#[test]
+fn replacing_the_disks_of_hosts_in_turn_loses_no_write_and_causes_no_outage() {
+    holds(Layout::Hosts, replace_disks_when_ready, 4, &[]);
+    holds(Layout::Hosts, replace_disks_when_healthy, 4, &[]);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::faults::Fault;
-use super::group::{Group, MOMENT, Mutation, Outcome, SECOND};
+use super::group::{Group, Layout, MOMENT, Mutation, Outcome, SECOND};
 use super::{finds, holds};
 use crate::health::{SILENT_MILLIS, Verdict};
 
@@ -21,7 +21,7 @@ fn check(group: &mut Group) -> Outcome {
         // A cut link or a stalled disk shows only as a delay. The verdict has to know every other fault at once.
         let is_hidden = !group.cuts.is_empty() || group.machines.values().any(|it| it.is_stalled);
         if is_hidden {
-            group.serves()?;
+            group.all_serve()?;
             group.run_for(Duration::from_millis(SILENT_MILLIS) + SECOND)?;
         }
         let mut id = group.any_node();
@@ -43,45 +43,60 @@ fn check(group: &mut Group) -> Outcome {
 
 /// Stops a node at the first moment at which it is called safe, as `raftctl can-stop --within` permits.
 fn stop_when_safe(group: &mut Group, id: u64) -> Outcome {
-    let is_safe = |group: &mut Group| Ok(group.ask_all().can_stop(id).safe);
+    let is_safe = |group: &mut Group| Ok(group.can_stop(id));
     if !group.sim.answers(id) || !group.wait_for(SECOND / 2, 3 * MOMENT, is_safe)? {
         group.events.push("not safe");
         return Ok(());
     }
-    // Followers do not talk to each other, so no report shows a cut link between them.
-    let leads = group.leader().is_some_and(|(leader, _)| leader == id);
-    if leads
-        && group
-            .cuts
-            .iter()
-            .any(|(from, to)| ![*from, *to].contains(&id))
-    {
+    let covered = group.in_each(|group, of| Some((of, covered_role(group, id)?)));
+    if covered.iter().all(Option::is_none) {
         return Ok(());
     }
-    let report = group.ask_all();
-    // A node without a vote is safe to stop even if the voters are failing.
-    if Verdict::of(&report.nodes).is_none_or(|verdict| verdict.tolerance(&[]).is_none()) {
-        return Ok(());
-    }
-    group.events.push(if leads { "leader" } else { "follower" });
+    let (_, health) = group.health();
     group.crash(id);
-    if !group.serves()? {
-        let (verdict, health) = (report.can_stop(id), report.health);
-        return Err(format!(
-            "{PROPERTY}: an outage follows \"{verdict}\", in a group that was: {health}"
-        ));
+    for (of, role) in covered.into_iter().flatten() {
+        group.events.push(role);
+        if !group.within(of, Group::serves)? {
+            return Err(format!(
+                "{PROPERTY}: group {of} has an outage without node {id}, and the status was: {health}"
+            ));
+        }
     }
     group.start(id);
     Ok(())
 }
 
+/// The role of a node in the selected group. `None` if a safe stop does not promise that this group serves.
+fn covered_role(group: &Group, id: u64) -> Option<&'static str> {
+    let (leader, membership) = group.leader()?;
+    // Followers do not talk to each other, so no verdict on a group shows a cut link between them.
+    if leader == id && group.cuts.iter().any(|(from, to)| *from != id && *to != id) {
+        return None;
+    }
+    // A node without a vote is safe to stop even if the voters are failing.
+    let is_covered = match group.layout {
+        Layout::Lone => Verdict::of(&group.ask_all().nodes)?
+            .tolerance(&[])
+            .is_some(),
+        Layout::Hosts => {
+            membership.is_voter(id.into()) || membership.joining().contains(&id.into())
+        }
+    };
+    is_covered.then_some(if leader == id { "leader" } else { "follower" })
+}
+
 #[test]
 fn stopping_a_node_that_is_called_safe_keeps_the_group_serving() {
-    holds(check, 4, &["leader", "follower", "not safe"]);
+    holds(Layout::Lone, check, 4, &["leader", "follower", "not safe"]);
 }
 
 #[test]
 fn a_verdict_that_overlooks_a_fault_is_found() {
-    finds(check, Mutation::FullDiskIgnored, PROPERTY, 43);
-    finds(check, Mutation::SilenceIgnored, PROPERTY, 15);
+    finds(Layout::Lone, check, Mutation::FullDiskIgnored, PROPERTY, 43);
+    finds(Layout::Lone, check, Mutation::SilenceIgnored, PROPERTY, 15);
+}
+
+#[test]
+fn stopping_a_host_that_is_called_safe_keeps_its_groups_serving() {
+    holds(Layout::Hosts, check, 4, &["leader", "follower", "not safe"]);
 }
