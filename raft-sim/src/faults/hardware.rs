@@ -13,7 +13,7 @@ use crate::operator::Operator;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
 use crate::rng::SharedChance;
-use crate::world::{Cluster, Fault, OfServer, Work};
+use crate::world::{Cluster, Fault, Occasion, OfServer, Work};
 
 /// Active at the rates of the plan's [`Mishaps`](crate::Mishaps).
 pub(super) struct HardwareFaults {
@@ -70,6 +70,35 @@ impl HardwareFaults {
         let Some(rot) = rot else {
             return Ok(());
         };
+        self.count_rot(cluster, id, rot);
+        match self.chance.coin() {
+            true => self
+                .operator
+                .stop_and_reopen(cluster, id, "is stopped soon after"),
+            false => Ok(()),
+        }
+    }
+
+    /// Corrupts a part that a running node is about to read. Random corruption is nearly always found by a start.
+    fn rot_before_read(&self, cluster: &mut Cluster, id: NodeId, rot: Rot) {
+        let node = cluster.group.nodes.get(&id);
+        let is_hit = match rot {
+            Rot::Record(index) => {
+                self.chance.below(64) == 0
+                    && node.is_some_and(|it| it.disk.durable().entry(index).is_some())
+            }
+            _ => self.chance.below(4) == 0,
+        };
+        if is_hit
+            && self.operator.may_lose_replica(cluster, id)
+            && let Some(node) = cluster.group.nodes.get_mut(&id)
+        {
+            node.disk.durable_mut().damage.note(rot);
+            self.count_rot(cluster, id, rot);
+        }
+    }
+
+    fn count_rot(&self, cluster: &mut Cluster, id: NodeId, rot: Rot) {
         self.operator.count_harm();
         cluster.count(match rot {
             Rot::Record(_) => "rotten records",
@@ -78,12 +107,6 @@ impl HardwareFaults {
             Rot::Description(_) => "rotten descriptions",
         });
         cluster.mark(id, format_args!("its disk is corrupted: {rot:?}"));
-        match self.chance.coin() {
-            true => self
-                .operator
-                .stop_and_reopen(cluster, id, "is stopped soon after"),
-            false => Ok(()),
-        }
     }
 
     /// Returns whether a write fails. If so, the node stops, and some of this write and the waiting ones
@@ -175,6 +198,16 @@ impl Fault for HardwareFaults {
             self.operator.lose_disk(cluster, victim);
         }
         self.aimed.iter().try_for_each(|fault| fault.tick(cluster))
+    }
+
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
+        if let Occasion::Reading(id, rot) = occasion
+            && cluster.plan.mishaps.rot > 0
+            && cluster.faults_go_on()
+        {
+            self.rot_before_read(cluster, id, rot);
+        }
+        Ok(())
     }
 
     fn prevents(&self, cluster: &mut Cluster, work: Work<'_>) -> Result<bool, Broken> {

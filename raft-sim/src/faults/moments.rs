@@ -1,5 +1,5 @@
 //! Faults at moments that random faults seldom hit: while a write waits on a node that does not lead, while a
-//! replaced tail is on its way to a disk, and while a leader transfers its leadership.
+//! replaced tail or a snapshot is on its way to a disk, and while a leader transfers its leadership.
 
 use std::time::Duration;
 
@@ -33,10 +33,10 @@ impl Moments {
         self.happens && self.chance.below(many) == 0
     }
 
-    /// A node has begun to replace the tail of its log. It crashes before the new tail is on its disk, and
-    /// restarts before its leader notices.
-    fn strike_replaced_tail(&self, cluster: &mut Cluster, id: NodeId) {
-        if cluster.faults_go_on() && self.is_one_of(4) {
+    /// A node has begun to replace the tail of its log, or to receive a snapshot. At one such moment in `many` it crashes
+    /// before that is on its disk, and restarts before its leader notices.
+    fn crash_briefly(&self, cluster: &mut Cluster, id: NodeId, many: u64) {
+        if cluster.faults_go_on() && self.is_one_of(many) {
             cluster.count("aimed crashes");
             cluster.crash(id);
             let most = cluster.plan.config.heartbeat_interval / 2;
@@ -78,7 +78,8 @@ impl Moments {
 impl Fault for Moments {
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
-            Occasion::ReplacingTail(id) => self.strike_replaced_tail(cluster, id),
+            Occasion::ReplacingTail(id) => self.crash_briefly(cluster, id, 4),
+            Occasion::ReceivedPart(id) => self.crash_briefly(cluster, id, 8),
             Occasion::Reported(_, Effect::Forwarded { .. }) => self.strike_forward(cluster),
             _ => {}
         }

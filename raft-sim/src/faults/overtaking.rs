@@ -5,9 +5,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use raft_core::consensus::Effect;
 use raft_core::id::NodeId;
 
-use super::actions::{burst_at, on_hardware};
+use super::actions::{burst_at, on_hardware, reach_only};
 use super::healing::Healing;
 use super::stalled_sync::StalledSync;
 use crate::check::{Broken, CheckResult};
@@ -30,6 +31,27 @@ impl Overtaking {
             chance,
             healing,
             stalled_sync,
+        }
+    }
+
+    /// A node has forwarded a write, and is cut off together with its leader. It learns the index of the write, and the
+    /// majority commits a different entry there.
+    fn strand_forward(&self, cluster: &mut Cluster, id: NodeId) {
+        let is_free = cluster.faults_go_on() && self.healing.holds(cluster.now).is_none();
+        if self.happens
+            && is_free
+            && cluster.plan.partition > 0
+            && self.chance.below(4) == 0
+            && let Some((leader, membership)) = cluster.led_membership()
+            && membership.voters().len() > 4
+        {
+            let timeout = cluster.plan.config.election_timeout;
+            let length = self.chance.duration(2 * timeout, 5 * timeout);
+            cluster.count("partitions");
+            cluster.mark(id, "is cut off with its leader");
+            reach_only(cluster, id, leader);
+            self.healing.hold(cluster.now + length);
+            self.healing.heal_after(cluster, length);
         }
     }
 
@@ -67,6 +89,9 @@ impl Fault for Overtaking {
     /// When the node that has replaced the cut-off leader has stored a snapshot, the network heals before more
     /// entries can be sent.
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
+        if let Occasion::Reported(id, Effect::Forwarded { .. }) = occasion {
+            self.strand_forward(cluster, id);
+        }
         if let Occasion::SnapshotTaken(id) = occasion
             && let Some((cut_off, _)) = self.healing.cut_off.get()
             && id != cut_off

@@ -9,6 +9,7 @@ use raft_core::transport::Inbound;
 
 use super::{Cluster, Happening, Input, Occasion, OfServer, Own, Way};
 use crate::check::CheckResult;
+use crate::node::damage::Rot;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 
@@ -76,6 +77,7 @@ impl Cluster {
             }
             Own::StoreView => self.store_view(id),
             Own::Fetch(fetch, later) => {
+                self.announce(Occasion::Reading(id, Rot::Record(fetch.range.start)))?;
                 let node = self.group.nodes.get_mut(&id);
                 match node.and_then(|node| node.fetch(fetch)) {
                     Some(Completion::Failed(reason)) => self.work_failed(id, reason),

@@ -67,7 +67,7 @@ pub(crate) use self::server::{Hardware, Input};
 use self::server::{Server, first_address};
 use self::timeline::Timeline;
 use crate::check::{Broken, CheckResult, Checks, GroupTime, SentOnce, broken};
-use crate::node::damage::Damaged;
+use crate::node::damage::{Damaged, Rot};
 use crate::node::disk::Image;
 use crate::node::machine::Machine;
 use crate::plan::Plan;
@@ -230,6 +230,8 @@ pub(crate) enum Occasion<'a> {
     /// The node has begun to replace the tail of its log.
     ReplacingTail(NodeId),
     Sent(&'a Message),
+    /// The node is about to read this part of its disk.
+    Reading(NodeId, Rot),
     /// The first node begins to send this snapshot to the second.
     SendingSnapshot(NodeId, NodeId, Term, &'a (SnapshotMeta, Machine)),
     /// The node has stored a part of a snapshot that it receives.

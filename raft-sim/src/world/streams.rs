@@ -20,6 +20,7 @@ use super::connections::Stream;
 use super::large_state::Newest;
 use super::{Arrival, Cluster, Happening, Occasion, Own, Stage, StreamEnd, Way};
 use crate::check::{Broken, CheckResult, broken};
+use crate::node::damage::Rot;
 use crate::node::machine::Machine;
 use crate::report::coverage::Situation;
 use crate::rng::Chance;
@@ -36,6 +37,10 @@ impl Cluster {
         delivery: Delivery,
     ) -> CheckResult {
         let (to, term) = (delivery.to.id, delivery.term);
+        let sender = self.group.nodes.get(&from);
+        if let Some(newest) = sender.and_then(|node| node.disk.newest_stored()) {
+            self.announce(Occasion::Reading(from, Rot::Data(newest)))?;
+        }
         let found = self.open_newest(from, delivery.reaches)?;
         if matches!(found, Newest::Placeholder) {
             self.count("members that wait for a whole snapshot");
