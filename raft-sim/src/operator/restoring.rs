@@ -24,6 +24,7 @@ use crate::world::{Cluster, Fault, Occasion};
 /// The caller that restores backups.
 pub(crate) struct Restorer {
     chance: SharedChance,
+    distances: SharedChance,
     call: Cell<Option<Call>>,
     /// The backup of each call, by the first entry that the call could append. `None` if it must never take effect.
     allowed: RefCell<BTreeMap<Place, Option<SnapshotMeta>>>,
@@ -60,6 +61,7 @@ impl Restorer {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             chance: SharedChance::new(seed, 14),
+            distances: SharedChance::new(seed, 450),
             call: Cell::new(None),
             allowed: RefCell::default(),
             completed: RefCell::default(),
@@ -115,8 +117,9 @@ impl Restorer {
         let status = raft.status();
         let next = LogId::new(status.leadership.term, status.last.index.next());
         let first = (cluster.group.id, next);
-        // Some backups are ahead of the log.
-        let index = status.applied.plus(self.chance.below(4));
+        // Some backups are ahead of the log, and some so far that it jumps: to the nearest landing, or beyond it.
+        let far = self.distances.pick(&[0, 0, 0, 1 << 20, 1 << 33]).copied();
+        let index = status.applied.plus(self.chance.below(4) + far.unwrap_or(0));
         let mut backup = match BackupDescription::of_raw(unread.as_ref(), index) {
             Ok(description) => description.snapshot,
             Err(error) => return broken(PROPERTY, error.to_string()),
@@ -294,6 +297,8 @@ impl Fault for Restorer {
         match occasion {
             Occasion::RestoredBackup(id, meta) if self.fits(cluster) => {
                 cluster.meet(Situation::StateReplacedByBackup);
+                let has_jumped = cluster.group.checks.jump_to(meta.id().index).is_some();
+                cluster.meet_if(has_jumped, Situation::LogJumped);
                 self.judge_replaced(cluster.group.id, id, meta)
             }
             Occasion::WithoutClients if self.fits(cluster) => self.restore_without_clients(cluster),

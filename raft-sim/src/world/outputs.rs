@@ -44,7 +44,11 @@ impl Cluster {
             Output::WriteSnapshot(frozen) => self.write_snapshot(id, process, *frozen)?,
             Output::TryBackup(trial) => {
                 let after = 4 * self.latency();
-                self.work_later(id, after, |_| Some(Completion::Tried(trial.run())));
+                self.work_later(id, after, |node| {
+                    // The trial reads the chunks from the disk.
+                    let tried = node.lent.during(&mut node.disk, || trial.run());
+                    Some(Completion::Tried(tried))
+                });
             }
             Output::Digest(job) => self.digest(id, job),
             Output::ReadLog(read, through) => {

@@ -75,6 +75,8 @@ fn assert_varied(total: &Report) {
         Situation::ElectedWhileForwarding,
         Situation::LateTimeoutNow,
         Situation::BackWithReplacedTail,
+        Situation::StateReplacedByBackup,
+        Situation::LogJumped,
     ] {
         assert!(
             !total.situations.unmet().contains(&situation),
