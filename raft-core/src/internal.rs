@@ -25,7 +25,7 @@ pub use crate::consensus::health::verdict::{
 };
 pub use crate::consensus::hosted::Contact;
 pub use crate::host::catalog::{Catalog, LOST_RECORD};
-pub use crate::host::groups::{Driver, Groups, Parts, Settings};
+pub use crate::host::groups::{Awaited, Driver, Groups, HostAnswer, HostCallers, Parts, Settings};
 pub use crate::host::log::HostLog;
 pub use crate::host::manual::ManualNode;
 pub use crate::host::recovered_record::recovered_record;

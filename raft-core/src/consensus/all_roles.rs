@@ -40,6 +40,12 @@ impl NodeState {
         is_voter && self.is_able_to_lead()
     }
 
+    pub(super) fn overload_allowance(&self) -> Duration {
+        self.hosting
+            .as_ref()
+            .map_or(Duration::ZERO, |it| it.allowance)
+    }
+
     pub(super) fn is_stopping(&self) -> bool {
         self.hosting.as_ref().is_some_and(|it| it.is_stopping)
     }

@@ -33,7 +33,7 @@ pub struct HostLimits {
     /// The largest number of reads from the log, and of snapshots, that are under way for a different host. Default 64.
     pub catch_ups_max: usize,
     /// The largest number of elections, creations and leadership transfers that this host has under way. While they take
-    /// longer than a quarter of an election timeout it begins fewer, down to 128. One that takes a whole
+    /// longer than a quarter of an election timeout it begins fewer, down to 128, or to 4 under overload. One that takes a whole
     /// timeout no longer counts. Default 1,024.
     pub campaigns_max: usize,
     /// The rate of work that can wait, per second: elections that have failed three times, invitations to a host that has

@@ -34,7 +34,7 @@ impl Step<'_> {
             return Ok(());
         }
         let (node, local) = (self.node, self.moment.local);
-        let slack = 2 * self.config.heartbeat_interval;
+        let slack = 2 * (self.config.heartbeat_interval + watched.allowance);
         let patience = 2 * self.config.election_timeout + slack;
         let alone = watched
             .silence(&self.raft.membership(), node, local)

@@ -1,6 +1,7 @@
 //! The earlier promises of each process. The checkers use them for rules that clients cannot observe.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use raft_core::consensus::{Effect, Raft, RoleName, Sequence};
 use raft_core::entry::{Entry, Payload};
@@ -23,6 +24,8 @@ pub(crate) struct Watched {
     heard: Tally<Timestamp>,
     /// The followers that had delegated their timers to the hosts at the last look.
     delegated: Vec<(NodeId, Incarnation)>,
+    /// The longest time that its host has allowed this leader for overload.
+    pub(super) allowance: Duration,
     /// The time of its last election.
     pub(super) leads_since: Timestamp,
     /// The wait for the answers of a quorum, as of the last election or excuse.
@@ -83,6 +86,7 @@ impl Watched {
             self.heard.note(peer, incarnation, local);
         }
         if raft.leadership().role == RoleName::Leader {
+            self.allowance = self.allowance.max(raft.overload_allowance());
             let membership = raft.membership();
             let members = membership.members().iter();
             let delegated = members.filter(|(peer, _)| raft.is_delegated(**peer));
@@ -136,6 +140,7 @@ impl Watched {
         if !after.is_leader {
             self.heard = Tally::default();
             self.voteless = None;
+            self.allowance = Duration::ZERO;
             return;
         }
         // At rest a leader sends a heartbeat every 2.5 intervals.

@@ -34,8 +34,13 @@ fn delegation_bound(cluster: &Cluster) -> Duration {
     let groups = cluster.group_ids().count();
     // Old heartbeats may still count. Each window of notices may take two timeouts, and each round of a sweep one.
     let late = if cluster.plan.long_delay > 0 { 10 } else { 0 };
-    let timeouts =
-        4 + late + 8 * groups / hosting.notices_max + groups / hosting.limits.campaigns_max;
+    // A link whose last heartbeat was late waits longer for the next one.
+    let overload = 10;
+    let timeouts = 4
+        + overload
+        + late
+        + 8 * groups / hosting.notices_max
+        + groups / hosting.limits.campaigns_max;
     u32::try_from(timeouts).unwrap_or(u32::MAX) * cluster.plan.config.election_timeout
 }
 

@@ -9,6 +9,7 @@
 pub(crate) mod history;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Raft;
 use super::state::progress::{Progress, Replication};
@@ -90,6 +91,11 @@ impl Raft {
             Some(deadline) => self.state.timers.set(Timer::Election, deadline),
             None => self.state.timers.stop(Timer::Election),
         }
+    }
+
+    /// The time by which a leader now waits longer for replies, because of overload.
+    pub fn overload_allowance(&self) -> Duration {
+        self.state.overload_allowance()
     }
 
     /// Whether the election timeout is [held](Self::set_election_deadline).
@@ -186,6 +192,11 @@ impl Raft {
         let hosting = self.hosting();
         (hosting.is_disk_stalled, hosting.is_draining) = (is_disk_stalled, is_draining);
         self.settle_hosted();
+    }
+
+    /// Lets a leader wait this much longer before it steps down without replies, and half of it before it repeats a heartbeat.
+    pub(crate) fn allow_for_overload(&mut self, allowance: Duration) {
+        self.hosting().allowance = allowance;
     }
 
     /// The host shuts down, so this node wins no further election.

@@ -228,7 +228,7 @@ impl Leader {
         if state.now >= self.grace_until && self.has_lost_its_quorum(state) {
             return Some(LeadershipReason::QuorumLost);
         }
-        let pause = self.heartbeat_pause(state);
+        let pause = self.heartbeat_pause(state) + state.overload_allowance() / 2;
         state.timers.set(Timer::Heartbeat, state.now + pause);
         self.start_regular_round(state, out);
         for progress in self.peers.values_mut() {
@@ -276,7 +276,8 @@ impl Leader {
     /// Whether this leader has heard no majority of the voters for an election timeout (thesis §6.2).
     fn has_lost_its_quorum(&self, state: &NodeState) -> bool {
         self.quorum_heard(state).is_some_and(|last_contact| {
-            state.now.since(last_contact) >= state.config.election_timeout
+            state.now.since(last_contact)
+                >= state.config.election_timeout + state.overload_allowance()
         })
     }
 

@@ -324,6 +324,8 @@ pub(crate) struct Hosting {
     pub(crate) is_draining: bool,
     /// Whether the host shuts down, so that a leadership would only cost the group a further election.
     pub(crate) is_stopping: bool,
+    /// The time by which a leader waits longer for replies, because messages queue up between the hosts.
+    pub(crate) allowance: Duration,
     /// This group's share of the host's limit for proposals that are not applied, in bytes.
     pub(crate) unapplied_bytes_max: Option<usize>,
     /// The host's log is full, so this group's log should be purged through this index.

@@ -21,7 +21,10 @@ impl<D: Driver> Groups<D> {
             return;
         }
         match inbound {
-            Inbound::Envelope { epoch, message, .. } => self.on_envelope(epoch, message),
+            Inbound::Envelope { epoch, message, .. } => {
+                self.received += 1;
+                self.on_envelope(epoch, message);
+            }
             Inbound::Message(message, _) => {
                 self.on_lone_node(message.from);
                 let key = self.slots.key_of(message.group);

@@ -111,15 +111,23 @@ impl<D: Driver> Groups<D> {
             return;
         }
         let now = self.now;
+        let timeout = self.settings.config.election_timeout;
         let neighbor = self.neighbor(from);
+        let has_ended_in_overload = !neighbor.link.is_up() && neighbor.meter.is_delayed(timeout);
         let counts = neighbor.link.receive(now, &mut heartbeat);
         neighbor.needs_link = heartbeat.is_needed;
         if counts {
             (neighbor.last_contact, neighbor.has_lone_nodes) = (Some(now), false);
             neighbor.is_draining = heartbeat.is_draining;
             neighbor.revision = heartbeat.revision;
+            neighbor.meter.hear(now, &heartbeat);
             self.driver.heard(from, now);
             self.note_condition(from, heartbeat.condition);
+            // The queues have emptied meanwhile, and a full sweep would end the link again.
+            if has_ended_in_overload {
+                self.pacing.rounds.throttle();
+                self.pacing.campaigns.throttle();
+            }
         }
         self.review_link(from);
         for (group, notice) in heartbeat.notices {
@@ -240,6 +248,7 @@ impl<D: Driver> Groups<D> {
             LinkState::Lone => tracing::info!(%peer, address, "the peer is a lone node"),
         }
         if link != LinkState::Up {
+            neighbor.meter.forget_peer();
             self.note_condition(peer, None);
         }
         self.counters.links_ended += u64::from(former == LinkState::Up && groups > 0);
@@ -253,9 +262,11 @@ impl<D: Driver> Groups<D> {
     /// Ends the links that are silent, and begins the regular heartbeats. All links have them at the same time, so that the
     /// other hosts notice the death of this one together.
     pub(super) fn wake_links(&mut self) {
+        let received = std::mem::take(&mut self.received);
         if self.links_deadline().is_none_or(|due| self.now < due) {
             return;
         }
+        self.extend_link_timeouts(received);
         let (now, config) = (self.now, &self.settings.config);
         let is_late = now.since(self.next_heartbeat) > config.heartbeat_interval;
         let (is_due, tried) = (
@@ -276,6 +287,7 @@ impl<D: Driver> Groups<D> {
         }
         ended.into_iter().for_each(|peer| self.review_link(peer));
         if is_due {
+            self.adapt_to_load();
             let count = self.neighbors.len();
             (self.neighbors)
                 .retain(|_, it| it.is_needed() || (it.needs_link && it.link.has_heard()));
@@ -312,6 +324,11 @@ impl<D: Driver> Groups<D> {
             while let Some(mut heartbeat) = neighbor.link.next_heartbeat() {
                 heartbeat.is_needed = neighbor.is_needed();
                 heartbeat.revision = REVISION;
+                neighbor.meter.stamp(
+                    self.now,
+                    self.settings.config.election_timeout,
+                    &mut heartbeat,
+                );
                 heartbeat.is_draining = self.is_draining;
                 heartbeat.condition =
                     Some(self.verdicts.condition(neighbor.groups, self.disk.is_full));

@@ -21,6 +21,7 @@
 //! | `lifecycle/` | how a replica is created, started, stopped, repaired and deleted |
 //! | `deletion` | whether a replica is deleted, and what becomes of its data |
 //! | `pacing` | when an election, a creation or a retry has its turn |
+//! | `overload` | how a host waits longer and begins less while messages queue up |
 //! | `handover` | which host should lead a group |
 //! | `health` | the health verdict of each replica |
 //! | `budget` | each group's share of memory and bandwidth |
@@ -38,6 +39,7 @@ mod inputs;
 mod lifecycle;
 mod links;
 mod neighbor;
+mod overload;
 mod pacing;
 mod permits;
 mod queries;
@@ -48,6 +50,6 @@ mod turn;
 mod verdicts;
 
 pub use driver::{Driver, Parts};
-pub(crate) use lifecycle::callers::{Awaited, HostAnswer, HostCallers};
+pub use lifecycle::callers::{Awaited, HostAnswer, HostCallers};
 pub(super) use state::MEMBERS_MAX;
 pub use state::{Groups, Settings};

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use crate::consensus::hosted::Contact;
 use crate::host::link::Link;
+use crate::host::link::delay::DelayMeter;
 use crate::host::status::LinkState;
 use crate::id::NodeId;
 use crate::membership::Peer;
@@ -19,6 +20,7 @@ pub(super) struct Neighbor {
     /// The time at which the link last worked, or the address was changed.
     tried_since: Timestamp,
     pub(super) link: Link,
+    pub(super) meter: DelayMeter,
     pub(super) last_contact: Option<Timestamp>,
     /// Whether a lone node has answered under its id since the link was last up.
     pub(super) has_lone_nodes: bool,
@@ -60,6 +62,7 @@ impl Neighbor {
             spare_addresses: VecDeque::new(),
             tried_since: now,
             link,
+            meter: DelayMeter::default(),
             last_contact: None,
             has_lone_nodes: false,
             told: (LinkState::Down, None),

@@ -200,6 +200,7 @@ impl<D: Driver> Groups<D> {
         match queue {
             Queue::Handovers if self.is_slow(queue) => room.max(slow),
             Queue::Urgent | Queue::Elections | Queue::Creations | Queue::Handovers => room,
+            Queue::Retries if self.pacing.campaigns.is_throttled() => room.max(slow),
             Queue::Retries => slow,
             Queue::Compactions => Timestamp::ZERO,
         }
@@ -243,7 +244,7 @@ impl<D: Driver> Groups<D> {
     fn take_turn(&mut self, hosted: &mut Hosted<D::Workers>, queue: Queue) -> bool {
         hosted.pace.queued &= !bit(queue);
         let has_worked = match queue {
-            Queue::Retries => return self.invite_again(hosted) | self.time_out(hosted),
+            Queue::Retries => self.invite_again(hosted) | self.time_out(hosted),
             Queue::Compactions => {
                 if hosted.counted.log_bytes > self.space.share_bytes {
                     hosted.replica.raft_mut().compact();
@@ -253,8 +254,10 @@ impl<D: Driver> Groups<D> {
             Queue::Handovers => self.hand_over(hosted),
             Queue::Urgent | Queue::Elections | Queue::Creations => self.time_out(hosted),
         };
+        // Retries usually fail, and would keep the permits from other work. But their rate may be more than a slow host bears.
+        let is_counted = queue != Queue::Retries || self.pacing.campaigns.is_throttled();
         // An election that cannot reach a quorum sends next to nothing.
-        if has_worked && hosted.replica.raft().reaches_quorum() {
+        if has_worked && is_counted && hosted.replica.raft().reaches_quorum() {
             (self.pacing.campaigns).take(hosted.key, &mut hosted.pace.permit, self.now);
         }
         has_worked

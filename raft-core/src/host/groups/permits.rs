@@ -16,11 +16,15 @@ pub(super) struct Permits {
     lifetime: Duration,
     /// The number of permits now. Each that comes back promptly adds one, and each other takes one away.
     count: usize,
+    /// Slow work does not take the count below this, because a slow disk or network needs many permits. Overload lowers it.
+    min: usize,
     max: usize,
 }
 
 /// There are at least this many permits, unless the limit is lower.
 const COUNT_MIN: usize = 128;
+/// The same under overload.
+const OVERLOADED_COUNT_MIN: usize = 4;
 /// A permit comes back promptly within this part of its lifetime.
 const PROMPT_PART: u32 = 4;
 
@@ -30,6 +34,7 @@ impl Permits {
             held: BTreeSet::new(),
             lifetime,
             count: max.min(COUNT_MIN),
+            min: max.min(COUNT_MIN),
             max,
         }
     }
@@ -76,10 +81,32 @@ impl Permits {
         }
     }
 
+    /// To be called with each regular heartbeat. Overload halves the permits, and they come back one at a time.
+    pub(super) fn note_load(&mut self, is_overloaded: bool) {
+        if is_overloaded {
+            self.min = self.max.min(OVERLOADED_COUNT_MIN).max(self.min / 2);
+            self.count = self.min.max(self.count / 2);
+        } else if self.is_throttled() {
+            self.min += 1;
+            self.count = self.count.max(self.min);
+        }
+    }
+
+    /// Begins again with the fewest permits.
+    pub(super) fn throttle(&mut self) {
+        self.min = self.max.min(OVERLOADED_COUNT_MIN);
+        self.count = self.min;
+    }
+
+    /// Whether there has been overload lately.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.min < self.max.min(COUNT_MIN)
+    }
+
     fn adapt(&mut self, was_prompt: bool) {
         self.count = match was_prompt {
             true => self.max.min(self.count.saturating_add(1)),
-            false => self.max.min(COUNT_MIN).max(self.count - 1),
+            false => self.min.max(self.count - 1),
         };
     }
 }
@@ -107,6 +134,20 @@ mod tests {
         assert_eq!((permits.len(), of_one), (1, None));
         permits.give_back(other, &mut of_other, at(150));
         assert_eq!(permits.len(), 0);
+    }
+
+    #[test]
+    fn overload_halves_the_permits_and_they_come_back_one_at_a_time() {
+        let mut permits = Permits::new(1_024, LIFETIME);
+        let counts = [true, true, true, true, true, true, false, false].map(|is_overloaded| {
+            permits.note_load(is_overloaded);
+            permits.count
+        });
+        assert_eq!(counts, [64, 32, 16, 8, 4, 4, 5, 6]);
+        for _ in 0..200 {
+            permits.note_load(false);
+        }
+        assert!(permits.count == COUNT_MIN && !permits.is_throttled());
     }
 
     #[test]

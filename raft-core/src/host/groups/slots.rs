@@ -195,6 +195,8 @@ pub(super) struct Pace {
     pub(super) has_campaigned: bool,
     /// The transfers that the replica may still try, for a drain or a rebalance.
     pub(super) handovers: u8,
+    /// Whether its timeouts are longer, because of overload.
+    pub(super) has_allowance: bool,
 }
 
 /// A replica's shares of the host's sums.

@@ -66,6 +66,10 @@ pub struct Groups<D: Driver> {
     /// The time at which a link last changed, or carried a notice.
     pub(super) links_busy_at: Timestamp,
     pub(super) has_new_addresses: bool,
+    /// The number of messages of groups in this turn.
+    pub(super) received: usize,
+    /// Whether messages queue up on any link.
+    pub(super) is_overloaded: bool,
 
     /// Rises with each change that concerns many replicas. A sweep tells them, and so does their next input.
     pub(super) host_change: u64,
@@ -236,6 +240,8 @@ impl<D: Driver> Groups<D> {
             next_heartbeat: now,
             links_busy_at: now,
             has_new_addresses: false,
+            received: 0,
+            is_overloaded: false,
             host_change: 1,
             sweep: Sweep::default(),
             pacing: Pacing {

@@ -229,6 +229,7 @@ impl<D: Driver> Groups<D> {
     fn settle_replica(&mut self, hosted: &mut Hosted<D::Workers>) {
         if self.lone.is_none() {
             self.share_unapplied(hosted);
+            self.tell_overload(hosted);
             self.hold_election(hosted);
             self.campaign_as_founder(hosted);
         }

@@ -9,9 +9,12 @@
 //! - A boot id does not match, so one of the hosts has forgotten the link.
 //! - Its notices are not acknowledged for two election timeouts, or too many wait.
 //!
+//! Overload lengthens these timeouts by a bounded allowance.
+//!
 //! A greater generation replaces a smaller one. So each notice either arrives, or both hosts leave its generation, in
 //! bounded time. Whatever they have agreed on by notices ends with the generation.
 
+pub(crate) mod delay;
 pub(crate) mod notice;
 #[cfg(test)]
 mod tests;
@@ -31,6 +34,8 @@ pub(crate) struct Link {
     generation: Generation,
     /// Whether a heartbeat is to be sent before the next regular one.
     owes_heartbeat: bool,
+    /// The time by which every timeout is longer, because of overload.
+    allowance: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -80,6 +85,7 @@ impl Link {
             limits,
             generation: Generation::default(),
             owes_heartbeat: true,
+            allowance: Duration::ZERO,
         }
     }
 
@@ -177,17 +183,23 @@ impl Link {
         }
     }
 
+    /// Makes every timeout longer by this time, in place of the former allowance.
+    pub(crate) fn allow_for_overload(&mut self, allowance: Duration) {
+        self.allowance = allowance;
+    }
+
     /// The time at which [`Link::expire`] is to be called. It is also called with each regular heartbeat.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
-        self.generation.expires
+        self.generation.expires.map(|at| at + self.allowance)
     }
 
     /// Ends the generation if that is due.
     pub(crate) fn expire(&mut self, now: Timestamp) {
         let generation = &self.generation;
         let is_stuck = !generation.waiting.is_empty()
-            && now.since(generation.progressed) >= 2 * self.limits.election_timeout;
-        if generation.expires.is_some_and(|at| at <= now)
+            && now.since(generation.progressed)
+                >= 2 * self.limits.election_timeout + self.allowance;
+        if self.deadline().is_some_and(|at| at <= now)
             || is_stuck
             || generation.waiting.len() > self.limits.backlog
         {

@@ -32,6 +32,10 @@ pub(crate) struct HostHeartbeat {
     /// The sender's [`REVISION`]. This field and the following ones are zero if the sender's build lacks them.
     pub(crate) revision: u8,
     pub(crate) condition: Option<HostCondition>,
+    /// The sender's time, in milliseconds.
+    pub(crate) time: Option<u64>,
+    /// The receiver's last `time`, plus the milliseconds since the sender has handled it.
+    pub(crate) echo: Option<u64>,
 }
 
 /// The facts about the sender that the receiver needs for its health verdict. Nothing else depends on them.

@@ -345,6 +345,8 @@ fn every_notice() -> HostHeartbeat {
             disk_is_full: false,
             disk_is_stalled: true,
         }),
+        time: Some(19),
+        echo: None,
     }
 }
 
@@ -366,6 +368,7 @@ fn the_bytes_of_a_heartbeat_are_those_of_protocol_4() {
         "290000000000000007000000001100000000000000",
         "010001",
         "010112000000010001",
+        "01130000000000000000",
     ];
     assert_eq!(hex(&encoded), expected.concat());
     assert_eq!(HostHeartbeat::decode(&encoded), Some(every_notice()));

@@ -13,7 +13,7 @@ use crate::time::Timestamp;
 /// The event that ends a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub(crate) enum Awaited {
+pub enum Awaited {
     /// The group is bootstrapped. With the time that the caller waits.
     Created(Duration),
     /// A group that exists already has a leader. With the time that the caller waits.
@@ -25,11 +25,11 @@ pub(crate) enum Awaited {
 }
 
 /// The answer to [`Awaited::Started`] has the replica's handle, because the replica may have stopped again when the caller runs.
-pub(crate) type HostAnswer<H> = Result<Option<H>, GroupError>;
+pub type HostAnswer<H> = Result<Option<H>, GroupError>;
 
 /// The waiting callers. The driver keeps them, and `H` is its handle of a replica.
 #[derive(Debug)]
-pub(crate) struct HostCallers<H> {
+pub struct HostCallers<H> {
     call_timeout: Duration,
     waiting: BTreeMap<GroupId, Vec<Caller<H>>>,
     deadlines: BTreeSet<(Timestamp, GroupId)>,
@@ -44,7 +44,7 @@ struct Caller<H> {
 
 impl<H> HostCallers<H> {
     /// No caller waits. `call_timeout` is that of the host's limits.
-    pub(crate) fn new(call_timeout: Duration) -> Self {
+    pub fn new(call_timeout: Duration) -> Self {
         Self {
             call_timeout,
             waiting: BTreeMap::new(),
@@ -53,7 +53,7 @@ impl<H> HostCallers<H> {
     }
 
     /// Adds a caller whose request the host has accepted.
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         group: GroupId,
         awaited: Awaited,
@@ -75,7 +75,7 @@ impl<H> HostCallers<H> {
     }
 
     /// Answers the callers that an event concerns.
-    pub(crate) fn hear(&mut self, event: &HostEvent, handle: impl Fn(GroupId) -> Option<H>) {
+    pub fn hear(&mut self, event: &HostEvent, handle: impl Fn(GroupId) -> Option<H>) {
         match *event {
             HostEvent::Created(group) => {
                 self.answer(group, |it| {
@@ -114,12 +114,12 @@ impl<H> HostCallers<H> {
     }
 
     /// The time at which the next caller stops waiting.
-    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+    pub fn deadline(&self) -> Option<Timestamp> {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
     /// Answers the callers whose deadline has passed.
-    pub(crate) fn expire(&mut self, now: Timestamp) {
+    pub fn expire(&mut self, now: Timestamp) {
         while let Some(&(at, group)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             self.answer(group, |it| {
                 let error = match it.awaited {

@@ -1,0 +1,85 @@
+//! Keeps hosts that are short of CPU time from multiplying their own work (rule 200).
+//!
+//! Every timeout takes a late answer for a lost one: a leader repeats its heartbeat and steps down, a follower campaigns, and
+//! a link ends with all its delegations. Each of these adds to the queues that have made the answer late. So while the
+//! heartbeats of a link are delayed, the host waits longer and begins less.
+
+use std::time::Duration;
+
+use super::driver::Driver;
+use super::neighbor::Neighbor;
+use super::slots::Hosted;
+use super::state::Groups;
+use crate::host::status::LinkState;
+
+/// No timeout grows by more than this many election timeouts.
+const ALLOWANCE_TIMEOUTS_MAX: u32 = 10;
+/// A link waits this many election timeouts longer while the turns are full, because its heartbeat may be in the inbox.
+const BACKLOG_TIMEOUTS: u32 = 4;
+/// The delay is measured a round trip late, and may have grown by this factor since.
+const DELAY_GROWTH: u32 = 4;
+
+impl<D: Driver> Groups<D> {
+    /// Before links expire: sets how much longer each waits. This turn has had `received` messages of groups.
+    pub(super) fn extend_link_timeouts(&mut self, received: usize) {
+        let timeout = self.settings.config.election_timeout;
+        let for_backlog = match 2 * received >= self.settings.slice {
+            true => BACKLOG_TIMEOUTS * timeout,
+            false => Duration::ZERO,
+        };
+        for neighbor in self.neighbors.values_mut() {
+            let allowance = allowance(neighbor, timeout).max(for_backlog);
+            neighbor.link.allow_for_overload(allowance);
+        }
+    }
+
+    /// With each regular heartbeat: adapts the number of elections and catch-ups that may be under way.
+    pub(super) fn adapt_to_load(&mut self) {
+        let timeout = self.settings.config.election_timeout;
+        let is_delayed = |it: &Neighbor| !allowance(it, timeout).is_zero();
+        let was_overloaded = self.is_overloaded;
+        self.is_overloaded = self.neighbors.values().any(is_delayed);
+        if self.is_overloaded && !was_overloaded && !self.pacing.rounds.is_throttled() {
+            tracing::info!(
+                "messages queue up between hosts, so elections and catch-ups slow down: check the hosts' CPU load"
+            );
+        }
+        self.pacing.campaigns.note_load(self.is_overloaded);
+        self.pacing.rounds.note_load(self.is_overloaded);
+    }
+
+    /// Before a replica's timers take effect: tells it how much longer its members may take.
+    #[inline]
+    pub(super) fn tell_overload(&self, hosted: &mut Hosted<D::Workers>) {
+        if self.is_overloaded || hosted.pace.has_allowance {
+            self.set_allowance(hosted);
+        }
+    }
+
+    #[cold]
+    fn set_allowance(&self, hosted: &mut Hosted<D::Workers>) {
+        let timeout = self.settings.config.election_timeout;
+        let peers = hosted
+            .peer_states
+            .iter()
+            .filter_map(|it| self.neighbors.get(&it.peer));
+        // A lone node campaigns unless it gets the usual heartbeats.
+        let has_lone_peer = peers.clone().any(|it| it.state() == LinkState::Lone);
+        let longest = peers.map(|it| allowance(it, timeout)).max();
+        let allowance = longest.filter(|_| !has_lone_peer).unwrap_or_default();
+        hosted.pace.has_allowance = !allowance.is_zero();
+        hosted.replica.raft_mut().allow_for_overload(allowance);
+    }
+}
+
+/// The further time that an answer of this host may take. Zero unless the usual timeouts are at risk.
+fn allowance(neighbor: &Neighbor, timeout: Duration) -> Duration {
+    match neighbor.link.is_up() && neighbor.meter.is_delayed(timeout) {
+        true => neighbor
+            .meter
+            .delay()
+            .saturating_mul(DELAY_GROWTH)
+            .min(ALLOWANCE_TIMEOUTS_MAX * timeout),
+        false => Duration::ZERO,
+    }
+}

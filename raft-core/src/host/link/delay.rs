@@ -1,0 +1,105 @@
+//! Measures how long the heartbeats of a link wait in queues, on their way there and back.
+//!
+//! Each heartbeat has its sender's time. The other host echoes the last such time, advanced by how long it has kept it. So the
+//! clocks need not agree, and the measure includes the sockets, the inboxes and the turns of both hosts.
+
+use std::time::Duration;
+
+use super::notice::HostHeartbeat;
+use crate::time::Timestamp;
+
+#[derive(Debug, Default)]
+pub(crate) struct DelayMeter {
+    /// The time in the other host's last heartbeat, and the time at which that was handled.
+    heard: Option<(u64, Timestamp)>,
+    /// The time since which the link is up here, while the other host has not handled any heartbeat that counts.
+    unanswered_since: Option<Timestamp>,
+    /// The last round trip and the shortest one, in milliseconds.
+    last: u64,
+    shortest: Option<u64>,
+}
+
+impl DelayMeter {
+    /// The last round trip, without the part that the network always takes. Zero if the other host's build tells no times.
+    pub(crate) fn delay(&self) -> Duration {
+        Duration::from_millis(self.last.saturating_sub(self.shortest.unwrap_or(0)))
+    }
+
+    /// Whether the delay puts this election timeout at risk. After the end of the link, whether it did then.
+    pub(crate) fn is_delayed(&self, timeout: Duration) -> bool {
+        self.delay() > timeout / 2
+    }
+
+    pub(crate) fn stamp(&self, now: Timestamp, timeout: Duration, heartbeat: &mut HostHeartbeat) {
+        // The pause between heartbeats is shorter than this. After it, the next one waits in a queue.
+        let kept_max = timeout / 2;
+        let advanced =
+            |(time, at): (u64, Timestamp)| time.saturating_add(millis(now.since(at).min(kept_max)));
+        heartbeat.time = Some(millis(now.since(Timestamp::ZERO)));
+        heartbeat.echo = self.heard.map(advanced);
+    }
+
+    /// Takes a heartbeat that counts.
+    pub(crate) fn hear(&mut self, now: Timestamp, heartbeat: &HostHeartbeat) {
+        self.heard = heartbeat.time.map(|time| (time, now));
+        if let Some(echo) = heartbeat.echo {
+            self.last = millis(now.since(Timestamp::ZERO)).saturating_sub(echo);
+            self.shortest = Some(self.shortest.map_or(self.last, |it| it.min(self.last)));
+            self.unanswered_since = None;
+        } else if heartbeat.time.is_some() {
+            // The first round trip is still under way. A link that has just come up has the most traffic.
+            self.last = millis(now.since(*self.unanswered_since.get_or_insert(now)));
+        }
+    }
+
+    /// The link has ended, so the other host may come back with a different clock.
+    pub(crate) fn forget_peer(&mut self) {
+        self.heard = None;
+        self.unanswered_since = None;
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_for_the_first_echo_counts_unless_the_other_build_tells_no_times() {
+        for (time, delay) in [(Some(7), 200), (None, 0)] {
+            let mut meter = DelayMeter::default();
+            let heartbeat = HostHeartbeat {
+                time,
+                ..HostHeartbeat::default()
+            };
+            meter.hear(Timestamp::from_millis(500), &heartbeat);
+            meter.hear(Timestamp::from_millis(700), &heartbeat);
+            assert_eq!(meter.delay(), Duration::from_millis(delay));
+        }
+    }
+
+    #[test]
+    fn only_the_time_in_queues_counts() {
+        let mut own = DelayMeter::default();
+        let mut other = DelayMeter::default();
+        let mut heartbeat = HostHeartbeat::default();
+        let timeout = Duration::from_millis(300);
+        let at = Timestamp::from_millis;
+        let other_clock = |millis| at(millis + 70_000);
+        for (start, way, kept, delay) in [
+            (0, 40, 5, 0),
+            (1_000, 40, 120, 0),
+            (2_000, 140, 5, 200),
+            (3_000, 40, 450, 300),
+        ] {
+            own.stamp(at(start), timeout, &mut heartbeat);
+            other.hear(other_clock(start + way), &heartbeat);
+            other.stamp(other_clock(start + way + kept), timeout, &mut heartbeat);
+            own.hear(at(start + 2 * way + kept), &heartbeat);
+            assert_eq!(own.delay(), Duration::from_millis(delay));
+        }
+    }
+}
