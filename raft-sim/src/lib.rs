@@ -209,8 +209,12 @@ fn run_of_seed(seed: u64) -> Run {
 }
 
 fn run_of_host_seed(seed: u64) -> Run {
-    let run = Run::new(Plan::for_hosts(seed), Hosting::from_seed(seed));
-    with_own_machines(run).shown_by(|seed| format!("raft_sim::replay_hosts({seed})"))
+    let run = match seed {
+        _ if seed % 4 == 1 => Run::with_mistakes(seed),
+        _ if seed % 40 == 10 => Run::with_overload(seed),
+        _ => with_own_machines(Run::new(Plan::for_hosts(seed), Hosting::from_seed(seed))),
+    };
+    run.shown_by(|seed| format!("raft_sim::replay_hosts({seed})"))
 }
 
 /// In one run in thirteen the clients use [sessions](raft_core::sessions).
@@ -229,6 +233,8 @@ fn with_own_machines(run: Run) -> Run {
 
 /// Simulates the run of `seed` with three to five [hosts](raft_core::host) and up to eight groups, which are created,
 /// changed and destroyed during the faults.
+///
+/// One seed in four has an operator who makes mistakes, and one in forty has overloaded hosts.
 ///
 /// # Errors
 /// The first [`Violation`] of a safety property, or of liveness after the faults have ended.

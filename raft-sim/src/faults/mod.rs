@@ -85,6 +85,12 @@ pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
     all.into_iter().flatten().collect()
 }
 
+/// Only the faults that happen at the plan's rates, and that harm no disk.
+pub(crate) fn only_random() -> Vec<Rc<dyn Fault>> {
+    let healing = Rc::default();
+    vec![Rc::new(RandomFaults { healing })]
+}
+
 fn active(fault: Option<impl Fault + 'static>) -> Option<Rc<dyn Fault>> {
     Some(Rc::new(fault?))
 }

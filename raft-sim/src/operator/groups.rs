@@ -1,22 +1,27 @@
 //! An operator who creates, restarts, discards and destroys replicas, and drains hosts, while the faults go on.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use raft_core::host::{GroupError, GroupInfo, GroupState, HostEvent};
-use raft_core::id::NodeId;
+use raft_core::entry::{Entry, Payload};
+use raft_core::host::GroupInfo;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::Groups;
 use raft_core::membership::Membership;
 
 use super::Operator;
-use super::tidying::{destroy, discard, give_up, is_unreadable};
+use super::tidying::{destroy, discard, give_up};
 use crate::check::CheckResult;
 use crate::rng::SharedChance;
-use crate::world::{Cluster, Fault, Happening, Occasion};
+use crate::world::{Cluster, DestroyState, Fault, Occasion};
 
 /// Active in the runs with hosts, with random numbers of its own.
 pub(crate) struct GroupOperator {
     chance: SharedChance,
     operator: Rc<Operator>,
+    /// The starts of replicas on former members that were asked to destroy their group.
+    stale_destructions: RefCell<BTreeSet<(GroupId, NodeId, u64)>>,
 }
 
 /// The rate of creations while groups are lacking, for each millisecond, in a million.
@@ -31,6 +36,7 @@ impl GroupOperator {
         Self {
             chance: SharedChance::new(seed, 84),
             operator,
+            stale_destructions: RefCell::default(),
         }
     }
 
@@ -82,6 +88,26 @@ impl GroupOperator {
         Some((founder, Membership::new(voters, learners).ok()?))
     }
 
+    /// Calls `destroy` on a host whose removal every member knows. The group must survive that, and the host's return.
+    fn destroy_on_former_member(&self, cluster: &mut Cluster) -> CheckResult {
+        let membership = cluster.group.membership();
+        let is_former =
+            |id: &NodeId| !membership.contains(*id) && !cluster.is_lone(*id) && cluster.is_up(*id);
+        let former = cluster.ids().into_iter().find(is_former);
+        let Some(id) = former.filter(|_| !cluster.group.is_doomed() && cluster.flaw().is_none())
+        else {
+            return Ok(());
+        };
+        give_up(cluster, id);
+        cluster.note(id, "destructions by former members");
+        let group = cluster.group.id;
+        let start = cluster.group.nodes.get(&id).map_or(0, |it| it.process);
+        self.stale_destructions
+            .borrow_mut()
+            .insert((group, id, start));
+        cluster.take_turn(id, |groups| drop(groups.destroy(group)))
+    }
+
     fn hand_over(&self, cluster: &mut Cluster, id: NodeId) -> CheckResult {
         if cluster.process(id).is_none_or(|it| it.leaving.is_some()) {
             return Ok(());
@@ -105,7 +131,7 @@ impl Fault for GroupOperator {
             }
             cluster.each_group(create_if_lacking)?;
             if cluster.hosting.has_stale_destructions {
-                cluster.each_group(destroy_on_former_member)?;
+                cluster.each_group(|it| self.destroy_on_former_member(it))?;
             }
         }
         let host = cluster.any_node(chance.number());
@@ -129,22 +155,23 @@ impl Fault for GroupOperator {
         }
     }
 
-    /// If a state machine fails, the operator repeats the deletion. A replica that does not start is left to its host.
+    /// A former member that is added again while its call is pending destroys the group rightly.
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
-        if let Occasion::Published(id, HostEvent::Failed { error, .. }) = occasion
-            && matches!(
-                error,
-                GroupError::NotDeleted { .. } | GroupError::NotSetAside { .. }
-            )
-        {
-            let is_not_set_aside = matches!(error, GroupError::NotSetAside { .. });
-            let start = cluster.servers.get(&id).map_or(0, |it| it.starts);
-            let repeat = move |cluster: &mut Cluster| match cluster.is_in_process(id, start) {
-                true => repeat_deletion(cluster, id, is_not_set_aside),
-                false => Ok(()),
-            };
-            let after = cluster.a_while(10);
-            cluster.schedule(after, Happening::Action(Some(id), Box::new(repeat)));
+        let Occasion::Appending(leader, entries) = occasion else {
+            return Ok(());
+        };
+        for (group, id, start) in self.stale_destructions.borrow().iter() {
+            let adds_it = |entry: &Entry| matches!(entry.payload(), Payload::Membership { membership, .. } if membership.contains(*id));
+            if *group == cluster.group.id
+                && cluster.is_running(*id, *start)
+                && cluster.leads(leader)
+                && entries.iter().any(adds_it)
+            {
+                cluster
+                    .group
+                    .destroy_state
+                    .get_or_insert(DestroyState::Unsure);
+            }
         }
         Ok(())
     }
@@ -172,36 +199,4 @@ fn create_if_lacking(cluster: &mut Cluster) -> CheckResult {
 fn is_about_to_be_lost(cluster: &Cluster, id: NodeId) -> bool {
     let mut nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
     cluster.is_lost(id) || nodes.any(|node| node.disk.is_replaced())
-}
-
-/// Calls `destroy` on a host whose removal every member knows. The group must survive that, and the host's return.
-fn destroy_on_former_member(cluster: &mut Cluster) -> CheckResult {
-    let membership = cluster.group.membership();
-    let is_former =
-        |id: &NodeId| !membership.contains(*id) && !cluster.is_lone(*id) && cluster.is_up(*id);
-    let former = cluster.ids().into_iter().find(is_former);
-    let Some(id) = former.filter(|_| !cluster.group.is_doomed() && cluster.flaw().is_none()) else {
-        return Ok(());
-    };
-    give_up(cluster, id);
-    cluster.note(id, "destructions by former members");
-    let group = cluster.group.id;
-    cluster.take_turn(id, |groups| drop(groups.destroy(group)))
-}
-
-fn repeat_deletion(cluster: &mut Cluster, id: NodeId, is_not_set_aside: bool) -> CheckResult {
-    let group = cluster.group.id;
-    if cluster.state_of(id) != Some(GroupState::Stopped) {
-        return Ok(());
-    }
-    // The error names the cause, and says to give the data up if that cannot be fixed.
-    if is_not_set_aside && is_unreadable(cluster, id) {
-        cluster.note(id, "corrupt replicas given up");
-        return cluster.take_turn(id, |groups| drop(groups.erase(group)));
-    }
-    cluster.take_turn(id, |groups| {
-        if let Err(GroupError::Deleted(_)) = groups.restart(group) {
-            groups.discard(group).expect("it is being deleted");
-        }
-    })
 }

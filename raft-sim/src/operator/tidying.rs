@@ -1,8 +1,10 @@
-//! The operator's part in the recovery of hosts. It does only what they cannot do by themselves.
+//! The operator's part in the recovery of hosts. It follows the advice in their status.
+//!
+//! The simulator's own knowledge withholds that help wherever the hosts must manage by themselves.
 
 use raft_core::change::MembershipChange;
 use raft_core::consensus::Raft;
-use raft_core::host::GroupState;
+use raft_core::host::{GroupState, HostLimits};
 use raft_core::id::NodeId;
 use raft_core::membership::Member;
 
@@ -51,8 +53,9 @@ pub(super) fn discard(cluster: &mut Cluster, id: NodeId, what: &'static str) -> 
 
 pub(super) fn destroy(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     let own = cluster.raft(id).map(Raft::membership);
+    // A learner's word counts only until the next membership.
     let is_sure = cluster.group.is_settled()
-        && own.is_some_and(|own| own == cluster.group.membership() && own.contains(id));
+        && own.is_some_and(|own| own == cluster.group.membership() && own.is_voter(id));
     cluster.group.destroy_state.get_or_insert(match is_sure {
         true => DestroyState::Asked(id),
         false => DestroyState::Unsure,
@@ -63,7 +66,7 @@ pub(super) fn destroy(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 }
 
 /// Whether corruption may keep a replica from starting, or from being set aside.
-pub(super) fn is_unreadable(cluster: &Cluster, id: NodeId) -> bool {
+fn is_unreadable(cluster: &Cluster, id: NodeId) -> bool {
     let node = cluster.group.nodes.get(&id);
     node.is_some_and(|node| node.may_be_corrupt() || node.has_lost_record())
 }
@@ -76,7 +79,7 @@ fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
     }
     cluster.each_group(|cluster| {
         if cluster.is_down(id) {
-            discard_if_forsaken(cluster, id)
+            attend_to_stopped(cluster, id)
         } else if cluster.group.destroy_state == Some(DestroyState::Unsure) {
             destroy(cluster, id)
         } else if is_orphan(cluster, id) {
@@ -85,7 +88,24 @@ fn tidy_up_host(cluster: &mut Cluster, id: NodeId) -> CheckResult {
             Ok(())
         }
     })?;
-    make_room(cluster, id)
+    raise_groups_max(cluster, id)
+}
+
+/// A replica that could not be set aside names the cause. The advice is to fix that, or else to give the data up.
+fn attend_to_stopped(cluster: &mut Cluster, id: NodeId) -> CheckResult {
+    let group = cluster.group.id;
+    let problem = cluster.host(id).and_then(|it| it.summary(group)?.problem);
+    match problem.filter(|it| it.contains("--erase")) {
+        // The host rejects this if it repeats the deletion by itself.
+        Some(cause) if cause.contains("a simulated failure") => {
+            cluster.take_turn(id, |groups| drop(groups.restart(group)))
+        }
+        Some(_) => {
+            cluster.note(id, "corrupt replicas given up");
+            cluster.take_turn(id, |groups| drop(groups.erase(group)))
+        }
+        None => discard_if_forsaken(cluster, id),
+    }
 }
 
 /// Discards a corrupt replica that no leader will invite.
@@ -105,7 +125,8 @@ fn discard_if_forsaken(cluster: &mut Cluster, id: NodeId) -> CheckResult {
 /// Whether no member needs this replica, and it may know no host that can tell it so.
 fn is_orphan(cluster: &Cluster, id: NodeId) -> bool {
     let membership = cluster.group.membership();
-    let may_be = cluster.group.is_doomed() || !membership.contains(id);
+    let may_be = cluster.group.is_doomed()
+        || (!membership.contains(id) && cluster.state_of(id) == Some(GroupState::Leaderless));
     let Some(known) = cluster.raft(id).filter(|_| may_be).map(Raft::membership) else {
         return false;
     };
@@ -136,17 +157,16 @@ fn lacks(cluster: &Cluster, id: NodeId) -> bool {
         }
 }
 
-/// Destroys a group if a full host has declined a different one. That one must then come without further help.
-fn make_room(cluster: &mut Cluster, id: NodeId) -> CheckResult {
-    let held = cluster.groups_where(|it| !it.is_down(id) && !it.group.is_doomed());
-    let is_full = held.len() >= cluster.hosting.limits.groups_max;
-    match held.last() {
-        Some(victim) if is_full && !cluster.groups_where(|it| lacks(it, id)).is_empty() => {
-            cluster.count("groups destroyed to make room");
-            cluster.within(*victim, |cluster| destroy(cluster, id))
-        }
-        _ => Ok(()),
+/// Restarts a host with a higher limit if its status advises that.
+fn raise_groups_max(cluster: &mut Cluster, id: NodeId) -> CheckResult {
+    let declined = cluster.host(id).and_then(|it| it.status().health.declined);
+    let stays = cluster.process(id).is_some_and(|it| it.leaving.is_none());
+    if !stays || !declined.is_some_and(|(_, reason)| reason.contains("raise groups_max")) {
+        return Ok(());
     }
+    cluster.note(id, "limits of groups raised");
+    cluster.hosting.limits.groups_max = HostLimits::default().groups_max;
+    cluster.shut_down(id)
 }
 
 /// A lone node creates no replica on a host, and never deletes its own.

@@ -5,7 +5,9 @@ mod divergence;
 mod idle;
 mod lasting;
 mod liveness;
+mod mistakes;
 mod outage;
+mod overload;
 mod patience;
 mod quiescence;
 mod second_round;
@@ -31,7 +33,7 @@ use self::tolerated::serve_during_a_fault;
 use self::watch::watch_hosts;
 use self::without_clients::wait_without_clients;
 use crate::check::{Broken, CheckResult, Checks, broken, panic_text};
-use crate::faults::of_plan;
+use crate::faults::{of_plan, only_random};
 use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::plan::hosting::Hosting;
@@ -46,6 +48,7 @@ pub(crate) struct Run {
     pub(crate) cluster: Cluster,
     /// Returns the call that repeats the run of a seed.
     call: fn(u64) -> String,
+    phases: fn(&mut Cluster) -> CheckResult,
 }
 
 /// The number of events that a violation shows.
@@ -54,8 +57,25 @@ const TRACE_LINES: usize = 400;
 impl Run {
     pub(crate) fn new(plan: Plan, hosting: Hosting) -> Self {
         let faults = of_plan(&plan, &hosting);
+        Self::of(Cluster::new(plan, hosting, faults), run_phases)
+    }
+
+    /// Hosts whose operator makes mistakes that Raft does not tolerate.
+    pub(crate) fn with_mistakes(seed: u64) -> Self {
+        let (plan, hosting) = mistakes::plan(seed);
+        Self::of(Cluster::new(plan, hosting, only_random()), mistakes::run)
+    }
+
+    /// Hosts that are short of CPU time.
+    pub(crate) fn with_overload(seed: u64) -> Self {
+        let (plan, hosting) = overload::plan(seed);
+        Self::of(Cluster::new(plan, hosting, Vec::new()), overload::run)
+    }
+
+    fn of(cluster: Cluster, phases: fn(&mut Cluster) -> CheckResult) -> Self {
         Self {
-            cluster: Cluster::new(plan, hosting, faults),
+            cluster,
+            phases,
             call: |seed| format!("raft_sim::replay_seed({seed})"),
         }
     }
@@ -114,7 +134,7 @@ impl Run {
     }
 
     fn run_guarded(&mut self) -> Result<(), Box<Violation>> {
-        let outcome = catch_unwind(AssertUnwindSafe(|| run_phases(&mut self.cluster)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| (self.phases)(&mut self.cluster)));
         let broken = match outcome {
             Ok(Ok(())) => {
                 complete_report(&mut self.cluster);

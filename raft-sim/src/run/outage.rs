@@ -2,7 +2,7 @@
 
 use raft_core::id::{GroupId, NodeId};
 
-use super::patience::{Patience, RECOVERY_TIMEOUTS};
+use super::patience::{Patience, recovery_timeouts};
 use super::serving::write_at_leader;
 use super::settling::{living_groups, settle};
 use crate::check::{CheckResult, broken};
@@ -60,7 +60,12 @@ fn lose_server(cluster: &mut Cluster, chance: &mut Chance, victim: NodeId) -> Ch
         Some(format!("without node {victim}, {found}"))
     };
     await_end(cluster, &groups, "a quorum elects without a request", lack)?;
-    serve(cluster, &groups, "a quorum serves", RECOVERY_TIMEOUTS)?;
+    serve(
+        cluster,
+        &groups,
+        "a quorum serves",
+        recovery_timeouts(cluster),
+    )?;
     await_end(cluster, &groups, "a quorum serves", lack)
 }
 
@@ -161,7 +166,7 @@ fn await_end(
         let Some((group, found)) = found else {
             return Ok(());
         };
-        if !patience.lasts(cluster, RECOVERY_TIMEOUTS) {
+        if !patience.lasts(cluster, recovery_timeouts(cluster)) {
             return cluster.within(group, |it| {
                 broken(property, format!("{found}\n{}", it.describe_replicas()))
             });

@@ -9,8 +9,13 @@ use raft_core::id::{GroupId, LogIndex, NodeId};
 
 use crate::world::Cluster;
 
-/// The election timeouts in which the groups must recover. At one retry a second, that takes long.
-pub(super) const RECOVERY_TIMEOUTS: u32 = 300;
+/// The election timeouts in which the groups must recover. With a low rate of retries, each group waits for all others.
+pub(super) fn recovery_timeouts(cluster: &Cluster) -> u32 {
+    const TIMEOUTS: u32 = 80;
+    const TIMEOUTS_AT_ONE_RETRY_A_SECOND: u32 = 10;
+    let groups = u32::try_from(cluster.group_ids().count()).unwrap_or(u32::MAX);
+    TIMEOUTS + TIMEOUTS_AT_ONE_RETRY_A_SECOND * groups / cluster.hosting.limits.retries_per_second
+}
 
 pub(super) struct Patience {
     /// The end of the longest log of each group when the wait began. Later entries are no progress: elections add them too.

@@ -1,15 +1,18 @@
 //! After the last fault and without any request, every group becomes complete, and every host idle.
 
+use raft_core::host::HostStatus;
 use raft_core::id::{GroupId, NodeId};
 use raft_core::node::ReadMode;
 
-use super::patience::{Patience, RECOVERY_TIMEOUTS};
+use super::patience::{Patience, recovery_timeouts};
 use crate::check::{CheckResult, broken};
 use crate::operator::tidying::tidy_up;
 use crate::world::{Cluster, FIRST_GROUP};
 
 /// The election timeouts for which the groups must stay idle. The heartbeats of links slow down meanwhile.
 const IDLE_TIMEOUTS: u32 = 13;
+/// The election timeouts in which they must become idle. A host repeats a failed start or deletion after up to a minute.
+const BACKOFF_TIMEOUTS: u32 = 300;
 /// A leader passes over a preferred voter that has often failed for at most this long, and keeps its timer meanwhile.
 const PREFERRED_TIMEOUTS: u32 = 650;
 /// The number of a client that does nothing else.
@@ -22,9 +25,11 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
     let mut work = work_done(cluster);
     let mut last = (cluster.group.id, String::new());
     let mut patience = Patience::new(cluster);
-    while patience.lasts(cluster, RECOVERY_TIMEOUTS + preferred_timeouts(cluster)) {
+    let mut recovery = Patience::new(cluster);
+    while patience.lasts(cluster, BACKOFF_TIMEOUTS + preferred_timeouts(cluster)) {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         tidy_up(cluster)?;
+        recovers_in_time(cluster, &mut recovery)?;
         let before = std::mem::replace(&mut work, work_done(cluster));
         let busy = (before != work).then(|| format!("messages and writes: {before:?}, {work:?}"));
         let of_hosts = || {
@@ -54,6 +59,31 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
         let detail = format!("{found}\n{}", cluster.describe_replicas());
         broken("recovery without a request", detail)
     })
+}
+
+/// Counts an election timeout in which a group is not complete, unless a replica waits for its state machine.
+fn recovers_in_time(cluster: &mut Cluster, patience: &mut Patience) -> CheckResult {
+    let incomplete = cluster.groups_where(|it| {
+        let has_failed = |id: &NodeId| {
+            let problem = it
+                .host(*id)
+                .and_then(|host| host.summary(it.group.id)?.problem);
+            problem.is_some_and(|it| it.contains("a simulated failure"))
+        };
+        remains(it).is_some() && !it.servers.keys().any(has_failed)
+    });
+    match incomplete.first() {
+        Some(group) if !patience.lasts(cluster, recovery_timeouts(cluster)) => {
+            cluster.within(*group, |cluster| {
+                let found = remains(cluster).unwrap_or_default();
+                broken(
+                    "recovery without a request",
+                    format!("{found}\n{}", cluster.describe_replicas()),
+                )
+            })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The groups that have a leader, and that nobody has asked to destroy.
@@ -191,5 +221,23 @@ fn work_of_server(cluster: &Cluster, id: NodeId) -> Option<String> {
     let is_busy = process.leaving.is_some()
         || status.campaigns_waiting + status.unapplied_bytes + status.groups.behind > 0
         || host.handed_over().is_none();
-    is_busy.then(|| format!("node {id} is not idle: {status:?}"))
+    match is_busy {
+        true => Some(format!("node {id} is not idle: {status:?}")),
+        false => kept_resources(cluster, id, &status),
+    }
+}
+
+/// The permits, memory or log space that a calm host has not given back.
+fn kept_resources(cluster: &Cluster, id: NodeId, status: &HostStatus) -> Option<String> {
+    let nodes = cluster.groups().filter_map(|it| it.nodes.get(&id));
+    let entries = nodes.flat_map(|it| &it.disk.durable().entries);
+    let log_bytes = entries.map(|it| it.record_bytes() as u64).sum::<u64>();
+    let keeps_any = status.campaigns + status.cached_bytes > 0
+        || log_bytes > cluster.hosting.limits.log_bytes_max;
+    (keeps_any && !cluster.is_lone(id)).then(|| {
+        format!(
+            "host {id} keeps {} permits, {} bytes in memory and {log_bytes} in its logs",
+            status.campaigns, status.cached_bytes
+        )
+    })
 }

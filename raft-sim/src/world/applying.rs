@@ -159,7 +159,7 @@ impl Cluster {
             if self.group.rigor > Rigor::Node {
                 self.group.checks.applied_through(id, &node.machine)?;
             }
-            if node.own_machine.is_some() {
+            if node.own_machine.is_some() && self.group.rigor > Rigor::Forked {
                 self.group
                     .checks
                     .state_is(id, through.index, node.machine.hash)?;
@@ -183,7 +183,8 @@ impl Cluster {
         let node = self.group.nodes.get(&id);
         let executed = node
             .and_then(|node| node.own_machine.as_ref())
-            .map(OwnMachine::take_executed);
+            .map(OwnMachine::take_executed)
+            .filter(|_| self.group.rigor > Rigor::Forked);
         for one in executed.into_iter().flatten() {
             self.group.checks.state_is(id, one.index, one.hash)?;
             self.group.checks.applied(one.value, one.index)?;

@@ -7,7 +7,7 @@ use raft_core::internal::{ProposeResult, Replica, Responder};
 use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode};
 use raft_core::time::Timestamp;
 
-use super::Cluster;
+use super::{Cluster, Rigor};
 use crate::check::{Asked, CheckResult, broken};
 use crate::node::SimNode;
 use crate::node::calls::{Proposer, Reader, SentProposal};
@@ -143,6 +143,7 @@ impl Cluster {
 
     fn proposal_answered(&mut self, proposer: Proposer, answer: ProposeResult) -> CheckResult {
         let Proposer { client, value, .. } = proposer;
+        let value = value.filter(|_| self.group.rigor > Rigor::Forked);
         let error = match answer {
             Ok(Applied { id, response }) => {
                 if let Some(value) = value {

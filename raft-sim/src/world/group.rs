@@ -48,6 +48,8 @@ pub(crate) struct Group {
 /// The checks that apply. Each level adds to those before it, and assumes more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rigor {
+    /// An operator has given the group several histories, so no entry, vote or state is compared with a different one.
+    Forked,
     /// The promises of each node, which hold even if messages and disks lie.
     Node,
     /// The safety properties of the group.

@@ -147,6 +147,9 @@ impl Cluster {
     }
 
     pub(super) fn judge_write(&mut self, write: &Write) -> CheckResult {
+        if self.group.rigor == Rigor::Forked {
+            return Ok(());
+        }
         self.group.checks.appended(&write.append)?;
         self.group.appended.note(&write.append);
         if self.group.rigor < Rigor::Run {
@@ -162,7 +165,9 @@ impl Cluster {
     }
 
     pub(super) fn judge_message(&mut self, message: &Message) -> CheckResult {
-        if let Some(sender) = self.group.nodes.get(&message.from) {
+        if let Some(sender) = self.group.nodes.get(&message.from)
+            && self.group.rigor > Rigor::Forked
+        {
             self.group.checks.leaves(message, sender.disk.durable())?;
         }
         match self.has_lanes() {

@@ -16,7 +16,7 @@ use raft_core::transport::Inbox;
 
 use super::group::DestroyState;
 use super::server::Input;
-use super::{Cluster, Failure, Occasion, OfServer};
+use super::{Cluster, Failure, Occasion, OfServer, Rigor};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::calls::Calls;
 use crate::node::own_machine::OwnMachine;
@@ -206,6 +206,15 @@ impl Cluster {
         match event {
             HostEvent::Stopped { reason, .. } => self.judge_stop(id, reason)?,
             HostEvent::Failed { error, .. } => self.judge_failure(id, error)?,
+            HostEvent::LeadershipChanged { leadership, .. }
+                if leadership.leader == Some(id)
+                    && self.process(id).is_some_and(|it| it.shuts_down) =>
+            {
+                return broken(
+                    "a stopping host wins no election",
+                    format!("host {id} leads {}", leadership.term),
+                );
+            }
             HostEvent::Created(_) => self.count("groups created"),
             HostEvent::Deleted(_) => {
                 self.count("replicas deleted");
@@ -228,7 +237,9 @@ impl Cluster {
             && !is_given_up;
         match reason {
             StopReason::Shutdown => Ok(()),
-            StopReason::Deleted if !is_needed => Ok(()),
+            // A run with mistakes has its own check of deletions.
+            StopReason::Deleted if !is_needed || self.group.rigor < Rigor::Run => Ok(()),
+            StopReason::Fault(_) if self.group.rigor == Rigor::Forked => Ok(()),
             StopReason::Panicked { message, .. } => broken("no panic", message.clone()),
             _ if reason.is_damage() && is_given_up => Ok(()),
             _ => broken(
@@ -244,6 +255,7 @@ impl Cluster {
             GroupError::NotStarted { .. }
             | GroupError::NotDeleted { .. }
             | GroupError::NotSetAside { .. } => {}
+            _ if self.group.rigor < Rigor::Run => {} // The operator has made a mistake.
             GroupError::Exists(_) if self.hosting.has_rival_creations => {}
             GroupError::NotAMember(_) | GroupError::Deleted(_) | GroupError::NotDestroyed(_) => {
                 self.count("destructions rejected");

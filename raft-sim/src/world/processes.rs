@@ -6,12 +6,13 @@ use raft_core::config::Config;
 use raft_core::id::NodeId;
 use raft_core::internal::{Catalog, Groups, HostLog, Replica, Report, Settings};
 use raft_core::node::{StartError, StopReason};
+use raft_core::store::StoreError;
 use raft_core::time::Timestamp;
 use raft_core::transport::HostIdentity;
 
 use super::group::FIRST_GROUP;
 use super::server::{Leaving, Process};
-use super::{Cluster, Failure, Happening, Io, OfServer};
+use super::{Cluster, Failure, Happening, Io, OfServer, Rigor};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::SimNode;
 use crate::node::damage::Damaged;
@@ -113,6 +114,12 @@ impl Cluster {
             StartError::Restore { reason, .. } => {
                 self.fail(id, Failure::Stopped(reason), violation)
             }
+            // It has found the two histories, and protects its data.
+            StartError::Store(StoreError::Protected { .. })
+                if self.group.rigor == Rigor::Forked =>
+            {
+                Ok(())
+            }
             _ => Err(violation),
         }
     }
@@ -149,7 +156,11 @@ impl Cluster {
         if let Some(process) = self.process_mut(id) {
             process.leaving = Some(Leaving::ByItself);
         }
-        self.take_turn(id, Groups::shut_down)
+        self.take_turn(id, Groups::shut_down)?;
+        if let Some(process) = self.process_mut(id) {
+            process.shuts_down = true;
+        }
+        Ok(())
     }
 
     /// The event loop has ended.

@@ -1,6 +1,7 @@
 //! One server, and the process on it. The process is the product's [`Groups`], as a lone node or as a host.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use raft_core::config::Config;
 use raft_core::id::{GroupId, NodeId};
@@ -51,6 +52,10 @@ pub(crate) struct Process<D: Driver> {
     pub(crate) first_group_messages: u64,
     /// The reason why the process may end, if there is one.
     pub(crate) leaving: Option<Leaving>,
+    /// Whether it has got the call to shut down.
+    pub(super) shuts_down: bool,
+    /// The end of its last turn, if turns take time.
+    pub(super) busy_until: Timestamp,
 }
 
 /// The product's log, and the work that waits for it.
@@ -81,9 +86,11 @@ pub(crate) enum Leaving {
     ByItself,
 }
 
-/// The state of a disk, except for its contents.
+/// The state of the CPU, and of the disk except for its contents.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Hardware {
+    /// The time that the event loop takes for each input, and for each step of a core.
+    pub(crate) step_time: Duration,
     /// The disk is full until this time.
     pub(crate) full_until: Timestamp,
     /// Every sync is slow until this time.
@@ -138,6 +145,8 @@ impl<D: Driver> Process<D> {
             callers: BTreeMap::new(),
             first_group_messages: 0,
             leaving: None,
+            shuts_down: false,
+            busy_until: Timestamp::ZERO,
         }
     }
 }

@@ -92,7 +92,8 @@ impl Cluster {
             return Ok(());
         };
         process.inputs.extend(inputs);
-        if self.hosting.turn_delay.is_zero() && !self.is_paused(id) {
+        let busy_until = process.busy_until;
+        if busy_until <= self.now && self.hosting.turn_delay.is_zero() && !self.is_paused(id) {
             return self.take_turn(id, |_| ());
         }
         let delay = self
@@ -102,9 +103,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes sure that the server has a turn by this time, or at the end of its pause.
+    /// Makes sure that the server has a turn by this time, or at the end of its pause or its present turn.
     pub(crate) fn turn_at(&mut self, id: NodeId, at: Timestamp) {
         if let Some(process) = self.process_mut(id)
+            && let at = at.max(process.busy_until)
             && process.next_turn.is_none_or(|planned| at < planned)
         {
             process.next_turn = Some(at);
@@ -145,11 +147,17 @@ impl Cluster {
             return Ok(());
         };
         let clock = server.clock;
+        let step_time = server.hardware.step_time;
         let Some(process) = &mut server.process else {
             return Ok(());
         };
         let mut groups = process.groups.take().expect("turns are not nested");
-        let mut inputs = mem::take(&mut process.inputs);
+        let mut inputs = match step_time.is_zero() {
+            true => mem::take(&mut process.inputs),
+            false => take_batch(&mut process.inputs, self.hosting.slice),
+        };
+        let taken = inputs.len() as u64;
+        let steps_before = self.report.steps;
         let had_input = !inputs.is_empty();
         // When a clock jumps back, time stands still for the process.
         let local = clock.local(self.now).max(groups.driver.local);
@@ -164,11 +172,17 @@ impl Cluster {
                 task: Task::End(Box::new(reason.clone())),
             });
         }
+        if !step_time.is_zero() {
+            let work = taken + self.report.steps - steps_before;
+            self.keep_busy(id, step_time * u32::try_from(work).unwrap_or(u32::MAX));
+        }
         let process = self
             .process_mut(id)
             .expect("no fault strikes within a turn");
         let groups = process.groups.insert(groups);
-        process.inputs = inputs;
+        if process.inputs.is_empty() {
+            process.inputs = inputs;
+        }
         held?;
         let is_due = deadline.is_some_and(|due| due <= local);
         process.spins = match is_due {
@@ -185,6 +199,18 @@ impl Cluster {
             None => {}
         }
         Ok(())
+    }
+
+    /// A turn has taken this long. The input that it has left waits until then.
+    fn keep_busy(&mut self, id: NodeId, took: Duration) {
+        let now = self.now;
+        if let Some(process) = self.process_mut(id) {
+            process.busy_until = process.busy_until.max(now) + took;
+            process.next_turn = None;
+            if !process.inputs.is_empty() {
+                self.turn_at(id, now);
+            }
+        }
     }
 
     /// Lets the driver have the cluster during `work`. It comes back after a panic too, for the report.
@@ -239,6 +265,18 @@ impl Cluster {
             Task::End(reason) => self.on_process_stopped(id, &reason),
         }
     }
+}
+
+/// As the real event loop, a turn takes a slice from each lane of the inbox, and four slices of reports.
+fn take_batch(waiting: &mut Vec<Input>, slice: usize) -> Vec<Input> {
+    let mut room = [slice, 4 * slice, slice];
+    let fits = |input: &mut Input| {
+        let left = room
+            .get_mut(usize::from(input.rank()))
+            .filter(|it| **it > 0);
+        left.map(|it| *it -= 1).is_some()
+    };
+    waiting.extract_if(.., fits).collect()
 }
 
 fn run_turn(

@@ -1,0 +1,426 @@
+//! The checks that hold after any mistake. They need no single history of a group, so they go on when that has forked.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::consensus::Raft;
+use raft_core::entry::{Entry, Payload};
+use raft_core::host::{Finding, HostEvent};
+use raft_core::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId};
+use raft_core::membership::Membership;
+use raft_core::time::Timestamp;
+
+use crate::check::{CheckResult, broken};
+use crate::node::SimNode;
+use crate::rng::TICK;
+use crate::world::{Cluster, DestroyState, Fault, Occasion, Rigor};
+
+/// A call of a host for one group.
+#[derive(Clone, Debug)]
+pub(super) enum Command {
+    /// With the label and the initial members.
+    Create(&'static str, Arc<Membership>),
+    Restart,
+    Discard,
+    Erase,
+    Destroy,
+    /// With the number of the copy.
+    BringBack(u64),
+}
+
+#[derive(Default)]
+pub(super) struct Witness {
+    groups: RefCell<BTreeMap<GroupId, GroupFacts>>,
+}
+
+#[derive(Default)]
+struct GroupFacts {
+    replicas: BTreeMap<NodeId, ReplicaFacts>,
+    /// Every membership in any history.
+    memberships: BTreeMap<(LogId, u32), Arc<Membership>>,
+    /// Whether any host, even a former member, was asked to destroy the group.
+    was_asked_to_destroy: bool,
+    /// The process that has bootstrapped the group, and the time.
+    bootstrap: Option<(NodeId, u64, Timestamp)>,
+    /// Whether that process has had the time to record the bootstrap in its catalog.
+    is_bootstrap_recorded: bool,
+}
+
+/// The facts about one incarnation within one process, whose copies are in memory.
+#[derive(Default)]
+struct ReplicaFacts {
+    start: u64,
+    incarnation: Incarnation,
+    /// Its last entry that is committed and stored.
+    committed: ChainLink,
+    /// The index of the last membership that it has applied.
+    membership_index: LogIndex,
+    knows_its_removal: bool,
+    /// The time for which it has run while no other disk had that entry.
+    sole_copy_for: Duration,
+    is_corrupt: bool,
+    /// Whether a leader has had a quorum since it is corrupt.
+    was_dispensable: bool,
+    may_be_deleted: bool,
+    may_be_erased: bool,
+    /// Whether it was asked to destroy the group.
+    destroys: bool,
+    /// The time since which it leads, and does not report a member with a different bootstrap id.
+    conflicts_since: Option<Timestamp>,
+}
+
+/// No message and no fsync takes this long.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+/// The time between two looks at the replicas.
+const LOOK_PAUSE: Duration = TICK.saturating_mul(5);
+/// The election timeouts for which a finding may lag behind its cause.
+const REPORT_TIMEOUTS: u32 = 12;
+
+impl Witness {
+    /// Looks at all replicas regularly, for the rest of the run.
+    pub(super) fn watch(self: Rc<Self>, cluster: &mut Cluster) {
+        cluster.after(LOOK_PAUSE, move |cluster| {
+            cluster.each_group(|cluster| self.look(cluster))?;
+            self.watch(cluster);
+            Ok(())
+        });
+    }
+
+    pub(super) fn look(&self, cluster: &mut Cluster) -> CheckResult {
+        let mut groups = self.groups.borrow_mut();
+        let facts = groups.entry(cluster.group.id).or_default();
+        facts
+            .replicas
+            .retain(|id, it| cluster.is_in_process(*id, it.start));
+        if let Some((id, start, at)) = facts.bootstrap {
+            facts.is_bootstrap_recorded |=
+                cluster.is_in_process(id, start) && cluster.now.since(at) > DELAY_MAX;
+        }
+        for node in cluster.group.nodes.values() {
+            if let Some(replica) = facts.replicas.get_mut(&node.id) {
+                replica.update(cluster, node)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes what a command that is about to be sent allows.
+    pub(super) fn note_command(&self, cluster: &mut Cluster, id: NodeId, command: &Command) {
+        let mut groups = self.groups.borrow_mut();
+        let facts = groups.entry(cluster.group.id).or_default();
+        let is_listed = cluster.state_of(id).is_some();
+        match command {
+            Command::Create(_, members) => {
+                let is_first =
+                    *members == cluster.group.initial && !cluster.group.checks.has_begun();
+                if !is_listed && !is_first {
+                    fork(cluster);
+                }
+            }
+            Command::Discard | Command::Erase | Command::Destroy | Command::BringBack(_)
+                if is_listed =>
+            {
+                let replica = facts.replica(cluster, id);
+                replica.may_be_deleted = true;
+                replica.may_be_erased |= matches!(command, Command::Erase);
+                if matches!(command, Command::Destroy) {
+                    let is_former =
+                        cluster.flaw().is_none() && !cluster.group.membership().contains(id);
+                    if !is_former || !cluster.is_up(id) {
+                        doom(cluster);
+                    }
+                    replica.destroys = true;
+                    facts.was_asked_to_destroy = true;
+                }
+            }
+            _ => {} // It deletes nothing.
+        }
+    }
+
+    /// A sole initial voter that loses its files bootstraps again, unless its catalog has recorded the first time.
+    pub(super) fn note_removed_files(&self, cluster: &mut Cluster, id: NodeId) {
+        let groups = self.groups.borrow();
+        let is_recorded = groups
+            .get(&cluster.group.id)
+            .is_some_and(|it| it.is_bootstrap_recorded);
+        if cluster.group.founder == Some(id) && !is_recorded {
+            fork(cluster);
+        }
+    }
+}
+
+impl Fault for Witness {
+    fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
+        let mut groups = self.groups.borrow_mut();
+        let facts = groups.entry(cluster.group.id).or_default();
+        match occasion {
+            Occasion::Starting(_) if may_bootstrap_again(cluster) => fork(cluster),
+            Occasion::Appending(id, entries) => facts.note_entries(cluster, id, entries),
+            Occasion::Published(id, HostEvent::Created(_)) => {
+                facts.bootstrap = Some((id, facts.replica(cluster, id).start, cluster.now));
+            }
+            Occasion::Published(id, HostEvent::Started(group)) => {
+                facts.replica(cluster, id);
+                let summary = cluster.host(id).and_then(|it| it.summary(*group));
+                if summary.is_some_and(|it| it.info.label.is_empty()) {
+                    return broken(
+                        "a replica runs only with its label",
+                        format!("host {id} has none"),
+                    );
+                }
+            }
+            Occasion::Published(id, HostEvent::Deleted(_)) => {
+                let replica = facts
+                    .replicas
+                    .remove(&id)
+                    .filter(|it| cluster.is_in_process(id, it.start));
+                if let Some(replica) = replica.filter(|it| it.committed.id.index > LogIndex::FIRST)
+                {
+                    facts.deletion_has_a_cause(cluster, id, &replica)?;
+                    facts.last_copy_stays(cluster, id, &replica)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl GroupFacts {
+    fn replica(&mut self, cluster: &Cluster, id: NodeId) -> &mut ReplicaFacts {
+        self.replicas
+            .retain(|id, it| cluster.is_in_process(*id, it.start));
+        self.replicas.entry(id).or_insert_with(|| ReplicaFacts {
+            start: cluster.servers.get(&id).map_or(0, |it| it.starts),
+            ..ReplicaFacts::default()
+        })
+    }
+
+    fn note_entries(&mut self, cluster: &mut Cluster, id: NodeId, entries: &[Entry]) {
+        for entry in entries {
+            let Payload::Membership { membership, .. } = entry.payload() else {
+                continue;
+            };
+            self.memberships
+                .insert((entry.id(), entry.link().checksum), membership.clone());
+            // A former member that is added again before it has given up destroys the group rightly.
+            let is_back = |(it, replica): (&NodeId, &ReplicaFacts)| {
+                replica.destroys && membership.contains(*it) && cluster.is_up(*it)
+            };
+            if cluster.leads(id) && self.replicas.iter().any(is_back) {
+                doom(cluster);
+            }
+        }
+    }
+
+    fn deletion_has_a_cause(
+        &self,
+        cluster: &Cluster,
+        id: NodeId,
+        replica: &ReplicaFacts,
+    ) -> CheckResult {
+        let removes_it = |((at, _), membership): (&(LogId, u32), &Arc<Membership>)| {
+            at.index >= replica.membership_index && !membership.contains(id)
+        };
+        // A former member's word counts for a replica that does not know of the removal.
+        let is_current = !is_forked(cluster)
+            && cluster.group.membership().incarnation(id) == Some(replica.incarnation);
+        let is_destroyed = cluster.group.is_doomed() || (self.was_asked_to_destroy && !is_current);
+        let is_repaired =
+            replica.is_corrupt && (replica.was_dispensable || has_running_quorum(cluster));
+        if replica.may_be_deleted
+            || is_destroyed
+            || is_repaired
+            || self.memberships.iter().any(removes_it)
+        {
+            return Ok(());
+        }
+        let detail = format!(
+            "host {id} has deleted its replica\n{}",
+            cluster.describe_replicas()
+        );
+        broken("no replica is deleted without a cause", detail)
+    }
+
+    fn last_copy_stays(
+        &self,
+        cluster: &Cluster,
+        id: NodeId,
+        replica: &ReplicaFacts,
+    ) -> CheckResult {
+        let entry = replica.committed;
+        let copies = cluster
+            .host(id)
+            .map(|it| it.list_copies(0))
+            .unwrap_or_default();
+        let is_set_aside = copies
+            .iter()
+            .any(|it| it.group == cluster.group.id && it.last.index >= entry.id.index);
+        // The other copies may be lost after the host has got its evidence.
+        let had_others = replica.sole_copy_for <= DELAY_MAX || replica.knows_its_removal;
+        let is_given_up =
+            replica.may_be_erased || self.memberships.values().any(|it| it.is_being_destroyed());
+        if is_set_aside
+            || had_others
+            || is_given_up
+            || replica.is_corrupt
+            || is_held_elsewhere(cluster, id, entry)
+        {
+            return Ok(());
+        }
+        broken(
+            "the last copy of a committed entry is never erased",
+            format!("host {id} has erased {entry}"),
+        )
+    }
+}
+
+impl ReplicaFacts {
+    fn update(&mut self, cluster: &Cluster, node: &SimNode) -> CheckResult {
+        self.is_corrupt |= node.disk.is_damaged();
+        self.was_dispensable |= self.is_corrupt && has_running_quorum(cluster);
+        let Some((raft, brief)) = cluster.raft(node.id).zip(node.brief) else {
+            self.conflicts_since = None;
+            return Ok(());
+        };
+        self.incarnation = node.incarnation;
+        self.membership_index = node
+            .machine
+            .membership
+            .as_ref()
+            .map_or(LogIndex::ZERO, |(at, _)| at.index);
+        self.knows_its_removal = !raft.membership().contains(node.id);
+        let stored = raft
+            .link_at(brief.committed)
+            .filter(|it| node.disk.durable().holds(*it));
+        self.committed = stored.unwrap_or(self.committed);
+        self.sole_copy_for = match is_held_elsewhere(cluster, node.id, self.committed) {
+            true => Duration::ZERO,
+            false => self.sole_copy_for + LOOK_PAUSE,
+        };
+        let namesake = unreported_namesake(cluster, node.id);
+        self.conflicts_since = namesake.map(|_| self.conflicts_since.unwrap_or(cluster.now));
+        match namesake.zip(self.conflicts_since) {
+            Some((peer, since))
+                if cluster.now.since(since)
+                    > REPORT_TIMEOUTS * cluster.plan.config.election_timeout =>
+            {
+                broken(
+                    "two groups of one id are reported",
+                    format!(
+                        "host {} is silent about host {peer}\n{}",
+                        node.id,
+                        cluster.describe_replicas()
+                    ),
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// From now on the group may have several histories, so Raft promises nothing.
+pub(super) fn fork(cluster: &mut Cluster) {
+    cluster.group.rigor = Rigor::Forked;
+}
+
+fn is_forked(cluster: &Cluster) -> bool {
+    cluster.group.rigor == Rigor::Forked
+}
+
+fn doom(cluster: &mut Cluster) {
+    cluster.group.destroy_state = Some(DestroyState::Unsure);
+}
+
+/// Whether no initial voter remembers the group, so that a replica which has missed the bootstrap may invite them all again.
+fn may_bootstrap_again(cluster: &Cluster) -> bool {
+    let group = &cluster.group;
+    let remembers = |it: &SimNode| {
+        group.initial.is_voter(it.id)
+            && it.former_disks.is_empty()
+            && it.disk.durable().last() > LogIndex::FIRST
+    };
+    group.checks.has_begun()
+        && group.initial.voters().len() > 1
+        && !group.nodes.values().any(remembers)
+}
+
+fn is_held_elsewhere(cluster: &Cluster, id: NodeId, entry: ChainLink) -> bool {
+    let mut nodes = cluster.group.nodes.values();
+    nodes.any(|it| it.id != id && it.disk.durable().holds(entry))
+}
+
+fn has_running_quorum(cluster: &Cluster) -> bool {
+    let running = cluster
+        .group
+        .nodes
+        .keys()
+        .filter_map(|id| cluster.raft(*id));
+    let mut memberships = running.map(Raft::membership);
+    memberships.any(|it| is_majority(it.voters(), |id| cluster.is_up(id)))
+}
+
+fn is_majority(voters: &BTreeSet<NodeId>, counts: impl Fn(NodeId) -> bool) -> bool {
+    2 * voters.iter().filter(|id| counts(**id)).count() > voters.len()
+}
+
+/// A member that a leader reaches, and that runs a group with a different bootstrap id, unless the leader reports that.
+fn unreported_namesake(cluster: &Cluster, id: NodeId) -> Option<NodeId> {
+    let leads = is_forked(cluster) && cluster.leads(id) && !cluster.faults_go_on();
+    let own = cluster.raft(id).filter(|_| leads)?.membership();
+    let differs = |peer: &NodeId| {
+        let theirs = cluster
+            .raft(*peer)
+            .and_then(|it| it.membership().founding());
+        theirs.is_some() && theirs != own.founding()
+    };
+    let peer = own.members().keys().copied().find(differs)?;
+    let summary = cluster.host(id)?.summary(cluster.group.id)?;
+    (!summary.health.findings.contains(&Finding::Conflict)).then_some(peer)
+}
+
+/// A group in which the hosts find no problem has a vote for each voter, and one bootstrap id.
+pub(super) fn status_hides_nothing(cluster: &Cluster) -> CheckResult {
+    let Some((_, led)) = cluster.led_membership() else {
+        return Ok(());
+    };
+    let is_sound = |id: &NodeId| {
+        let is_same = cluster
+            .raft(*id)
+            .is_some_and(|it| it.membership().founding() == led.founding());
+        is_same && cluster.group.is_recorded(*id, &led)
+    };
+    match led.voters().iter().all(is_sound) {
+        true => Ok(()),
+        false => broken(
+            "a healthy group has all its voters",
+            cluster.describe_replicas(),
+        ),
+    }
+}
+
+/// The advice may fail only for a group that was destroyed, has forked, or has lost its quorum.
+pub(super) fn may_be_given_up(cluster: &Cluster) -> CheckResult {
+    let group = &cluster.group;
+    let has_quorum = |membership: &Arc<Membership>| {
+        let is_intact = |id| cluster.is_up(id) && group.is_recorded(id, membership);
+        is_majority(membership.voters(), is_intact)
+            && (!membership.is_joint() || is_majority(membership.outgoing(), is_intact))
+    };
+    let known = group
+        .nodes
+        .keys()
+        .filter_map(|id| cluster.raft(*id))
+        .map(Raft::membership);
+    let could_elect = known.chain([group.membership()]).all(|it| has_quorum(&it));
+    if is_forked(cluster) || group.is_doomed() || !(could_elect || cluster.any_leader().is_some()) {
+        return Ok(());
+    }
+    broken(
+        "the advice heals a group that has a quorum",
+        cluster.describe_replicas(),
+    )
+}
