@@ -218,7 +218,8 @@ fn run_of_host_seed(seed: u64) -> Run {
 }
 
 /// In one run in thirteen the clients use [sessions](raft_core::sessions).
-fn with_own_machines(run: Run) -> Run {
+fn with_own_machines(mut run: Run) -> Run {
+    run.cluster.hosting.add_real_parts(&run.cluster.plan);
     if run.cluster.plan.seed % 13 != 6 {
         return run;
     }

@@ -130,6 +130,12 @@ impl Hosting {
         }
     }
 
+    /// Adds the parts that test only the library, each to a share of the seeds.
+    pub(crate) fn add_real_parts(&mut self, plan: &Plan) {
+        self.has_programs = plan.seed % 11 == 1 && !plan.mishaps.is_beyond_contract;
+        self.has_real_wal = plan.seed % 47 == 2;
+    }
+
     pub(crate) fn has_hosts(&self) -> bool {
         self.layout != Layout::Lone
     }

@@ -6,6 +6,7 @@ use raft_core::node::{Node, Subscription, SubscriptionError};
 use super::history::History;
 use super::task::poll;
 use crate::check::{Broken, CheckResult, broken};
+use crate::node::SimNode;
 use crate::rng::SharedChance;
 use crate::world::Cluster;
 
@@ -84,7 +85,7 @@ impl Subscriber {
             .group
             .nodes
             .get(&id)
-            .is_some_and(|it| it.may_be_corrupt());
+            .is_some_and(SimNode::may_be_corrupt);
         let has_reason = match error {
             SubscriptionError::Purged { .. } => {
                 self.kept_until != installs(cluster, id) || is_corrupt

@@ -1,6 +1,9 @@
 //! One state machine is not deterministic. A verification reports exactly that member, which then neither leads nor gives
 //! snapshots, until it agrees again.
 
+use std::collections::BTreeSet;
+
+use raft_core::StateMachine;
 use raft_core::id::NodeId;
 use raft_core::node::{Agreement, SnapshotError, Verification};
 
@@ -21,6 +24,9 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
     else {
         return Ok(());
     };
+    if has_mixed_versions(cluster) {
+        return Ok(());
+    }
     let any = chance.pick(&cluster.members()).copied();
     let odd = any.filter(|_| chance.coin()).unwrap_or(leader);
     let Some(machine) = cluster
@@ -71,6 +77,16 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
             format!("node {odd} is correct again, and stays suspect: {found}"),
         ),
     }
+}
+
+/// The digests of programs with different command versions are not compared.
+fn has_mixed_versions(cluster: &Cluster) -> bool {
+    let version = |id| {
+        let machine = cluster.group.nodes.get(&id)?.own_machine.as_ref()?;
+        Some(machine.command_versions().latest())
+    };
+    let versions: BTreeSet<_> = cluster.members().into_iter().map(version).collect();
+    versions.len() > 1
 }
 
 /// Only the schedule wakes an idle leader here.

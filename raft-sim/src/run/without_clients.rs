@@ -42,7 +42,7 @@ pub(super) fn wait_without_clients(
     cluster.announce(Occasion::WithoutClients)?;
     know_all(cluster, "a restore")?;
     call(cluster, id, "a snapshot", async |node| {
-        drop(node.snapshot().await)
+        drop(node.snapshot().await);
     })?;
     programs_catch_up(cluster, programs)?;
     cluster.run_until(cluster.now + 5 * cluster.plan.config.election_timeout)?;

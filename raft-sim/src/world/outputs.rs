@@ -52,7 +52,7 @@ impl Cluster {
             }
             Output::Digest(job) => self.digest(id, job),
             Output::ReadLog(read, through) => {
-                self.read_later(id, move |node| node.read_log(read, through))
+                self.read_later(id, move |node| node.read_log(read, through));
             }
             // Fails if the caller has gone.
             Output::Status(status, reply) => drop(reply.send(status)),

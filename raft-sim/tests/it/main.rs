@@ -5,4 +5,5 @@ mod faults;
 mod hosts;
 mod large_state;
 mod model;
+mod real_parts;
 mod simulation;
