@@ -10,7 +10,7 @@
 //! | field | bytes | meaning |
 //! |---|---|---|
 //! | v | 1 | format version, [`RECORD_VERSION`] |
-//! | k | 1 | kind: 0 blank, 1 command, 2 membership, 3 restore, 4 the jump of a restore |
+//! | k | 1 | kind: 0 blank, or with a payload the jump of a restore; 1 command, 2 membership, 3 restore |
 //! | needs | 2 | the command version that a state machine must know from this entry on |
 //! | length | 4 | payload bytes |
 //! | index, term | 8 + 8 | the [`LogId`] |
@@ -69,8 +69,9 @@ const KIND_BLANK: u8 = 0;
 const KIND_COMMAND: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 const KIND_RESTORATION: u8 = 3;
-/// Earlier releases report an unknown kind as a newer format. They would take an unknown part of a restore for corruption.
-const KIND_JUMP: u8 = 4;
+/// A blank entry with a payload is the only new record that every store of 0.1.2 reports as a newer format. Its WAL
+/// takes a new kind or version for corruption, and each store takes a new part of a restore for that.
+const KIND_JUMP: u8 = KIND_BLANK;
 
 /// One entry of the log. Cloning shares the payload.
 #[derive(Clone, PartialEq, Eq)]
@@ -477,7 +478,7 @@ impl Fields {
         let [version, kind] = array_at(header, 0);
         let id = LogId::new(Term::new(u64_at(TERM_AT)), LogIndex::new(u64_at(INDEX_AT)));
         let is_known = version == RECORD_VERSION || first_format::chain_check(header).is_some();
-        if !is_known || kind > KIND_JUMP {
+        if !is_known || kind > KIND_RESTORATION {
             return Err(RecordError::Unknown { id, version, kind });
         }
         Ok(Self {
@@ -511,7 +512,7 @@ impl Fields {
                     encoded: payload,
                 })
             }
-            KIND_RESTORATION | KIND_JUMP => {
+            KIND_RESTORATION => {
                 let part = Restoration::decode(&payload).filter(|it| kind_of(it) == self.kind);
                 let part = part.ok_or(RecordError::Restoration { id: self.id })?;
                 Ok(Payload::Restoration {
@@ -519,11 +520,14 @@ impl Fields {
                     encoded: payload,
                 })
             }
-            kind => Err(RecordError::Unknown {
-                id: self.id,
-                version: self.version,
-                kind,
-            }),
+            kind => match Restoration::decode(&payload).filter(|it| kind_of(it) == kind) {
+                Some(jump) => Ok(Payload::restoration(&jump)),
+                None => Err(RecordError::Unknown {
+                    id: self.id,
+                    version: self.version,
+                    kind,
+                }),
+            },
         }
     }
 }

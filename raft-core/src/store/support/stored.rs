@@ -157,7 +157,7 @@ fn unreadable(place: &str, index: LogIndex, error: &RecordError) -> StoreError {
         RecordError::Unknown { version, kind, .. } => StoreError::Format {
             place: format!("{place}, {}", name(index)),
             found: format!("{version} with kind {kind}"),
-            known: "1 to 3 with kinds 0 (without a payload) to 4".to_owned(),
+            known: "1 to 3 with kinds 0 (without a payload, or with a jump) to 3".to_owned(),
         },
         _ => StoreError::damaged(place, name(index), error),
     }
