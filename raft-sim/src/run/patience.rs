@@ -22,6 +22,8 @@ pub(super) struct Patience {
     backlog: BTreeMap<GroupId, LogIndex>,
     /// How far each replica has come in it. This only grows, so the wait is bounded.
     reached: BTreeMap<(GroupId, NodeId), LogIndex>,
+    /// The same for the state machine of each start, which applies the log again.
+    applied: BTreeMap<(GroupId, NodeId, u64), LogIndex>,
     waited: u32,
     /// The time that is left for snapshots on their way.
     for_snapshots: Duration,
@@ -39,6 +41,7 @@ impl Patience {
             for_snapshots: 3 * replicas * cluster.plan.bandwidth.snapshot_time.unwrap_or_default(),
             backlog,
             reached: last_indexes(cluster).collect(),
+            applied: BTreeMap::new(),
             waited: 0,
         }
     }
@@ -53,6 +56,14 @@ impl Patience {
                 *reached = last.min(end);
                 has_progressed = true;
             }
+        }
+        for node in cluster.groups().flat_map(|group| group.nodes.values()) {
+            let end = self.backlog.get(&node.group).copied().unwrap_or_default();
+            let applied = node.machine.applied().min(end);
+            let before = self
+                .applied
+                .insert((node.group, node.id, node.process), applied);
+            has_progressed |= before.is_some_and(|it| it < applied);
         }
         // On a slow link a snapshot takes up to a minute. Each replica is allowed a few.
         if !has_progressed && !cluster.streams.open.is_empty() && !self.for_snapshots.is_zero() {
