@@ -182,6 +182,8 @@ impl Driven {
         self.act(|cluster| {
             if !cluster.servers.contains_key(&id) {
                 cluster.add_server(id);
+                // Otherwise its scheduled start would undo a crash at this same moment.
+                return cluster.run_until(cluster.now);
             }
             cluster.happen(Happening::Restart(id))
         });
