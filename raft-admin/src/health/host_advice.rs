@@ -80,7 +80,7 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) ->
             format!("host {id} has {it}: see `groups --state stopped`, and `restart-group`")
         }),
         some(groups.starting, "replica").map(|it| {
-            format!("host {id} is starting {it}: if that lasts, see `groups --state starting`")
+            format!("host {id} is starting {it}: if that lasts, check its disk, and see `groups --state starting`")
         }),
         missing(id, verdict, all),
         behind.map(|it| {

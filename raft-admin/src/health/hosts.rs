@@ -211,6 +211,15 @@ mod tests {
         );
     }
 
+    /// Only the writes of running replicas show that a disk is stalled.
+    #[test]
+    fn replicas_that_do_not_finish_their_start_point_to_the_disk() {
+        let mut report = HostReport::default();
+        report.groups.starting = 2;
+        let troubles = troubles_of(&report, &[&report]);
+        assert!(troubles[0].contains("check its disk"), "{troubles:?}");
+    }
+
     /// Host 2 has a replica without a leader, and these findings. Host 1 leads a group in which host 2 has this fault.
     fn health_with(findings: &[&str], fault: &str) -> HostHealth {
         let mut leading = HostReport {

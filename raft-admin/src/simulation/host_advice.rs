@@ -78,7 +78,9 @@ fn follow(group: &mut Group, trouble: &str) {
     match hosts[..] {
         [id, ..] if says("start it") => group.start(id),
         [id, ..] if says("free some space") => group.set_full(id, false),
-        [id, ..] if says("fix the disk") || says("check that disk") => group.fix_stalled_disk(id),
+        [id, ..] if says("fix the disk") || says("check that disk") || says("check its disk") => {
+            group.fix_stalled_disk(id)
+        }
         [_, _] if says("check the network") => {
             group.heal(|from, to| hosts.contains(&from) && hosts.contains(&to));
         }
