@@ -75,6 +75,8 @@ impl Fault for Upgrades {
                 }
                 let mut members = self.members.borrow_mut();
                 members.retain(|(group, _), _| *group != cluster.group.id);
+                // The data may have new commands, so any later node joins late.
+                members.insert((cluster.group.id, LogId::ORIGIN), ids.into_iter().collect());
             }
             _ => {}
         }
