@@ -75,20 +75,31 @@ impl Subscriber {
             match result {
                 None => return Ok(true),
                 Some(Ok(_)) => cluster.count("commands of subscriptions"),
-                Some(Err(error)) => return self.judge_end(cluster, id, &error).map(|()| false),
+                Some(Err(error)) => {
+                    return self.judge_end(cluster, id, history, &error).map(|()| false);
+                }
             }
         }
     }
 
-    fn judge_end(&self, cluster: &Cluster, id: NodeId, error: &SubscriptionError) -> CheckResult {
+    fn judge_end(
+        &self,
+        cluster: &Cluster,
+        id: NodeId,
+        history: &History,
+        error: &SubscriptionError,
+    ) -> CheckResult {
         let is_corrupt = cluster
             .group
             .nodes
             .get(&id)
             .is_some_and(SimNode::may_be_corrupt);
         let has_reason = match error {
-            SubscriptionError::Purged { .. } => {
-                self.kept_until != installs(cluster, id) || is_corrupt
+            SubscriptionError::Purged { next, first, .. } => {
+                // The purge of a jump waits for no subscription.
+                let mut restores = history.restores.range(next..).take_while(|at| *at < first);
+                let has_jumped = restores.any(|at| cluster.group.checks.jump_to(*at).is_some());
+                has_jumped || self.kept_until != installs(cluster, id) || is_corrupt
             }
             SubscriptionError::Unreadable(_) => is_corrupt,
             _ => true,
