@@ -266,9 +266,13 @@ impl Restorer {
     }
 
     /// A backup has become the state. Checks that it is that of the latest call, which has not failed.
-    fn judge_replaced(&self, group: GroupId, node: NodeId, found: &SnapshotMeta) -> CheckResult {
+    fn judge_replaced(
+        &self,
+        (group, end): Place,
+        node: NodeId,
+        found: &SnapshotMeta,
+    ) -> CheckResult {
         let allowed = self.allowed.borrow();
-        let end = found.id();
         let of_term = |(of, first): &Place| *of == group && first.term == end.term;
         let call = allowed
             .range(..=(group, end))
@@ -297,9 +301,11 @@ impl Fault for Restorer {
         match occasion {
             Occasion::RestoredBackup(id, meta) if self.fits(cluster) => {
                 cluster.meet(Situation::StateReplacedByBackup);
-                let has_jumped = cluster.group.checks.jump_to(meta.id().index).is_some();
-                cluster.meet_if(has_jumped, Situation::LogJumped);
-                self.judge_replaced(cluster.group.id, id, meta)
+                let jump = cluster.group.checks.jump_to(meta.id().index);
+                cluster.meet_if(jump.is_some(), Situation::LogJumped);
+                // The next call may begin between a jump and its landing.
+                let end = jump.map_or(meta.id(), |it| it.id);
+                self.judge_replaced((cluster.group.id, end), id, meta)
             }
             Occasion::WithoutClients if self.fits(cluster) => self.restore_without_clients(cluster),
             Occasion::BackupTaken(backup) => {
