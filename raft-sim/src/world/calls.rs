@@ -3,10 +3,11 @@
 use raft_core::change::MembershipChange;
 use raft_core::consensus::{Conditions, TransferTarget};
 use raft_core::id::NodeId;
-use raft_core::internal::{ProposeResult, Replica, Responder};
+use raft_core::internal::{ProposeResult, Replica, Report, Responder};
 use raft_core::node::{Applied, Outcome, ProposeError, ReadError, ReadMode};
 use raft_core::time::Timestamp;
 
+use super::server::Input;
 use super::{Cluster, Rigor};
 use crate::check::{Asked, CheckResult, broken};
 use crate::node::SimNode;
@@ -83,13 +84,20 @@ impl Cluster {
 
     /// The number of a new call. `None` if the node is down or paused.
     fn begin_call(&mut self, id: NodeId, asked: fn(u64) -> Asked) -> Option<(u64, &mut SimNode)> {
-        if !self.is_up(id) {
+        if !self.is_up(id) || self.is_about_to_fail(id) {
             return None;
         }
         let node = self.group.nodes.get_mut(&id)?;
         self.calls += 1;
         self.group.futures.ask(id, asked(self.calls), self.now);
         Some((self.calls, node))
+    }
+
+    /// Whether the next turn stops all replicas before they get a request. The real event loop then rejects the request itself.
+    pub(super) fn is_about_to_fail(&self, id: NodeId) -> bool {
+        let is_failure = |input: &Input| matches!(input, Input::Report(Report::Failed(_)));
+        self.process(id)
+            .is_some_and(|it| it.inputs.iter().any(is_failure))
     }
 
     /// Passes the answers of a node to its callers.

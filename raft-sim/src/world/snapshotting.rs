@@ -14,6 +14,9 @@ impl Cluster {
     /// A caller requests a snapshot of everything that this node has applied.
     pub(crate) fn ask_for_snapshot(&mut self, id: NodeId) -> CheckResult {
         let call = self.asks.number();
+        if self.is_about_to_fail(id) {
+            return Ok(());
+        }
         let is_up = |node: &&mut SimNode| node.runs();
         let Some(node) = self.group.nodes.get_mut(&id).filter(is_up) else {
             return Ok(());
