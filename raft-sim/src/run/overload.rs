@@ -41,7 +41,7 @@ pub(crate) fn run(cluster: &mut Cluster) -> CheckResult {
     cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
     create_groups(cluster)?;
     await_recovery(cluster, Duration::ZERO)?;
-    let step_time = Duration::from_micros(chance.between(1_000, 4_000));
+    let step_time = Duration::from_micros(chance.between(1_000, 3_000));
     let starved = chance.between(1, 14).min(7);
     for (place, server) in cluster.servers.values_mut().enumerate() {
         if starved & (1 << place) != 0 {

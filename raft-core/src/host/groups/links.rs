@@ -115,6 +115,7 @@ impl<D: Driver> Groups<D> {
         let neighbor = self.neighbor(from);
         let has_ended_in_overload = !neighbor.link.is_up() && neighbor.meter.is_delayed(timeout);
         let counts = neighbor.link.receive(now, &mut heartbeat);
+        neighbor.last_heard = Some(now);
         neighbor.needs_link = heartbeat.is_needed;
         if counts {
             (neighbor.last_contact, neighbor.has_lone_nodes) = (Some(now), false);

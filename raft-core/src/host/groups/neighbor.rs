@@ -22,6 +22,8 @@ pub(super) struct Neighbor {
     pub(super) link: Link,
     pub(super) meter: DelayMeter,
     pub(super) last_contact: Option<Timestamp>,
+    /// The time of its last heartbeat, also of one that has not counted.
+    pub(super) last_heard: Option<Timestamp>,
     /// Whether a lone node has answered under its id since the link was last up.
     pub(super) has_lone_nodes: bool,
     /// The state that the replicas are told, with the generation of a link that is up.
@@ -64,6 +66,7 @@ impl Neighbor {
             link,
             meter: DelayMeter::default(),
             last_contact: None,
+            last_heard: None,
             has_lone_nodes: false,
             told: (LinkState::Down, None),
             changed: (0, now),

@@ -28,7 +28,14 @@ impl<D: Driver> Groups<D> {
             false => Duration::ZERO,
         };
         for neighbor in self.neighbors.values_mut() {
-            let allowance = allowance(neighbor, timeout).max(for_backlog);
+            // A link has no measured delay before it is up, and would never come up if its first round trip is too slow.
+            let is_heard = neighbor
+                .last_heard
+                .is_some_and(|at| self.now.since(at) < timeout);
+            let allowance = match is_heard && !neighbor.link.is_up() {
+                true => ALLOWANCE_TIMEOUTS_MAX * timeout,
+                false => allowance(neighbor, timeout).max(for_backlog),
+            };
             neighbor.link.allow_for_overload(allowance);
         }
     }
