@@ -173,7 +173,7 @@ impl<D: Driver> Groups<D> {
                 membership,
                 holds,
             } => self.on_removed_after(group, removal, membership, holds),
-            Notice::Destroy { founding, epoch } => self.on_destroy(from, group, founding, epoch),
+            Notice::Destroy(request) => self.on_destroy(from, group, request),
             Notice::Tombstone(tombstone) => self.on_tombstone(from, group, tombstone),
             Notice::Corrupt { serial } => self.on_corrupt(from, group, serial),
             Notice::Replaceable {

@@ -88,11 +88,8 @@ pub(crate) enum Notice {
         /// The last entry in the question, if the sender's log has it.
         holds: Option<ChainLink>,
     },
-    /// Asks the leader to destroy the group.
-    Destroy {
-        founding: Option<FoundingId>,
-        epoch: RecoveryEpoch,
-    },
+    /// Asks the leader to destroy the group, with the tombstone that the sender would make on its own word.
+    Destroy(Tombstone),
     /// Replaces `Destroyed`, with the evidence.
     Tombstone(Tombstone),
     /// Corruption has stopped the start of the sender's replica that has this serial number.
@@ -154,7 +151,7 @@ impl Notice {
             | Self::Identity(_)
             | Self::AskAfter { .. }
             | Self::RemovedAfter { .. }
-            | Self::Destroy { .. }
+            | Self::Destroy(_)
             | Self::Tombstone(_)
             | Self::Corrupt { .. }
             | Self::Replaceable { .. } => 1,
@@ -167,7 +164,10 @@ impl Notice {
         match self {
             Self::Create(origin) => FIXED + origin.len(),
             Self::Identify(Some(it)) | Self::Identity(it) => FIXED + it.origin.len(),
-            Self::AskAfter { .. } | Self::RemovedAfter { .. } | Self::Tombstone(_) => 2 * FIXED,
+            Self::AskAfter { .. }
+            | Self::RemovedAfter { .. }
+            | Self::Destroy(_)
+            | Self::Tombstone(_) => 2 * FIXED,
             _ => FIXED,
         }
     }

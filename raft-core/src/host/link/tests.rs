@@ -437,7 +437,11 @@ fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
             membership: LogIndex::new(12),
             holds: Some(last),
         },
-        Notice::Destroy { founding, epoch },
+        Notice::Destroy(Tombstone {
+            founding,
+            epoch,
+            cause,
+        }),
         Notice::Tombstone(Tombstone {
             founding,
             epoch,
@@ -463,7 +467,8 @@ fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
          05000000",
         "0c00000001010000000000000002000000000000000a000000000000000b000000000000000c0000\
          0000000000010300000000000000040000000000000005000000",
-        "0d0000000101000000000000000200000000000000",
+        "0d000000010100000000000000020000000000000004000000070000000000000006000000000000\
+         0003000000000000000400000000000000",
         "0e000000010100000000000000020000000000000004000000070000000000000006000000000000\
          0003000000000000000400000000000000",
         "0f0000000d000000",

@@ -181,3 +181,21 @@ async fn a_caller_learns_that_its_host_was_removed_and_has_destroyed_nothing() {
     hosts.reaches(3, 1, None).await;
     hosts.write(1..=1, 0..1).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_destruction_stays_void_if_it_arrives_after_its_host_was_added_again() {
+    let hosts = Hosts::with_groups(3, 1).await;
+    hosts.become_idle().await;
+    // The cut is so short that the link lasts, and repeats the request afterwards.
+    hosts.network.cut_one_way(3, 1);
+    let removal = async {
+        sleep(TIMEOUT / 30).await;
+        hosts.change(1, 1, remove(3)).await;
+    };
+    let (error, ()) = tokio::join!(fails(hosts.host(3).destroy(group(1))), removal);
+    assert_matches!(error, GroupError::NotAMember(_));
+    hosts.change(1, 1, add_learner(3)).await;
+    hosts.network.heal();
+    sleep(10 * TIMEOUT).await;
+    assert_eq!(hosts.state(1, 1).await, Some(GroupState::Leader));
+}

@@ -16,7 +16,7 @@ use crate::host::groups::state::Groups;
 use crate::host::health::Finding;
 use crate::host::link::notice::Notice;
 use crate::host::status::HostEvent;
-use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch};
+use crate::id::{GroupId, NodeId};
 
 /// The number of times that the leader is asked. The pauses double from an eighth of an election timeout, and add up to 16.
 const ATTEMPTS_MAX: u32 = 7;
@@ -107,10 +107,15 @@ impl<D: Driver> Groups<D> {
                 return false;
             }
             Some(leader) => {
-                let request = Notice::Destroy {
+                let request = Notice::Destroy(Tombstone {
                     founding: hosted.founding(),
                     epoch: hosted.epoch,
-                };
+                    cause: Cause::DestroyedBy {
+                        node: self.id(),
+                        incarnation: raft.history().incarnation,
+                        membership_at: raft.membership_in_force().0,
+                    },
+                });
                 self.notify(leader, hosted.group, request);
             }
             None if hosted.founding().is_none() => return false,
@@ -127,15 +132,17 @@ impl<D: Driver> Groups<D> {
         &mut self,
         from: NodeId,
         group: GroupId,
-        founding: Option<FoundingId>,
-        epoch: RecoveryEpoch,
+        request: Tombstone,
     ) {
         let Some(hosted) = self.slots.running(group) else {
             return self.say_unknown(from, group);
         };
-        let is_same_group =
-            founding.is_some() && founding == hosted.founding() && epoch == hosted.epoch;
-        if is_same_group && hosted.replica.raft().membership_in_force().1.contains(from) {
+        let is_same_group = request.founding.is_some()
+            && request.founding == hosted.founding()
+            && request.epoch == hosted.epoch;
+        // A late request may be from before the sender was removed and added again, and its caller was told that it has failed.
+        let (at, membership) = hosted.replica.raft().membership_in_force();
+        if is_same_group && request.reaches(from, at, membership) {
             self.visit(hosted.key, |_, hosted| {
                 request_change(hosted, MembershipChange::destroy());
             });
