@@ -237,3 +237,21 @@ async fn a_second_group_with_the_same_id_and_label_is_reported_until_it_is_disca
     hosts.holds(3, 1, 0..3).await;
     assert!(!is_reported().await);
 }
+
+#[cluster_test(start_paused = true, host = "only a host has a catalog")]
+async fn a_second_group_is_reported_although_it_took_its_lost_record_from_the_first() {
+    let mut hosts = with_orders(2).await;
+    hosts.change(1, 1, add_voter(3)).await;
+    hosts.crash(3).await;
+    hosts.disks.insert(3, Disk::default());
+    hosts.network.isolate(3);
+    hosts.start(3).await;
+    let alone = Membership::of_voters([(3, "memory:3")]).unwrap();
+    let create = hosts.host(3).create(group(1), alone).label("orders");
+    succeeds(create.into_future()).await;
+    restart_with_record(&mut hosts, 3, LOST_RECORD).await;
+    hosts.network.heal();
+    sleep(20 * TIMEOUT).await;
+    let summary = succeeds(hosts.host(1).group(group(1))).await.unwrap();
+    assert!(summary.health.findings.contains(&Finding::Conflict));
+}

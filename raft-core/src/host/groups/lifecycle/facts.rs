@@ -6,6 +6,7 @@ use crate::host::catalog::{Cause, Origin};
 use crate::host::error::GroupError;
 use crate::host::groups::deletion::{Contents, Deletion, Evidence, ReplicaFacts, decide};
 use crate::host::groups::driver::Driver;
+use crate::host::groups::lifecycle::identity::is_foreign;
 use crate::host::groups::slots::Hosted;
 use crate::host::groups::state::Groups;
 use crate::id::GroupId;
@@ -97,7 +98,12 @@ impl<D: Driver> Groups<D> {
         let raft = hosted.replica.raft();
         let (at, in_force) = raft.membership_in_force();
         let is_empty = hosted.has_no_data() && !raft.has_lost_its_log();
-        let membership = match at < origin.since || in_force.members().is_empty() {
+        // A lost record is replaced by that of any host which names this one, so it can describe a different bootstrap.
+        let since = match is_foreign(hosted, origin.founding()) {
+            true => at,
+            false => origin.since,
+        };
+        let membership = match at < since || in_force.members().is_empty() {
             true => origin.membership.map(Arc::new),
             false => Some(raft.membership()),
         };
@@ -106,7 +112,7 @@ impl<D: Driver> Groups<D> {
             founding: hosted.founding(),
             epoch: hosted.epoch,
             is_revived: origin.is_revived,
-            membership_at: at.max(origin.since),
+            membership_at: at.max(since),
             membership,
             leader: raft.leadership().leader,
             contents: match is_empty {

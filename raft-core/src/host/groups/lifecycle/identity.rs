@@ -338,7 +338,7 @@ impl<D: Driver> Groups<D> {
 }
 
 /// Whether the replica has data of a different bootstrap than `theirs`.
-fn is_foreign<W>(hosted: &Hosted<W>, theirs: Option<FoundingId>) -> bool {
+pub(super) fn is_foreign<W>(hosted: &Hosted<W>, theirs: Option<FoundingId>) -> bool {
     let both = hosted.replica.raft().founding().zip(theirs);
     both.is_some_and(|(own, theirs)| own != theirs)
 }
