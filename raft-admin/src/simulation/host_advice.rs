@@ -79,7 +79,7 @@ fn follow(group: &mut Group, trouble: &str) {
         [id, ..] if says("start it") => group.start(id),
         [id, ..] if says("free some space") => group.set_full(id, false),
         [id, ..] if says("fix the disk") || says("check that disk") || says("check its disk") => {
-            group.fix_stalled_disk(id)
+            group.fix_stalled_disk(id);
         }
         [_, _] if says("check the network") => {
             group.heal(|from, to| hosts.contains(&from) && hosts.contains(&to));

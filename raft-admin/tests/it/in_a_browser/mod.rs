@@ -180,6 +180,10 @@ fn a_node_is_looked_after(browser: &Browser) {
 }
 
 fn a_backup_is_downloaded_with_a_token_and_restored(browser: &Browser) {
+    // A restore waits two election timeouts for a silent member, and those are very long here.
+    browser.change(9, "remove");
+    browser.answer(&[]);
+    browser.sees("#result", "Node 9 is removed.");
     browser.change(5, "lead");
     browser.sees("#result", "Node 5 leads.");
     browser.sees("#members tr:has(.leader)", "5:2");

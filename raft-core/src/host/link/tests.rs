@@ -380,7 +380,7 @@ fn a_heartbeat_may_grow_at_its_end() {
     let grown = [&encoded[..], b"a later field"].concat();
     assert_eq!(HostHeartbeat::decode(&grown), Some(every_notice()));
     assert_eq!(HostHeartbeat::decode(&encoded[..100]), None);
-    let earlier = HostHeartbeat::decode(&encoded[..encoded.len() - 9]).unwrap();
+    let earlier = HostHeartbeat::decode(&encoded[..encoded.len() - 19]).unwrap();
     assert_eq!((earlier.revision, earlier.condition), (0, None));
 }
 
