@@ -396,6 +396,31 @@ mod tests {
     }
 
     #[test]
+    fn a_removal_without_proof_spares_a_replica_that_has_a_leader_or_was_brought_back() {
+        let removal = Removal {
+            founding: OWN,
+            epoch: EPOCH,
+            as_of: log_id(4, 10),
+        };
+        let source = RemovalSource::Member {
+            membership: LogIndex::new(10),
+            holds: None,
+        };
+        let evidence = Evidence::Removal(removal, source);
+        assert_eq!(disposal(&replica(), evidence), Some(Disposal::SetAside));
+        let led = ReplicaFacts {
+            leader: Some(NodeId::new(2)),
+            ..replica()
+        };
+        assert_eq!(disposal(&led, evidence), None);
+        let revived = ReplicaFacts {
+            is_revived: true,
+            ..replica()
+        };
+        assert_eq!(disposal(&revived, evidence), None);
+    }
+
+    #[test]
     fn a_lagging_voter_does_not_vouch_for_the_word_of_a_former_member() {
         let kept = decide(&replica(), &tombstone(2, OWN, Cause::Destroyed)).unwrap();
         let relayed = tombstone(1, OWN, kept.tombstone.cause);

@@ -302,3 +302,15 @@ async fn a_typed_host_returns_typed_nodes_and_tells_each_machine_its_label() {
     assert_eq!(succeeds(node.propose(&3)).await.1, 106);
     succeeds(host.shutdown()).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_has_at_most_1024_members() {
+    let hosts = Hosts::with_groups(3, 0).await;
+    let create = |count: u64| {
+        let learners = (2..=count).map(|id| (id, format!("memory:{id}")));
+        let membership = Membership::new([(1, "memory:1".to_owned())], learners).unwrap();
+        hosts.host(1).create(group(1), membership).into_future()
+    };
+    assert_says(fails(create(1025)).await, "at most 1024");
+    succeeds(create(1024)).await;
+}

@@ -9,7 +9,7 @@ use raft_test_support::{
     Hosts, TIMEOUT, add_learner, add_voter, assert_matches, assert_says, cluster_test, fails,
     group, members, remove, snapshot_of, succeeds, write,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// The number of replicas that a host has set aside.
 async fn copies(hosts: &Hosts, id: u64) -> usize {
@@ -198,4 +198,27 @@ async fn a_rejected_destruction_stays_void_if_it_arrives_after_its_host_was_adde
     hosts.network.heal();
     sleep(10 * TIMEOUT).await;
     assert_eq!(hosts.state(1, 1).await, Some(GroupState::Leader));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_destruction_that_every_member_has_waits_for_no_timeout() {
+    let hosts = Hosts::with_groups(3, 1).await;
+    let began = Instant::now();
+    succeeds(hosts.host(1).destroy(group(1))).await;
+    assert!(began.elapsed() < TIMEOUT / 2, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_destruction_waits_for_a_quorum_that_is_only_slow() {
+    let hosts = Hosts::with_groups(3, 1).await;
+    hosts
+        .network
+        .lose_when(|it| matches!(it.body, Body::Append { .. }));
+    let host = hosts.host(2).clone();
+    let destroying = tokio::spawn(async move { host.destroy(group(1)).await });
+    sleep(2 * TIMEOUT).await;
+    assert!(!destroying.is_finished());
+    hosts.network.heal();
+    succeeds(destroying).await.unwrap();
+    assert_eq!(copies(&hosts, 2).await, 0);
 }

@@ -166,3 +166,14 @@ async fn a_host_that_shuts_down_wins_no_election_and_cannot_be_resumed() {
     assert!(hosts.status(1).await.is_draining);
     assert_eq!(hosts.state(1, 99).await, Some(GroupState::Leaderless));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rebalance_keeps_to_the_rate_of_retries() {
+    let mut hosts = Hosts::unstarted(3);
+    hosts.limits.retries_per_second = 10;
+    let hosts = hosts.and_groups(30).await;
+    let host = hosts.host(1).clone();
+    tokio::spawn(async move { host.rebalance().await });
+    sleep(2 * TIMEOUT).await;
+    assert_matches!(hosts.counts(1).await.leader, 22..=29);
+}

@@ -3,6 +3,7 @@
 use raft_core::MembershipChange;
 use raft_core::consensus::{RoleName, TransferTarget};
 use raft_core::host::{GroupState, LinkState};
+use raft_core::membership::Priority;
 use raft_core::message::Body;
 use raft_core::node::{ProposeOptions, ReadMode};
 use raft_test_support::{Hosts, POLL, TIMEOUT, fails, group, id, members, soon, succeeds, write};
@@ -287,4 +288,35 @@ async fn an_idle_leader_steps_down_when_the_replicas_of_its_followers_stop() {
     succeeds(hosts.host(2).restart(group(1))).await;
     hosts.write(1..=1, 0..1).await;
     hosts.become_idle().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hosts_without_a_common_group_end_their_heartbeats() {
+    let hosts = Hosts::with_groups(3, 1).await;
+    succeeds(hosts.host(1).destroy(group(1))).await;
+    for id in 1..=3 {
+        hosts
+            .until(async || hosts.status(id).await.peers.is_empty())
+            .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_does_not_wake_for_a_preferred_voter_that_is_down() {
+    let mut hosts = Hosts::with_groups(3, 1).await;
+    hosts.crash(3).await;
+    let wake_ups = async || {
+        sleep(30 * TIMEOUT).await;
+        let before = hosts.status(1).await.counters.wake_ups;
+        sleep(30 * TIMEOUT).await;
+        hosts.status(1).await.counters.wake_ups - before
+    };
+    let usual = wake_ups().await;
+    let preference = MembershipChange::new().set_priority(3, Priority::new(200));
+    hosts.change(1, 1, preference).await;
+    let with_preference = wake_ups().await;
+    assert!(
+        with_preference <= usual + 10,
+        "{with_preference}, and {usual} before"
+    );
 }

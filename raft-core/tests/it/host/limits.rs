@@ -117,3 +117,34 @@ async fn a_group_changes_its_own_settings_and_not_the_timeouts_of_its_host() {
     config.election_timeout *= 2;
     assert_says(fails(node.set_config(config)).await, "election_timeout");
 }
+
+#[tokio::test(start_paused = true)]
+async fn logs_above_the_limit_of_the_host_are_compacted_except_the_small_ones() {
+    let mut hosts = Hosts::unstarted(3);
+    hosts.limits.log_bytes_max = 8 << 10;
+    let hosts = hosts.and_groups(2).await;
+    succeeds(hosts.node(1, 1).propose("x".repeat(9 << 10))).await;
+    let purged = async |number| hosts.node(2, number).status().await.unwrap().raft.purged;
+    hosts.until(async || purged(1).await > LogIndex::ZERO).await;
+    assert_eq!(purged(2).await, LogIndex::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_stays_full_is_checked_ever_less_often() {
+    let hosts = Hosts::unstarted(3);
+    hosts.disks[&2].set_free_bytes(1 << 40);
+    let hosts = hosts.and_groups(1).await;
+    hosts.disks[&2].set_free_bytes(0);
+    hosts
+        .until(async || hosts.status(2).await.disk_is_full)
+        .await;
+    sleep(100 * TIMEOUT).await;
+    let mut checks = 0;
+    for _ in 0..100 {
+        // A check takes this list.
+        hosts.disks[&2].state().oldest = vec![group(99)];
+        sleep(TIMEOUT).await;
+        checks += u32::from(hosts.disks[&2].state().oldest.is_empty());
+    }
+    assert_matches!(checks, 3..=4);
+}

@@ -135,3 +135,17 @@ async fn lone_nodes_become_hosts_one_by_one() {
     }
     hosts.holds(3, 1, 0..3).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_time_in_which_a_host_starts_counts_for_no_election_timeout() {
+    let mut hosts = Hosts::with_groups(3, 2).await;
+    hosts.shut_down(3).await;
+    hosts.books[&3].state().may_block = true;
+    hosts.books[&3].opening(2).close();
+    let starting = tokio::spawn(hosts.builder(3).runtime(Handle::current()).start());
+    sleep(5 * TIMEOUT).await;
+    hosts.books[&3].opening(2).open();
+    hosts.running.insert(3, succeeds(starting).await.unwrap());
+    hosts.become_idle().await;
+    assert_eq!(hosts.status(3).await.counters.election_timeouts, 0);
+}

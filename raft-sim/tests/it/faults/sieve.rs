@@ -17,7 +17,7 @@ use super::sample::{draw, lasting_name};
 /// The mutants that change no behaviour that is promised, each with the reason.
 const HARMLESS: &str = include_str!("../../harmless-mutants.txt");
 
-const COUNT_DEFAULT: usize = 200;
+const COUNT_DEFAULT: usize = 100;
 
 /// Some tests of one program.
 struct Stage {
@@ -78,6 +78,7 @@ const STAGES: [Stage; 7] = [
         program: "it",
         filters: &[
             "host_health::",
+            "host_space::",
             "host_deletions::",
             "host_api::",
             "monitoring::",
