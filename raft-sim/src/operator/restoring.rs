@@ -302,7 +302,9 @@ impl Fault for Restorer {
             Occasion::RestoredBackup(id, meta) if self.fits(cluster) => {
                 cluster.meet(Situation::StateReplacedByBackup);
                 let jump = cluster.group.checks.jump_to(meta.id().index);
-                cluster.meet_if(jump.is_some(), Situation::LogJumped);
+                if jump.is_some() {
+                    cluster.count("jumps of the log");
+                }
                 // The next call may begin between a jump and its landing.
                 let end = jump.map_or(meta.id(), |it| it.id);
                 self.judge_replaced((cluster.group.id, end), id, meta)

@@ -180,7 +180,6 @@ situations! {
     DamagedDuringRepair = "a node finds damage again before it is a voter again"
         => "a node finds corruption again before it is a voter again",
     StateReplacedByBackup = "a backup replaces the state of a node",
-    LogJumped = "a log jumps beyond the index of a backup",
     LeaderLostInRestoration = "a leader is lost before it has ended a restoration"
         => "a leader is lost before it has ended a restore",
     SnapshotDelayed = "a snapshot waits for the end of a restoration"

@@ -61,6 +61,7 @@ fn assert_varied(total: &Report) {
         "lasting slowness",
         "short timeouts",
         "old copies found out",
+        "jumps of the log",
     ] {
         assert!(total.counts.contains_key(fault), "there were no {fault}");
     }
@@ -76,7 +77,6 @@ fn assert_varied(total: &Report) {
         Situation::LateTimeoutNow,
         Situation::BackWithReplacedTail,
         Situation::StateReplacedByBackup,
-        Situation::LogJumped,
     ] {
         assert!(
             !total.situations.unmet().contains(&situation),
