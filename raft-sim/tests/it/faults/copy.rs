@@ -161,7 +161,7 @@ fn write(file: &Path, content: &[u8]) {
 /// A command of cargo for the copy, without network access.
 fn cargo(command: &str, sources: &Path) -> Command {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args([command, "--locked", "--offline", "--profile", "test"]);
+    cargo.args([command, "--locked", "--offline"]);
     cargo
         .arg("--target-dir")
         .arg(sources.with_file_name("target"));
