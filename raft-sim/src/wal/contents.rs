@@ -6,7 +6,8 @@ use std::io::{Read, Write};
 
 use bytes::Bytes;
 use raft_core::entry::Entry;
-use raft_core::id::ChainLink;
+use raft_core::host::{StoredGroup, StoredState};
+use raft_core::id::{ChainLink, GroupId};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{StableKey, StableRecord, StoreError, Stores};
 
@@ -87,6 +88,15 @@ impl Contents {
 
     pub(super) fn has_replica(&self) -> bool {
         self.stable.contains_key(&StableKey::Identity)
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        !self.entries.is_empty() || self.snapshot.is_some()
+    }
+
+    pub(super) fn is_tombstone(&self, group: GroupId) -> bool {
+        let stored = StoredGroup::decode(group, &self.record);
+        !self.has_replica() && stored.is_ok_and(|it| it.state != StoredState::Replica)
     }
 
     /// Whether a rebuild has emptied the replica, and has recorded that.

@@ -32,6 +32,8 @@ pub(crate) struct Wal {
     is_host: bool,
     /// The data that the WAL must have.
     durable: Replicas,
+    /// The last tombstone of each group that has had one.
+    tombstones: Replicas,
     config: WalConfig,
     device: Arc<SimDevice>,
     /// The size of the device, in bytes. An operator enlarges it when a commit has found it full.
@@ -81,6 +83,7 @@ impl Wal {
             opened: None,
             is_host: false,
             durable: Replicas::new(),
+            tombstones: Replicas::new(),
             config: WalConfig {
                 segment: ByteSize(segment),
                 spare_segments: NonZeroUsize::MIN.saturating_add(spares),
@@ -175,6 +178,11 @@ impl Wal {
     }
 
     fn write(&mut self, changed: &Replicas) -> Result<(), StoreError> {
+        for group in changed.keys() {
+            if let Some(old) = self.durable.get(group).filter(|it| it.is_tombstone(*group)) {
+                self.tombstones.insert(*group, old.clone());
+            }
+        }
         if let Some(opened) = &mut self.opened {
             opened.write(&self.durable, changed)?;
         }
@@ -217,10 +225,11 @@ impl Wal {
         let may_lack_groups = unnamed_loss(&self.path).is_some();
         found.retain(|group, it| self.durable.contains_key(group) || !it.is_rebuilt());
         for (group, expected) in &self.durable {
-            if found
-                .get(group)
-                .map_or(may_lack_groups, Contents::is_rebuilt)
-            {
+            // If the commit that created a replica is lost, the tombstone before it remains.
+            let tombstone = self.tombstones.get(group).filter(|_| !expected.has_data());
+            if found.get(group).map_or(may_lack_groups, |it| {
+                it.is_rebuilt() || Some(it) == tombstone
+            }) {
                 found.insert(*group, expected.clone());
             }
         }
