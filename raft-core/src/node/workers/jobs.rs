@@ -117,5 +117,5 @@ pub struct Replaced {
     /// Whether this is also the snapshot that was requested meanwhile.
     pub ends_delay: bool,
     /// Set if the log jumps to the snapshot. No entry between this index and the jump has changed the state.
-    pub(crate) jumps_after: Option<LogIndex>,
+    pub jumps_after: Option<LogIndex>,
 }
