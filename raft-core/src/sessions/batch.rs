@@ -58,6 +58,15 @@ struct Unsettled {
 }
 
 impl Batch {
+    /// An empty batch with room for this many commands.
+    pub(super) fn with_capacity(commands: usize) -> Self {
+        Self {
+            commands: Vec::with_capacity(commands),
+            replies: Vec::with_capacity(commands),
+            ..Self::default()
+        }
+    }
+
     /// Takes the next command.
     pub(super) fn take(
         &mut self,
@@ -204,15 +213,15 @@ impl Batch {
         committed: &Committed,
         command: Bytes,
     ) -> Pending {
-        if let Some(&of) = self.pending.get(&key) {
+        let next = self.commands.len();
+        let of = *self.pending.entry(key).or_insert(next);
+        if of < next {
             return Pending::Repeated(Kept {
                 of,
                 response_bytes_max,
             });
         }
-        let at = self.push(committed, command);
-        self.pending.insert(key, at);
-        Pending::Response(at)
+        Pending::Response(self.push(committed, command))
     }
 
     fn push(&mut self, committed: &Committed, command: Bytes) -> usize {

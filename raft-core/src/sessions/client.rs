@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::SessionId;
@@ -13,7 +12,8 @@ use super::reply::Reply;
 use super::request::{Call, Request, USAGE};
 use super::room::Room;
 use super::window::{Ticket, Window};
-use crate::node::{Applied, Outcome, ProposeError};
+use crate::id::LogId;
+use crate::node::{Outcome, ProposeError};
 
 /// An open session. Its methods may be called concurrently, and need a tokio runtime with time.
 ///
@@ -23,8 +23,7 @@ use crate::node::{Applied, Outcome, ProposeError};
 pub struct SessionClient<P> {
     proposer: P,
     id: SessionId,
-    limits: SessionLimits,
-    window: watch::Sender<Window>,
+    window: Window,
 }
 
 /// The reason why there is no response.
@@ -93,13 +92,12 @@ impl<P: Proposer> SessionClient<P> {
                 ..limits
             })
         };
-        let (applied, reply) = ask(&proposer, request, room, within).await?;
+        let (entry, reply) = ask(&proposer, request, room, within).await?;
         match reply {
             Reply::Done => Ok(Self {
                 proposer,
-                id: SessionId::new(applied.id.index),
-                limits,
-                window: Window::new(),
+                id: SessionId::new(entry.index),
+                window: Window::new(limits.window_max),
             }),
             Reply::TooManySessions => Err(SessionError::TooManySessions),
             _ => Err(SessionError::NoSessions),
@@ -113,7 +111,7 @@ impl<P: Proposer> SessionClient<P> {
 
     /// Has a command applied exactly once and returns the response, however often the command has to be
     /// proposed. Waits for at most `within`, including the time until [`SessionLimits::window_max`] has
-    /// room for the command.
+    /// room for the command. Waiting callers are admitted in the order of their arrival.
     ///
     /// If the future is dropped, or the outcome is [`Outcome::Unknown`], the command may still be applied,
     /// at most once. That is over when a later command of this session is answered.
@@ -127,13 +125,9 @@ impl<P: Proposer> SessionClient<P> {
         within: Duration,
     ) -> Result<Bytes, SessionError> {
         let command = command.into();
-        let deadline = Instant::now() + within;
-        let room = Ticket::take(&self.window, self.limits.window_max);
-        let Ok(ticket) = tokio::time::timeout_at(deadline, room).await else {
-            return Err(SessionError::Unanswered {
-                outcome: Outcome::NeverApplied,
-                cause: ProposeError::TimedOut { appended: None },
-            });
+        let (ticket, within) = match self.window.try_enter() {
+            Some(ticket) => (ticket, within),
+            None => self.await_room(within).await?,
         };
         let request = |_| Request::Execute {
             call: Call {
@@ -143,7 +137,6 @@ impl<P: Proposer> SessionClient<P> {
             },
             command: command.clone(),
         };
-        let within = deadline.saturating_duration_since(Instant::now());
         match ask(&self.proposer, request, None, within).await?.1 {
             Reply::Applied(response) => Ok(response),
             Reply::NotKept => Err(SessionError::ResponseNotKept),
@@ -168,6 +161,18 @@ impl<P: Proposer> SessionClient<P> {
         self.ask_done(Request::Close(self.id), within).await
     }
 
+    /// Waits for a place in the window. Also returns the time that is left of `within`.
+    async fn await_room(&self, within: Duration) -> Result<(Ticket<'_>, Duration), SessionError> {
+        let deadline = Instant::now() + within;
+        match tokio::time::timeout_at(deadline, self.window.enter()).await {
+            Ok(ticket) => Ok((ticket, deadline.saturating_duration_since(Instant::now()))),
+            Err(_) => Err(SessionError::Unanswered {
+                outcome: Outcome::NeverApplied,
+                cause: ProposeError::TimedOut { appended: None },
+            }),
+        }
+    }
+
     async fn ask_done(&self, request: Request, within: Duration) -> Result<(), SessionError> {
         match ask(&self.proposer, |_| request.clone(), None, within)
             .await?
@@ -180,21 +185,26 @@ impl<P: Proposer> SessionClient<P> {
 }
 
 /// Proposes the request until an answer settles it. A request that needs `room` in a table is given its
-/// limit for each attempt.
+/// limit for each attempt. Returns the reply with the entry that has caused it.
 pub(super) async fn ask<P: Proposer>(
     proposer: &P,
     request: impl Fn(u32) -> Request,
     room: Option<Room>,
     within: Duration,
-) -> Result<(Applied, Reply), SessionError> {
+) -> Result<(LogId, Reply), SessionError> {
     let deadline = Instant::now() + within;
     let mut outcome = Outcome::NeverApplied;
     let mut pause = PAUSE_MIN;
-    let (mut limit, mut is_raised) = (room.map_or(0, Room::first_limit), false);
+    let mut limit = room.map_or(0, Room::first_limit);
+    let mut is_raised = false;
+    // The first attempt need not read the clock again.
+    let mut at_first = Some(within);
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let cause = match proposer.propose(request(limit).encode(), left).await {
-            Ok(applied) => match Reply::decode(&applied.response) {
+        let left = at_first.take();
+        let left = left.unwrap_or_else(|| deadline.saturating_duration_since(Instant::now()));
+        let command = request(limit).encode();
+        let cause = match proposer.propose(command, left).await {
+            Ok(applied) => match Reply::decode_owned(applied.response) {
                 Some(Reply::Expired) => return Err(SessionError::Expired { outcome }),
                 // A later attempt may find room in the window.
                 Some(Reply::WindowFull) => ProposeError::Overloaded,
@@ -207,12 +217,12 @@ pub(super) async fn ask<P: Proposer>(
                         ProposeError::Overloaded
                     }
                     Ok(None) if outcome == Outcome::NeverApplied => {
-                        return Ok((applied, Reply::TooManySessions));
+                        return Ok((applied.id, Reply::TooManySessions));
                     }
                     // An earlier attempt may still be applied and find room, or a later one.
                     Ok(None) | Err(_) => ProposeError::Overloaded,
                 },
-                Some(reply) => return Ok((applied, reply)),
+                Some(reply) => return Ok((applied.id, reply)),
                 None => return Err(SessionError::NoSessions),
             },
             Err(error) => error,

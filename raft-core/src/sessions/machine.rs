@@ -122,7 +122,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         let Some(through) = batch.last().map(|committed| committed.id) else {
             return Ok(Vec::new());
         };
-        let mut taken = Batch::default();
+        let mut taken = Batch::with_capacity(batch.len());
         for committed in batch {
             taken.take(&mut self.table, committed)?;
         }

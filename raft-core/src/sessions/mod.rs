@@ -16,7 +16,8 @@
 //!   under any leader. Each replica decides this when it applies the command, from replicated data alone,
 //!   so all replicas decide alike.
 //! - A session may have up to [`SessionLimits::window_max`] concurrent commands. They are applied in the
-//!   order of the log, which may differ from that of their sequences.
+//!   order of the log, which may differ from that of their sequences. Further callers wait, and are
+//!   admitted in the order of their arrival.
 //! - A session ends if it is not used for its [lifetime](SessionLimits::lifetime). This is measured in [the
 //!   group's time](crate::time::ClusterTime), never by a local clock. A command of a session that has ended
 //!   is rejected ([`SessionError::Expired`]). The client does not open another session by itself, because
@@ -76,6 +77,7 @@
 //! commands. For commands as bytes, implement [`DurableSessions`] and use [`Sessions::durable`].
 //! [`Sessions::new`] stops the node if the machine reports a stored state.
 
+mod answers;
 mod batch;
 mod client;
 mod durable;

@@ -63,12 +63,15 @@ impl From<Answer> for Reply {
 
 /// Without these bytes, the response of a machine without [`super::Sessions`] might be taken for a reply.
 const MAGIC: &[u8; 4] = &[0xfb, 0xa2, 0x76, 0xed];
+/// The bytes before the response in [`Reply::Applied`].
+const APPLIED: &[u8; 5] = &[MAGIC[0], MAGIC[1], MAGIC[2], MAGIC[3], 0];
 
 impl Reply {
     /// The bytes that a proposer gets.
     pub fn encode(&self) -> Bytes {
         let numbers;
         let (code, response) = match self {
+            Self::Applied(response) if response.is_empty() => return Bytes::from_static(APPLIED),
             Self::Applied(response) => (0, response.as_ref()),
             Self::Done => (1, [].as_slice()),
             Self::Expired => (2, [].as_slice()),
@@ -88,8 +91,16 @@ impl Reply {
 
     /// `None` if the bytes are the response of a machine without [`super::Sessions`].
     pub fn decode(bytes: &Bytes) -> Option<Self> {
+        Self::decode_owned(bytes.clone())
+    }
+
+    /// As [`Reply::decode`], without the allocation that sharing the bytes takes.
+    pub(super) fn decode_owned(mut bytes: Bytes) -> Option<Self> {
         Some(match bytes.strip_prefix(MAGIC)? {
-            [0, response @ ..] => Self::Applied(bytes.slice_ref(response)),
+            [0, ..] => {
+                bytes.advance(APPLIED.len());
+                Self::Applied(bytes)
+            }
             [1] => Self::Done,
             [2] => Self::Expired,
             [3] => Self::Settled,

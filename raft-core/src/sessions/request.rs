@@ -134,7 +134,8 @@ const KEEP_ALIVE: u8 = 3;
 const CLOSE: u8 = 4;
 const PLAIN: u8 = 5;
 const ONCE: u8 = 6;
-const PREFIX_BYTES: usize = MAGIC.len() + 2;
+/// The magic, the version, the kind, and the longest fields.
+const HEADER_BYTES_MAX: usize = MAGIC.len() + 2 + 32;
 
 /// No log reaches this index, so no session has it. Keeping it alive changes nothing, and is answered with
 /// the size of the tables.
@@ -150,7 +151,15 @@ impl Request {
         {
             return command.clone();
         }
-        let mut bytes = [&MAGIC[..], &[VERSION, self.kind()]].concat();
+        let command_bytes = match self {
+            Self::Execute { command, .. } | Self::Once { command, .. } | Self::Plain(command) => {
+                command.len()
+            }
+            Self::Open(_) | Self::KeepAlive(_) | Self::Close(_) => 0,
+        };
+        let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + command_bytes);
+        bytes.extend_from_slice(MAGIC);
+        bytes.extend_from_slice(&[VERSION, self.kind()]);
         match self {
             Self::Open(limits) => limits.encode_into(&mut bytes),
             Self::Execute { call, command } => {
@@ -181,7 +190,7 @@ impl Request {
     /// [`UnknownRequest`] if a later version has written it.
     pub fn decode(bytes: &Bytes) -> Result<Self, UnknownRequest> {
         let plain = || Self::Plain(bytes.clone());
-        let Some([version, kind, ..]) = bytes.strip_prefix(MAGIC) else {
+        let Some([version, kind, fields @ ..]) = bytes.strip_prefix(MAGIC) else {
             return Ok(plain());
         };
         if *version != VERSION || !(OPEN..=ONCE).contains(kind) {
@@ -190,8 +199,7 @@ impl Request {
                 kind: *kind,
             });
         }
-        let rest = bytes.slice(PREFIX_BYTES..);
-        Ok(Self::decode_fields(*kind, &rest).unwrap_or_else(plain))
+        Ok(Self::decode_fields(*kind, fields, bytes).unwrap_or_else(plain))
     }
 
     /// Decodes a command from an entry of format 1. Its prefix is too short to tell it from a machine's own
@@ -202,11 +210,11 @@ impl Request {
         };
         // A malformed request had no effect, and neither has this one: no session has the index zero.
         let nothing = Self::KeepAlive(SessionId::new(LogIndex::ZERO));
-        Self::decode_fields(*kind, &bytes.slice_ref(fields)).unwrap_or(nothing)
+        Self::decode_fields(*kind, fields, &bytes).unwrap_or(nothing)
     }
 
-    fn decode_fields(kind: u8, rest: &Bytes) -> Option<Self> {
-        let mut fields = rest.as_ref();
+    /// `fields` is the end of `whole`.
+    fn decode_fields(kind: u8, mut fields: &[u8], whole: &Bytes) -> Option<Self> {
         let request = match kind {
             OPEN => {
                 let limits = SessionLimits::take(&mut fields)?;
@@ -220,7 +228,7 @@ impl Request {
                     acknowledged_below: Sequence(fields.try_get_u64_le().ok()?),
                 };
                 let makes_sense = call.acknowledged_below <= call.sequence;
-                let command = rest.slice_ref(fields);
+                let command = whole.slice_ref(fields);
                 return makes_sense.then_some(Self::Execute { call, command });
             }
             ONCE => {
@@ -231,12 +239,12 @@ impl Request {
                     response_bytes_max: fields.try_get_u32_le().ok()?,
                 };
                 let makes_sense = once.limits().validate().is_ok();
-                let command = rest.slice_ref(fields);
+                let command = whole.slice_ref(fields);
                 return makes_sense.then_some(Self::Once { once, command });
             }
             KEEP_ALIVE => Self::KeepAlive(session(&mut fields)?),
             CLOSE => Self::Close(session(&mut fields)?),
-            _ => return Some(Self::Plain(rest.clone())),
+            _ => return Some(Self::Plain(whole.slice_ref(fields))),
         };
         fields.is_empty().then_some(request)
     }

@@ -277,7 +277,7 @@ fn encode(id: SessionId, session: &Session) -> io::Result<Vec<u8>> {
     out.extend_from_slice(&session.deadline.as_micros().to_le_bytes());
     out.extend_from_slice(&session.floor.0.to_le_bytes());
     out.extend_from_slice(&length(session.answers.len())?.to_le_bytes());
-    for (sequence, answer) in &session.answers {
+    for (sequence, answer) in session.answers.iter() {
         out.extend_from_slice(&sequence.0.to_le_bytes());
         match answer {
             Answer::Response(response) => {
@@ -332,7 +332,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
             limits,
             deadline,
             floor,
-            answers,
+            answers: answers.into_iter().collect(),
         };
         return Some((id, Saved::Session(session)));
     }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::answers::Answers;
 use super::limits::SessionLimits;
 use super::named::{Fingerprint, Named, NamedRequests, NamedTable};
 use super::reply::{Answer, Reply};
@@ -53,7 +54,7 @@ pub(super) struct Session {
     pub(super) deadline: ClusterTime,
     /// The client knows the outcome of every command below this number.
     pub(super) floor: Sequence,
-    pub(super) answers: BTreeMap<Sequence, Answer>,
+    pub(super) answers: Answers,
 }
 
 /// The decision about a command.
@@ -77,7 +78,7 @@ impl Session {
             limits,
             deadline: now.plus(limits.lifetime),
             floor: Sequence(1),
-            answers: BTreeMap::new(),
+            answers: Answers::default(),
         }
     }
 }
@@ -90,7 +91,7 @@ impl FrozenTable {
             let id = id.index().get().to_le_bytes();
             let deadline = session.deadline.as_micros().to_le_bytes();
             hasher.add(&[b"session", &id, &deadline, &session.floor.0.to_le_bytes()])?;
-            for sequence in session.answers.keys() {
+            for sequence in session.answers.sequences() {
                 hasher.add(&[b"answer", &id, &sequence.0.to_le_bytes()])?;
             }
         }
@@ -217,10 +218,12 @@ impl Table {
         let Some(session) = self.sessions.get_mut(&id) else {
             return false;
         };
-        let deadline = now.plus(session.limits.lifetime).max(session.deadline);
-        self.deadlines.remove(&(session.deadline, id));
-        self.deadlines.insert((deadline, id));
-        session.deadline = deadline;
+        let deadline = now.plus(session.limits.lifetime);
+        if deadline > session.deadline {
+            self.deadlines.remove(&(session.deadline, id));
+            self.deadlines.insert((deadline, id));
+            session.deadline = deadline;
+        }
         self.changed.insert(id);
         true
     }
@@ -235,11 +238,11 @@ impl Table {
         };
         if call.acknowledged_below > session.floor {
             session.floor = call.acknowledged_below;
-            session.answers = session.answers.split_off(&session.floor);
+            session.answers.forget_below(session.floor);
         }
         if call.sequence < session.floor {
             Verdict::Settled
-        } else if let Some(answer) = session.answers.get(&call.sequence) {
+        } else if let Some(answer) = session.answers.get(call.sequence) {
             Verdict::Repeated(answer.clone())
         } else if call.sequence.0 - session.floor.0 >= u64::from(session.limits.window_max) {
             Verdict::WindowFull
@@ -364,7 +367,7 @@ mod tests {
         assert_eq!(table.judge(call(1, 1, 1), at(0)), Verdict::Settled);
         assert_eq!(table.judge(call(1, 2, 1), at(0)), Verdict::New);
         let held = &table.get(id(1)).unwrap().answers;
-        assert_eq!(held.keys().map(|s| s.0).collect::<Vec<_>>(), [3, 4]);
+        assert_eq!(held.sequences().map(|s| s.0).collect::<Vec<_>>(), [3, 4]);
     }
 
     #[test]
