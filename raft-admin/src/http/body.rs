@@ -1,46 +1,98 @@
-//! Counts request bodies against the server's memory budget.
+//! Counts request bodies against the server's memory budget, and limits the pauses within them.
 //!
 //! A part of a body counts while the handler holds it. So a handler that streams an upload of any size needs little,
-//! and one that collects the body is stopped when the budget is exhausted.
+//! and one that collects the body is stopped when the budget is exhausted. Most bodies are small and arrive with
+//! their head. They can exceed neither limit, so they are passed on as plain bytes.
 
 use std::error::Error;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use axum::Router;
-use axum::body::{Body, BodyDataStream, HttpBody as _};
-use axum::extract::{Request, State};
+use axum::body::{Body, BodyDataStream, HttpBody};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, EXPECT};
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
+use axum::{BoxError, Router};
 use bytes::Bytes;
+use futures_util::stream::{iter, unfold};
 use futures_util::{Stream, StreamExt as _};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use tokio::time::timeout;
+use tower_service::Service as _;
 
-use super::buffers::{Budget, Buffers};
-use super::limits::HttpLimits;
+use super::buffers::{ALLOWANCE_BYTES, Buffers};
 use crate::api::Problem;
 
 /// The time that a client has to notice the response to a request that it is still sending.
 const DISCARD_WITHIN: Duration = Duration::from_secs(5);
+/// The largest body that is passed on uncounted if it has arrived already.
+const SMALL_BYTES_MAX: u64 = ALLOWANCE_BYTES as u64 / 4;
 
-/// Gives all requests to `router` one budget.
-pub(super) fn metered(router: Router, limits: watch::Receiver<HttpLimits>) -> Router {
-    router.layer(from_fn_with_state(Budget::new(limits), meter))
+/// Answers a request. Its body counts against `buffers`, and fails if it pauses for longer than `idle_timeout`.
+pub(super) async fn respond<B>(
+    mut router: Router,
+    request: Request<B>,
+    buffers: Buffers,
+    idle_timeout: Duration,
+) -> Response
+where
+    B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
+{
+    let (mut head, mut body) = request.into_parts();
+    head.extensions.insert(buffers.clone());
+    // A read would send `100 Continue` before the client's permission is checked.
+    let first = match head.headers.contains_key(EXPECT) {
+        true => None,
+        false => arrived_part(&mut body),
+    };
+    let whole = match first {
+        None if body.is_end_stream() => Body::empty(),
+        // Copied, because even one byte would keep a whole read buffer in memory.
+        Some(Ok(part)) if body.is_end_stream() => Body::from(part.to_vec()),
+        first => {
+            let parts = iter(first).chain(Body::new(body).into_data_stream());
+            let request = Request::from_parts(head, with_timeout(parts, idle_timeout));
+            return Box::pin(meter(router, request, buffers)).await;
+        }
+    };
+    let Ok(response) = router.call(Request::from_parts(head, whole)).await;
+    response
 }
 
-async fn meter(State(budget): State<Arc<Budget>>, mut request: Request, next: Next) -> Response {
-    let buffers = budget.buffers();
-    request.extensions_mut().insert(buffers.clone());
-    if request.body().is_end_stream() {
-        return next.run(request).await;
+/// The first part of a small body, if it needs no waiting.
+fn arrived_part<B>(body: &mut B) -> Option<Result<Bytes, axum::Error>>
+where
+    B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Unpin,
+{
+    if !(1..=SMALL_BYTES_MAX).contains(&body.size_hint().exact()?) {
+        return None;
     }
+    match Pin::new(body).poll_frame(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(Some(Ok(frame))) => frame.into_data().ok().map(Ok),
+        Poll::Ready(Some(Err(error))) => Some(Err(axum::Error::new(error))),
+        Poll::Ready(None) | Poll::Pending => None,
+    }
+}
+
+/// Ends a body with an error if the client pauses for too long within it.
+fn with_timeout(
+    parts: impl Stream<Item = Result<Bytes, axum::Error>> + Send + Unpin + 'static,
+    within: Duration,
+) -> Body {
+    Body::from_stream(unfold(parts, move |mut parts| async move {
+        let part = match timeout(within, parts.next()).await {
+            Ok(part) => part?.map_err(io::Error::other),
+            Err(_) => Err(io::ErrorKind::TimedOut.into()),
+        };
+        Some((part, parts))
+    }))
+}
+
+async fn meter(mut router: Router, request: Request, buffers: Buffers) -> Response {
     let exceeded = Arc::new(OnceLock::new());
     let is_sending = !request.headers().contains_key(EXPECT);
     let request = request.map(|body| {
@@ -51,7 +103,7 @@ async fn meter(State(budget): State<Arc<Budget>>, mut request: Request, next: Ne
             is_sending,
         })
     });
-    let mut response = next.run(request).await;
+    let Ok(mut response) = router.call(request).await;
     buffers.release_body();
     // Axum's extractors report every failure of a body as 400.
     if let (Some(problem), StatusCode::BAD_REQUEST) = (exceeded.get(), response.status()) {
@@ -137,19 +189,83 @@ fn paused() -> Problem {
 #[cfg(test)]
 mod tests {
     use axum::body::to_bytes;
+    use axum::extract::FromRequest as _;
     use axum::http::header::RETRY_AFTER;
     use axum::routing::post;
     use futures_util::FutureExt as _;
-    use futures_util::stream::{iter, pending};
+    use futures_util::stream::pending;
+    use hyper::body::{Frame, SizeHint};
     use raft_core::units::ByteSize;
-    use tower_service::Service as _;
+    use tokio::sync::watch;
 
     use super::*;
+    use crate::http::HttpLimits;
+    use crate::http::buffers::Budget;
 
     const KIB: usize = 1 << 10;
 
+    struct Server {
+        router: Router,
+        budget: Arc<Budget>,
+    }
+
+    impl Server {
+        async fn respond(&self, request: Request) -> Response {
+            let idle_timeout = Duration::from_secs(600);
+            respond(
+                self.router.clone(),
+                request,
+                self.budget.buffers(),
+                idle_timeout,
+            )
+            .await
+        }
+    }
+
+    /// A body with a `Content-Length`, whose client pauses after these parts.
+    struct Declared {
+        left: usize,
+        parts: std::slice::Iter<'static, &'static str>,
+    }
+
+    impl HttpBody for Declared {
+        type Data = Bytes;
+        type Error = io::Error;
+
+        fn poll_frame(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+            match self.parts.next() {
+                Some(part) => {
+                    self.left -= part.len();
+                    Poll::Ready(Some(Ok(Frame::data(Bytes::from(*part)))))
+                }
+                None if self.is_end_stream() => Poll::Ready(None),
+                None => Poll::Pending,
+            }
+        }
+
+        fn is_end_stream(&self) -> bool {
+            self.left == 0
+        }
+
+        fn size_hint(&self) -> SizeHint {
+            SizeHint::with_exact(self.left as u64)
+        }
+    }
+
+    /// A request to `/echo` that declares four bytes.
+    fn four_bytes(parts: &'static [&'static str]) -> Request {
+        let body = Declared {
+            left: 4,
+            parts: parts.iter(),
+        };
+        Request::post("/echo").body(Body::new(body)).unwrap()
+    }
+
     /// A server with a budget of 256 KiB.
-    fn server() -> Router {
+    fn server() -> Server {
         let limits = HttpLimits {
             buffer_bytes_max: ByteSize(256 << 10),
             ..HttpLimits::default()
@@ -166,12 +282,20 @@ mod tests {
             }
         };
         let large = async |buffers: Buffers| buffers.hold(vec![0; 300 * KIB]);
+        let echo = async |request: Request| {
+            // A permission that ends stops only a body of unknown size.
+            let size = request.body().size_hint().exact();
+            let text = String::from_request(request, &()).await;
+            text.map(|text| format!("{text} {size:?}"))
+        };
         let router = Router::new()
+            .route("/echo", post(echo))
             .route("/collect", post(collect))
             .route("/wait", post(wait))
             .route("/stream", post(stream))
             .route("/large", post(large));
-        metered(router, watch::channel(limits).1)
+        let budget = Budget::new(watch::channel(limits).1);
+        Server { router, budget }
     }
 
     fn parts(kib: usize) -> impl Stream<Item = io::Result<Vec<u8>>> {
@@ -179,12 +303,12 @@ mod tests {
     }
 
     async fn send(
-        server: &Router,
+        server: &Server,
         path: &str,
         parts: impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static,
     ) -> Response {
         let request = Request::post(path).body(Body::from_stream(parts));
-        server.clone().call(request.unwrap()).await.unwrap()
+        server.respond(request.unwrap()).await
     }
 
     async fn text(response: Response) -> String {
@@ -193,7 +317,7 @@ mod tests {
     }
 
     /// While the budget is exhausted, only requests that need little memory succeed.
-    async fn assert_exhausted(server: &Router) {
+    async fn assert_exhausted(server: &Server) {
         let rejected = send(server, "/collect", parts(200)).await;
         assert_eq!(rejected.status(), 429);
         assert_eq!(rejected.headers()[RETRY_AFTER], "1");
@@ -227,12 +351,24 @@ mod tests {
         assert!(is_free().await);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_body_that_times_out_names_the_limit() {
-        let timed_out = iter([Err(io::ErrorKind::TimedOut.into())]);
-        let response = send(&server(), "/collect", timed_out).await;
-        assert_eq!(response.status(), 408);
-        assert!(text(response).await.contains("idle_timeout"));
+        for parts in [&[][..], &["ab"]] {
+            let response = server().respond(four_bytes(parts)).await;
+            assert_eq!(response.status(), 408);
+            assert!(text(response).await.contains("idle_timeout"));
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_body_that_has_arrived_whole_and_unasked_is_not_a_stream() {
+        let echo = async |request| text(server().respond(request).await).await;
+        assert_eq!(echo(four_bytes(&["abcd"])).await, "abcd Some(4)");
+        assert_eq!(echo(four_bytes(&["ab", "cd"])).await, "abcd None");
+        let mut asks = four_bytes(&["abcd"]);
+        asks.headers_mut()
+            .insert(EXPECT, "100-continue".parse().unwrap());
+        assert_eq!(echo(asks).await, "abcd None");
     }
 
     #[tokio::test]

@@ -48,7 +48,7 @@ struct Held {
 }
 
 /// The bytes that each request may hold outside the budget, so that slow clients cannot block small requests.
-const ALLOWANCE_BYTES: usize = 64 << 10;
+pub(super) const ALLOWANCE_BYTES: usize = 64 << 10;
 /// The cost of a buffer besides its content. It matters for a body that arrives byte by byte.
 const OVERHEAD_BYTES: usize = 128;
 

@@ -6,6 +6,7 @@ use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::Response;
+use futures_util::future::Either;
 use tokio::time::{Instant, sleep};
 
 /// The time for which one call is retried while its group has no leader.
@@ -54,9 +55,21 @@ impl Retry {
     /// A middleware that lets a client shorten all retries of its request with `Prefer: wait=SECONDS` (RFC 7240). It
     /// does not reach the tasks that a handler spawns, or a streamed response.
     pub async fn as_preferred(request: Request, next: Next) -> Response {
-        match preferred_wait(request.headers()) {
-            Some(wait) => PREFERRED.scope(Self::within(wait), next.run(request)).await,
-            None => next.run(request).await,
+        Self::scope(Self::preferred_by(request.headers()), next.run(request)).await
+    }
+
+    /// The retries that a request with these headers prefers, if it has a preference.
+    #[doc(hidden)]
+    pub fn preferred_by(headers: &HeaderMap) -> Option<Self> {
+        preferred_wait(headers).map(Self::within)
+    }
+
+    /// Shortens all retries within `work` to the `preferred` ones.
+    #[doc(hidden)]
+    pub fn scope<F: Future>(preferred: Option<Self>, work: F) -> impl Future<Output = F::Output> {
+        match preferred {
+            Some(preferred) => Either::Left(PREFERRED.scope(preferred, work)),
+            None => Either::Right(work),
         }
     }
 }

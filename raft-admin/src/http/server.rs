@@ -8,13 +8,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue};
-use futures_util::stream::unfold;
-use futures_util::{FutureExt as _, StreamExt as _};
-use hyper::body::{Body as _, Incoming};
+use futures_util::FutureExt as _;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -25,8 +23,9 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
-use tower_service::Service as _;
 
+use super::body::respond;
+use super::buffers::Budget;
 use super::limits::HttpLimits;
 use super::socket::{self, WriteLimit};
 use super::streams::Streams;
@@ -43,6 +42,7 @@ pub struct HttpServer {
 /// The part of the server that all connections share.
 struct Shared {
     router: Router,
+    budget: Arc<Budget>,
     tls: Option<Arc<Credentials>>,
     limits: watch::Receiver<HttpLimits>,
     /// Closes connections without a request.
@@ -124,7 +124,9 @@ impl HttpServer {
         };
         let stopping = watch::Sender::new(false);
         let shared = Arc::new(Shared {
-            router: super::body::metered(router, self.limits.clone()),
+            // Without a state, axum would build a handler and its layers again for each request.
+            router: router.with_state(()),
+            budget: Budget::new(self.limits.clone()),
             tls: self.tls.clone(),
             crowded: Notify::new(),
             streams: Streams::new(stopping.subscribe(), self.limits.clone()),
@@ -229,9 +231,8 @@ impl Shared {
         let mut stopping = self.stopping.subscribe();
         let reusable = reusable_for(limits.idle_timeout.0);
         let has_asked = Notify::new();
-        let service = service_fn(|request| {
+        let service = service_fn(|mut request: Request<Incoming>| {
             has_asked.notify_one();
-            let mut request = with_body_timeout(request, limits.idle_timeout.0);
             let extensions = request.extensions_mut();
             extensions.insert(connections.clone());
             extensions.insert(self.streams.clone());
@@ -239,13 +240,13 @@ impl Shared {
             if let Some(certificate) = &certificate {
                 extensions.insert(certificate.clone());
             }
-            let answered = self.router.clone().call(request);
+            let buffers = self.budget.buffers();
+            let answered = respond(self.router.clone(), request, buffers, limits.idle_timeout.0);
             let reusable = reusable.clone();
-            async move {
-                let mut answer = answered.await?;
+            answered.map(|mut answer| {
                 answer.headers_mut().insert(KEEP_ALIVE, reusable);
                 Ok::<_, Infallible>(answer)
-            }
+            })
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -299,20 +300,3 @@ async fn secure(
 
 const PLAIN_TEXT_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\
     connection: close\r\ncontent-length: 36\r\n\r\nuse https:// here, and not http://\r\n";
-
-/// Ends the body of a request with an error if the client pauses for too long within it.
-fn with_body_timeout(request: Request<Incoming>, within: Duration) -> Request {
-    request.map(|body| {
-        if body.is_end_stream() {
-            return Body::empty();
-        }
-        let parts = Body::new(body).into_data_stream();
-        Body::from_stream(unfold(parts, move |mut parts| async move {
-            let part = match timeout(within, parts.next()).await {
-                Ok(part) => part?.map_err(io::Error::other),
-                Err(_) => Err(io::ErrorKind::TimedOut.into()),
-            };
-            Some((part, parts))
-        }))
-    })
-}

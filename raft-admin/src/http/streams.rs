@@ -14,19 +14,19 @@ use super::limits::HttpLimits;
 /// [begins](Self::begin) a stream with it. On a server of another kind, streams have no limit, and do not learn that
 /// the server stops.
 #[derive(Clone, Debug, Default)]
-pub struct Streams(Option<Server>);
+pub struct Streams(Option<Arc<Server>>);
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Server {
     stopping: watch::Receiver<bool>,
     limits: watch::Receiver<HttpLimits>,
     /// The number of open streams.
-    open: Arc<AtomicUsize>,
+    open: AtomicUsize,
 }
 
 /// An open stream. Its handler keeps this until the response has ended.
 #[derive(Debug)]
-pub struct OpenStream(Option<Server>);
+pub struct OpenStream(Option<Arc<Server>>);
 
 /// The server has reached its limit of open streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,12 +40,11 @@ impl Streams {
         stopping: watch::Receiver<bool>,
         limits: watch::Receiver<HttpLimits>,
     ) -> Self {
-        let open = Arc::default();
-        Self(Some(Server {
+        Self(Some(Arc::new(Server {
             stopping,
             limits,
-            open,
-        }))
+            open: AtomicUsize::new(0),
+        })))
     }
 
     /// Begins a stream. Streams may use three quarters of the server's connections. The others remain for requests

@@ -97,19 +97,29 @@ impl Access {
     }
 
     /// Does what [`Access::guard`] does for one request, in a middleware that chooses the permission itself.
-    pub async fn admit(&self, right: Right, request: Request, next: Next) -> Response {
-        let proof = Proof::of(&request);
-        if let Err(problem) = check_site(right, &request).and_then(|()| self.grant(right, &proof)) {
-            return problem.into_response();
+    pub async fn admit(&self, right: Right, mut request: Request, next: Next) -> Response {
+        match self.admission(right, &mut request) {
+            Ok(admission) => admission.limit_response(next.run(request).await),
+            Err(problem) => problem.into_response(),
         }
-        let access = self.clone();
-        let grant = Arc::new(Grant {
-            access,
+    }
+
+    /// The first half of [`Access::admit`], for a middleware that has further steps.
+    ///
+    /// # Errors
+    /// As [`Access::check`].
+    #[doc(hidden)]
+    pub fn admission(&self, right: Right, request: &mut Request) -> Result<Admission<'_>, Problem> {
+        check_site(right, request)?;
+        let proof = Proof::of(request);
+        self.grant(right, &proof)?;
+        let admission = Admission {
+            access: self,
             right,
             proof,
-        });
-        let response = next.run(request.map(|body| grant.limit(body))).await;
-        response.map(|body| grant.limit(body))
+        };
+        admission.limit(request.body_mut());
+        Ok(admission)
     }
 
     /// Checks whether a request has the permission now. [`Access::guard`] and [`Access::admit`] also end streams.
@@ -187,6 +197,15 @@ async fn answer(
 }
 
 /// The permission of a request in progress, and the credentials that it rests on.
+#[doc(hidden)]
+#[must_use = "a streamed response must end with the permission"]
+pub struct Admission<'a> {
+    access: &'a Access,
+    right: Right,
+    proof: Proof,
+}
+
+/// An [`Admission`] that a stream owns.
 struct Grant {
     access: Access,
     right: Right,
@@ -194,6 +213,7 @@ struct Grant {
 }
 
 /// The parts of a request that a rule judges.
+#[derive(Clone)]
 struct Proof {
     from: Option<SocketAddr>,
     host: Option<HeaderValue>,
@@ -218,13 +238,35 @@ impl Proof {
     }
 }
 
+impl Admission<'_> {
+    /// Makes a streamed response fail when the permission ends.
+    pub fn limit_response(self, mut response: Response) -> Response {
+        self.limit(response.body_mut());
+        response
+    }
+
+    fn limit(&self, body: &mut Body) {
+        if body.size_hint().exact().is_none() {
+            let grant = Grant {
+                access: self.access.clone(),
+                right: self.right,
+                proof: self.proof.clone(),
+            };
+            *body = grant.limit(std::mem::take(body));
+        }
+    }
+}
+
+impl std::fmt::Debug for Admission<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Admission").field(&self.right).finish()
+    }
+}
+
 impl Grant {
     /// Makes a streamed body fail when the permission ends. A regular end would pass for a complete body.
-    fn limit(self: &Arc<Self>, body: Body) -> Body {
-        if body.size_hint().exact().is_some() {
-            return body;
-        }
-        let open = (body.into_data_stream(), Box::pin(Arc::clone(self).end()));
+    fn limit(self, body: Body) -> Body {
+        let open = (body.into_data_stream(), Box::pin(self.end()));
         let parts = unfold(Some(open), async |open| {
             let (mut parts, mut end) = open?;
             tokio::select! {
@@ -237,7 +279,7 @@ impl Grant {
     }
 
     /// Waits until the rule no longer grants the permission.
-    async fn end(self: Arc<Self>) -> Problem {
+    async fn end(self) -> Problem {
         loop {
             let mut parts = self.access.subscribe();
             if let Err(refusal) = self.access.grant(self.right, &self.proof) {
@@ -257,9 +299,9 @@ fn check_loopback(proof: &Proof) -> Result<(), Problem> {
         .from
         .is_some_and(|from| from.ip().to_canonical().is_loopback());
     // A browser on this machine may have a page open whose site gives this machine's address as its own.
-    let host = url(proof.host.as_ref()).and_then(|url| url.host().map(str::to_lowercase));
-    let host = host.unwrap_or_default();
-    let has_local_name = is_address(&host) || host == "localhost";
+    let url = url(proof.host.as_ref());
+    let host = url.as_ref().and_then(Uri::host).unwrap_or_default();
+    let has_local_name = is_address(host) || host.eq_ignore_ascii_case("localhost");
     let text = match (is_local, has_local_name) {
         (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
         (true, true) => return Ok(()),

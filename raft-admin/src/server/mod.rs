@@ -54,6 +54,8 @@ pub use crate::api::{
     SettingsReport, TransferRequest, Transferred,
 };
 pub use crate::health::cluster::ClusterReport;
+#[doc(hidden)]
+pub use access::Admission;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use fence::Fence;
 pub use host_admin::HostAdmin;

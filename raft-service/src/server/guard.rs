@@ -1,16 +1,21 @@
-//! The layers around the routes of every application.
+//! The checks around the routes of every application.
+//!
+//! They are the steps of one middleware, because each layer of axum clones all layers below it for every request.
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_response_with_state};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use raft_admin::http::Retry;
 use raft_admin::server::{Access, Fence, Problem, Right};
 use raft_core::Node;
+use raft_core::consensus::Leadership;
+use raft_core::id::GroupId;
+use tokio::sync::watch;
 
 use super::tuning::Tuning;
 use crate::host::{IS_WRITE, Replicas};
@@ -18,8 +23,8 @@ use crate::replica::Replica;
 use crate::service::{GroupOf, Parts, Permission, permission_by_method};
 
 impl Replica {
-    /// Adds the layers that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
-    /// check the permission, limit the body, reject requests to a removed node and writes to a [fenced](Replica::fence)
+    /// Adds the checks that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
+    /// verify the permission, limit the body, reject requests to a removed node and writes to a [fenced](Replica::fence)
     /// one, honour `Prefer: wait`, turn errors into a [`Problem`], and add the headers `raft-epoch` and `raft-role`.
     /// Without `access`, anybody may use the routes.
     pub fn guard(&self, routes: Router, access: Option<Access>) -> Router {
@@ -32,172 +37,234 @@ impl Replica {
         access: Option<Access>,
         permission: Permission,
     ) -> Router {
-        let fenced = (self.fence(), Arc::clone(&permission));
-        let node = self.node().clone();
-        let entry_bytes_max: EntryBytesMax = Arc::new(move || node.config().entry_bytes_max);
-        routes
-            .layer(from_fn(Retry::as_preferred))
-            .layer(from_fn_with_state(fenced, refuse_writes_if_fenced))
-            .layer(from_fn_with_state(self.clone(), refuse_if_removed))
-            .layer(from_fn_with_state(entry_bytes_max, limit))
-            .layer(from_fn_with_state((access, permission), check))
-            .layer(map_response_with_state(self.clone(), complete))
+        let target = Target::Lone(Lone {
+            node: self.node().clone(),
+            fence: self.fence(),
+            state: NodeState::of(self.node()),
+        });
+        Guard {
+            access,
+            permission,
+            target,
+        }
+        .around(routes)
     }
 }
 
-/// Returns the current size of the largest command, in bytes.
-type EntryBytesMax = Arc<dyn Fn() -> usize + Send + Sync>;
-
-/// As [`Replica::guard`], for a host. It deletes a removed replica, so no layer has to reject the requests to one.
+/// As [`Replica::guard`], for a host.
 pub(super) fn guard_host(
-    mut routes: Router,
+    routes: Router,
     (replicas, tuning): (&Replicas, Arc<Tuning>),
     access: Option<Access>,
     parts: &Parts,
 ) -> Router {
-    let entry_bytes_max: EntryBytesMax = Arc::new(move || tuning.entry_bytes_max());
-    routes = routes
-        .layer(from_fn(Retry::as_preferred))
-        .layer(from_fn_with_state(
-            Arc::clone(&parts.permission),
-            mark_writes,
-        ));
-    if let Some(group_of) = &parts.group_of {
-        let state = (replicas.clone(), Arc::clone(group_of));
-        routes = routes.layer(from_fn_with_state(state, to_replica));
+    let permission = Arc::clone(&parts.permission);
+    let target = Target::Host(Hosted {
+        replicas: replicas.clone(),
+        tuning,
+        group_of: parts.group_of.clone(),
+    });
+    Guard {
+        access,
+        permission,
+        target,
     }
-    routes
-        .layer(from_fn_with_state(entry_bytes_max, limit))
-        .layer(from_fn_with_state(
-            (access, Arc::clone(&parts.permission)),
-            check,
-        ))
-        .layer(map_response(Problem::complete))
+    .around(routes)
 }
 
-/// Lets [`Replicas::get`] check the fence, because only the handler knows all groups that it uses.
-async fn mark_writes(
-    State(permission): State<Permission>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let is_write = is_write(&permission, &request);
-    IS_WRITE.scope(is_write, next.run(request)).await
+struct Guard {
+    access: Option<Access>,
+    permission: Permission,
+    target: Target,
 }
 
-/// Passes a request on if its group runs only on different hosts.
-async fn to_replica(
-    State((replicas, group_of)): State<(Replicas, GroupOf)>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let Some(group) = group_of(&request) else {
-        return next.run(request).await;
-    };
-    let answer = replicas.admin().forward(group, request, next).await;
-    match replicas.host().node(group) {
-        Some(node) if !answer.headers().contains_key(ROLE) => with_state_of(&node, answer),
-        _ => answer,
+/// The node or host on which the routes work.
+enum Target {
+    Lone(Lone),
+    Host(Hosted),
+}
+
+struct Lone {
+    node: Node,
+    fence: Fence,
+    state: NodeState,
+}
+
+/// A host deletes a removed replica, so no step has to reject the requests to one.
+struct Hosted {
+    replicas: Replicas,
+    tuning: Arc<Tuning>,
+    group_of: Option<GroupOf>,
+}
+
+/// The source of the headers `raft-epoch` and `raft-role`.
+struct NodeState {
+    epoch: HeaderValue,
+    leadership: watch::Receiver<Leadership>,
+}
+
+/// The limit on the body of one request.
+struct BodyLimit {
+    bytes_max: usize,
+    /// The `Content-Length`, if the request has one.
+    declared: Option<u64>,
+}
+
+async fn guarded(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    let answer = guard.run(request, next).await.into_response();
+    let mut answer = Problem::complete(answer).await;
+    if let Target::Lone(lone) = &guard.target {
+        lone.state.add_to(&mut answer);
     }
-}
-
-/// Rejects a request without the permission that it needs.
-async fn check(
-    State((access, permission)): State<(Option<Access>, Permission)>,
-    request: Request,
-    next: Next,
-) -> Response {
-    match access.zip(permission(&request)) {
-        Some((access, right)) => access.admit(right, request, next).await,
-        None => next.run(request).await,
-    }
-}
-
-/// Limits the body of a request. One that declares a larger length is rejected before it is read.
-async fn limit(
-    State(entry_bytes_max): State<EntryBytesMax>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    // An encoding such as JSON makes a body larger than its command.
-    let bytes_max = entry_bytes_max().max(BODY_BYTES_MIN) * 2;
-    let too_large = || {
-        let text = format!(
-            "the request body exceeds the limit of {bytes_max} bytes: split it, or raise entry_bytes_max on every node"
-        );
-        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &text).into_response()
-    };
-    let length = request.headers().get(CONTENT_LENGTH);
-    let length: Option<u64> = length.and_then(|length| length.to_str().ok()?.parse().ok());
-    if length > Some(bytes_max as u64) {
-        return too_large();
-    }
-    DefaultBodyLimit::max(bytes_max).apply(&mut request);
-    let answer = next.run(request).await;
-    // The rejection of an extractor is plain text that does not name the limit.
-    let is_problem = answer
-        .headers()
-        .get(CONTENT_TYPE)
-        .is_some_and(|it| it == "application/json");
-    match answer.status() {
-        StatusCode::PAYLOAD_TOO_LARGE if length.is_none() && !is_problem => too_large(),
-        _ => answer,
-    }
-}
-
-/// Adds the headers that every answer has.
-async fn complete(State(replica): State<Replica>, answer: Response) -> Response {
-    with_state_of(replica.node(), Problem::complete(answer).await)
-}
-
-fn with_state_of(node: &Node, mut answer: Response) -> Response {
-    let headers = answer.headers_mut();
-    headers.insert("raft-epoch", node.identity().epoch.get().into());
-    let role = node.watch().borrow().role;
-    headers.insert(ROLE, HeaderValue::from_static(role.as_str()));
     answer
 }
 
-/// Rejects writes on a node that a recovery has given up. Reads go on, since it may hold the only copy of some writes.
-async fn refuse_writes_if_fenced(
-    State((fence, permission)): State<(Fence, Permission)>,
-    request: Request,
-    next: Next,
-) -> Result<Response, Problem> {
-    if is_write(&permission, &request) {
-        fence.check()?;
+impl Guard {
+    fn around(self, routes: Router) -> Router {
+        routes.layer(from_fn_with_state(Arc::new(self), guarded))
     }
-    Ok(next.run(request).await)
+
+    /// Checks the permission first, so that a client without it learns nothing from the other checks.
+    async fn run(&self, mut request: Request, next: Next) -> Result<Response, Problem> {
+        let right = (self.permission)(&request);
+        let admission = match self.access.as_ref().zip(right) {
+            Some((access, right)) => Some(access.admission(right, &mut request)?),
+            None => None,
+        };
+        let limit = BodyLimit::apply(self.target.entry_bytes_max(), &mut request)?;
+        // Only its method tells whether a request that needs no permission writes.
+        let is_write = right.or_else(|| permission_by_method(&request)) > Some(Right::Read);
+        let preferred = Retry::preferred_by(request.headers());
+        let answer = match &self.target {
+            Target::Lone(lone) => {
+                lone.check(is_write).await?;
+                Retry::scope(preferred, next.run(request)).await
+            }
+            Target::Host(host) => {
+                // Only the handler knows all groups that it uses, so `Replicas::get` checks the fence.
+                let answer = IS_WRITE.scope(is_write, Box::pin(host.run(request, next)));
+                Retry::scope(preferred, answer).await
+            }
+        };
+        limit.check_answer(&answer)?;
+        Ok(match admission {
+            Some(admission) => admission.limit_response(answer),
+            None => answer,
+        })
+    }
 }
 
-fn is_write(permission: &Permission, request: &Request) -> bool {
-    // Only its method tells whether a request that needs no permission writes.
-    permission(request).or_else(|| permission_by_method(request)) > Some(Right::Read)
+impl Target {
+    /// The current size of the largest command, in bytes.
+    fn entry_bytes_max(&self) -> usize {
+        match self {
+            Self::Lone(lone) => lone.node.config().entry_bytes_max,
+            Self::Host(host) => host.tuning.entry_bytes_max(),
+        }
+    }
 }
 
-/// Refuses all requests if this node was removed from the cluster. Clients then ask another node at once.
-async fn refuse_if_removed(
-    State(replica): State<Replica>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let node = replica.node();
-    // A removed node soon hears no leader. As long as it does, it can answer.
-    if node.watch().borrow().leader.is_none()
-        && let Ok(status) = node.status().await
-        && !status.raft.membership.members().is_empty() // Otherwise it waits to be added.
-        && !status.raft.membership.contains(node.id())
-    {
+impl Lone {
+    async fn check(&self, is_write: bool) -> Result<(), Problem> {
+        // A removed node soon hears no leader. As long as it does, it can answer.
+        if self.state.leadership.borrow().leader.is_none() {
+            Box::pin(self.check_membership()).await?;
+        }
+        // Reads go on at a node that a recovery has given up, since it may hold the only copy of some writes.
+        if is_write {
+            self.fence.check()?;
+        }
+        Ok(())
+    }
+
+    /// Fails if this node was removed from the cluster. Clients then ask a different node at once.
+    async fn check_membership(&self) -> Result<(), Problem> {
+        let id = self.node.id();
+        if let Ok(status) = self.node.status().await
+            && !status.raft.membership.members().is_empty() // Otherwise it waits to be added.
+            && !status.raft.membership.contains(id)
+        {
+            let text = format!("node {id} was removed from the cluster: ask a different node");
+            return Err(Problem::unavailable(&text));
+        }
+        Ok(())
+    }
+}
+
+impl Hosted {
+    /// Passes a request on if its group runs only on different hosts.
+    async fn run(&self, request: Request, next: Next) -> Response {
+        let Some(group) = self.group_of(&request) else {
+            return next.run(request).await;
+        };
+        let mut answer = self.replicas.admin().forward(group, request, next).await;
+        if !answer.headers().contains_key(ROLE)
+            && let Some(node) = self.replicas.host().node(group)
+        {
+            NodeState::of(&node).add_to(&mut answer);
+        }
+        answer
+    }
+
+    fn group_of(&self, request: &Request) -> Option<GroupId> {
+        self.group_of.as_ref()?(request)
+    }
+}
+
+impl NodeState {
+    fn of(node: &Node) -> Self {
+        Self {
+            epoch: node.identity().epoch.get().into(),
+            leadership: node.watch(),
+        }
+    }
+
+    fn add_to(&self, answer: &mut Response) {
+        let role = self.leadership.borrow().role;
+        let headers = answer.headers_mut();
+        headers.insert(EPOCH, self.epoch.clone());
+        headers.insert(ROLE, HeaderValue::from_static(role.as_str()));
+    }
+}
+
+impl BodyLimit {
+    /// Limits the body of a request. One that declares a larger length is rejected before it is read.
+    fn apply(entry_bytes_max: usize, request: &mut Request) -> Result<Self, Problem> {
+        let length = request.headers().get(CONTENT_LENGTH);
+        let limit = Self {
+            // An encoding such as JSON makes a body larger than its command.
+            bytes_max: entry_bytes_max.max(BODY_BYTES_MIN) * 2,
+            declared: length.and_then(|length| length.to_str().ok()?.parse().ok()),
+        };
+        if limit.declared > Some(limit.bytes_max as u64) {
+            return Err(limit.exceeded());
+        }
+        DefaultBodyLimit::max(limit.bytes_max).apply(request);
+        Ok(limit)
+    }
+
+    /// Fails if an extractor has rejected the body, because its answer is plain text that does not name the limit.
+    fn check_answer(&self, answer: &Response) -> Result<(), Problem> {
+        if answer.status() != StatusCode::PAYLOAD_TOO_LARGE || self.declared.is_some() {
+            return Ok(());
+        }
+        match answer.headers().get(CONTENT_TYPE) {
+            Some(kind) if kind == "application/json" => Ok(()),
+            _ => Err(self.exceeded()),
+        }
+    }
+
+    fn exceeded(&self) -> Problem {
         let text = format!(
-            "node {} was removed from the cluster: ask a different node",
-            node.id()
+            "the request body exceeds the limit of {} bytes: split it, or raise entry_bytes_max on every node",
+            self.bytes_max
         );
-        return Problem::unavailable(&text).into_response();
+        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &text)
     }
-    next.run(request).await
 }
 
-const ROLE: &str = "raft-role";
+const EPOCH: HeaderName = HeaderName::from_static("raft-epoch");
+const ROLE: HeaderName = HeaderName::from_static("raft-role");
 const BODY_BYTES_MIN: usize = 1 << 20;
 
 #[cfg(test)]
