@@ -56,6 +56,7 @@ mod cli;
 pub mod config;
 mod digest;
 mod durable;
+mod gather;
 mod host;
 pub mod logging;
 mod replica;

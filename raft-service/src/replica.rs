@@ -17,6 +17,7 @@ use raft_core::node::{
 use raft_core::sessions::{Proposer, SessionError, SessionLimits, plain};
 use tokio::time::{Instant, timeout_at};
 
+use crate::gather::gather;
 use crate::session::{LIMITS, LazySession};
 
 /// The handle through which routes use the local node. A clone is a handle to the same node and session.
@@ -86,7 +87,9 @@ impl Replica {
     /// # Errors
     /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied.
     pub async fn execute(&self, command: impl Into<Bytes>) -> Result<Bytes, SessionError> {
-        self.session.execute(&command.into(), self.timeout).await
+        let command = command.into();
+        gather().await;
+        self.session.execute(&command, self.timeout).await
     }
 
     /// As [`Replica::execute`], if the node's machine is an `M`.
@@ -122,8 +125,11 @@ impl Replica {
 
     /// Applies a command at least once, without a session.
     pub(crate) async fn execute_idempotent(&self, command: Bytes) -> Result<Bytes, SessionError> {
-        let (node, command) = (self.session.proposer(), plain(command));
-        let (retry, deadline) = (Retry::within(self.timeout), Instant::now() + self.timeout);
+        gather().await;
+        let node = self.session.proposer();
+        let command = plain(command);
+        let retry = Retry::within(self.timeout);
+        let deadline = Instant::now() + self.timeout;
         let mut outcome = Outcome::NeverApplied;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -146,6 +152,10 @@ impl Replica {
     /// # Errors
     /// [`ReadError`] if no leader has confirmed the read within the timeout. Overload is reported at once.
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
+        // The other modes rarely need a round of messages.
+        if mode == ReadMode::Linearizable {
+            gather().await;
+        }
         let retry = Retry::within(self.timeout);
         let limit = if self.timeout.is_zero() {
             Retry::TIMEOUT
