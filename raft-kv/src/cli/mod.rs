@@ -16,6 +16,7 @@ use raft_admin::failure::{Failure, OrFail};
 use raft_admin::online::{AdminClient, OnlineCommand};
 use raft_admin::terminal::say;
 use raft_service::logging::Log;
+use tokio::runtime::Builder;
 
 use crate::demo;
 use crate::kv::describe;
@@ -34,7 +35,11 @@ pub fn run(options: KvOptions) -> ExitCode {
 
 fn run_any(command: AnyCommand) -> ExitCode {
     let log = Log::start(command.log_format());
-    let runtime = tokio::runtime::Builder::new_current_thread()
+    let mut builder = match command {
+        AnyCommand::Public(KvCommand::Serve { .. }) => server_runtime(),
+        _ => Builder::new_current_thread(),
+    };
+    let runtime = builder
         .enable_all()
         .build()
         .or_fail(|| "cannot start".into());
@@ -45,6 +50,24 @@ fn run_any(command: AnyCommand) -> ExitCode {
         code
     });
     log.finish("kv", code)
+}
+
+/// The runtime that serves HTTP. It leaves half of the cores to the node's own threads.
+fn server_runtime() -> Builder {
+    /// More threads would only wait for the node's event loop.
+    const THREADS_MAX: usize = 8;
+    let mut builder = Builder::new_multi_thread();
+    // Tokio reads this variable itself.
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_some() {
+        return builder;
+    }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = (cores / 2).min(THREADS_MAX);
+    if threads <= 1 {
+        return Builder::new_current_thread();
+    }
+    builder.worker_threads(threads);
+    builder
 }
 
 async fn carry_out_any(command: AnyCommand) -> Result<ExitCode, Failure> {

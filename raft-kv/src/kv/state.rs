@@ -11,7 +11,7 @@ use raft_core::state_machine::{StateHasher, StateMachineError};
 use tokio::sync::watch;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::command::{Command, Effect};
+use super::command::{Command, Condition, Effect};
 use super::history::{History, HistoryGone};
 use super::transaction::{Transaction, without_guards};
 use crate::sync::lock;
@@ -54,6 +54,9 @@ impl KvState {
         let (Command(changes), guards) = (transaction.command, transaction.guards);
         let version = |key: &str| self.get(key).map(|stored| stored.changed_by);
         let conditions = changes.iter().map(|change| {
+            if change.condition == Condition::Always {
+                return (true, None);
+            }
             let changed_by = version(&change.key);
             (change.condition.is_met(changed_by), changed_by)
         });

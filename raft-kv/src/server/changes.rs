@@ -23,21 +23,27 @@ use crate::kv::{
     Change, Command, Condition, Done, Effect, Guard, KEY_BYTES_MAX, Test, Transaction,
 };
 
+/// Takes the whole request, because the extractor of the headers would copy them all.
 pub(super) async fn put(
     State(service): State<Arc<Service>>,
     Path(key): Path<String>,
     preconditions: Preconditions,
-    headers: HeaderMap,
-    value: Bytes,
+    request: Request,
 ) -> Result<Response, Problem> {
+    let name = request.headers().get(IDEMPOTENCY_KEY).cloned();
+    let is_part = request.headers().contains_key(CONTENT_RANGE);
+    let value = match Bytes::from_request(request, &()).await {
+        Ok(value) => value,
+        Err(rejection) => return Ok(rejection.into_response()),
+    };
     // RFC 9110 §14.5: the part would be stored as the whole value.
-    if headers.contains_key(CONTENT_RANGE) {
+    if is_part {
         return Err(bad_request(
             "Content-Range is not supported: send the whole value",
         ));
     }
     let transaction = Transaction::of_key(Change::put(key, value), preconditions.tests());
-    service.change(&transaction, &headers).await
+    service.change(&transaction, name.as_ref()).await
 }
 
 pub(super) async fn delete(
@@ -47,7 +53,9 @@ pub(super) async fn delete(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let transaction = Transaction::of_key(Change::delete(key), preconditions.tests());
-    service.change(&transaction, &headers).await
+    service
+        .change(&transaction, headers.get(IDEMPOTENCY_KEY))
+        .await
 }
 
 pub(super) async fn change_all(
@@ -56,7 +64,9 @@ pub(super) async fn change_all(
     body: Bytes,
 ) -> Result<Response, Problem> {
     let transaction = batch(&headers, body).await?;
-    service.change(&transaction, &headers).await
+    service
+        .change(&transaction, headers.get(IDEMPOTENCY_KEY))
+        .await
 }
 
 /// A [`ChangeRequest`](crate::api::ChangeRequest) whose value may be missing.
@@ -115,12 +125,13 @@ impl Service {
     async fn change(
         &self,
         transaction: &Transaction,
-        headers: &HeaderMap,
+        idempotency_key: Option<&HeaderValue>,
     ) -> Result<Response, Problem> {
         let command = self.encode(transaction)?;
-        let response = match headers.get(IDEMPOTENCY_KEY) {
+        let response = match idempotency_key {
             None => self.replica.execute(command).await?,
-            Some(header) => self.change_named(header, transaction, command).await?,
+            // Boxed, so that it does not enlarge the future of every change.
+            Some(header) => Box::pin(self.change_named(header, transaction, command)).await?,
         };
         let Done { id, effect } = Done::decode(&response).map_err(|error| failed(&error))?;
         match effect {

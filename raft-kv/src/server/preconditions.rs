@@ -1,5 +1,7 @@
 //! Conditional requests for one key (RFC 9110 §13). A key's entity tag is its version.
 
+use std::fmt::Write as _;
+
 use axum::extract::FromRequestParts;
 use axum::http::header::{HeaderName, IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
@@ -51,7 +53,11 @@ impl<S: Sync> FromRequestParts<S> for Preconditions {
 
 /// The entity tag of a key that this entry was the last to change.
 pub(super) fn etag(changed_by: u64) -> String {
-    format!("\"{changed_by}\"")
+    // A header takes a string without spare capacity as it is.
+    let digits = changed_by.max(1).ilog10() as usize + 1;
+    let mut tag = String::with_capacity(digits + 2);
+    write!(tag, "\"{changed_by}\"").expect("a string takes any text");
+    tag
 }
 
 pub(super) fn condition_failed(key: &str, changed_by: Option<u64>) -> Problem {

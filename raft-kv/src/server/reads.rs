@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use raft_admin::http::{Buffers, Streams};
@@ -33,7 +33,7 @@ pub(super) async fn get(
         });
     }
     if options.read == Freshness::Local {
-        service.check_complete().await?;
+        Box::pin(service.check_complete()).await?;
     }
     let text = format!("there is no key {key:?}");
     let missing = Problem::new(StatusCode::NOT_FOUND, "no_key", &text);
@@ -138,7 +138,8 @@ impl Service {
 }
 
 /// A cache that answered by itself would break the read's consistency.
-const REVALIDATE: [(HeaderName, &str); 1] = [(CACHE_CONTROL, "no-cache")];
+const REVALIDATE: [(HeaderName, HeaderValue); 1] =
+    [(CACHE_CONTROL, HeaderValue::from_static("no-cache"))];
 const PAGE_KEYS_MAX: usize = 1000;
 /// A page ends after the value that exceeds this size.
 const PAGE_BYTES: usize = 1 << 20;
