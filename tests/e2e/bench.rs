@@ -142,3 +142,58 @@ fn a_restore_is_measured() {
     let report = report("--restore-from 1000 --only wal", &[]);
     assert!(fact(&report, "time to restore") > 0.0, "{report}");
 }
+
+#[test]
+fn sessions_and_a_large_state_have_rows_of_their_own() {
+    let lines = writes(
+        "0",
+        &["--rows", "state,session,execute", "--state-mib", "1"],
+    );
+    let kinds: Vec<&Value> = lines.iter().map(|line| &line["kind"]).collect();
+    assert_eq!(kinds, ["state of 1 MiB", "session", "Replica::execute"]);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn servers_are_measured_and_a_missing_one_is_skipped() {
+    let programs = tempfile::tempdir().unwrap();
+    let link = |name, program| std::os::unix::fs::symlink(program, programs.path().join(name));
+    link("kv", env!("CARGO_BIN_EXE_kv")).unwrap();
+    #[cfg(feature = "sqlite")]
+    link("sqlite", env!("CARGO_BIN_EXE_sqlite")).unwrap();
+    let directory = programs.path().to_str().unwrap();
+    let more = [
+        "--programs",
+        directory,
+        "--etcd",
+        &format!("{directory}/etcd"),
+    ];
+    let report = report("service --clients 2 --keys 4", &more);
+    let lines = report["lines"].as_array().unwrap();
+    let calls: Vec<&Value> = lines.iter().map(|line| &line["calls"]).collect();
+    let mut expected = vec!["puts", "linearizable gets"];
+    if cfg!(feature = "sqlite") {
+        expected.extend(["SQL writes", "linearizable SQL reads"]);
+    }
+    assert_eq!(calls, expected);
+    assert!(lines[0]["figures"]["syncs_a_node"]["median"].as_f64() > Some(0.0));
+    assert!(fact(&report, "servers' CPU time for a request").is_finite());
+}
+
+#[test]
+fn two_builds_are_compared() {
+    let bench = std::path::Path::new(env!("CARGO_BIN_EXE_bench"));
+    let output = Command::new(bench)
+        .args(["compare", "--runs", "1", "--with"])
+        .arg(bench.parent().unwrap())
+        .args("writes --only memory --writers 1 --seconds 0 --election-timeout 2s".split(' '))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let rate = text.lines().find_map(|line| line.split_once("per second"));
+    let (_, cells) = rate.expect(&text);
+    let is_number = |cell: &&str| cell.starts_with(|first: char| first.is_ascii_digit());
+    let numbers = cells.split_whitespace().filter(is_number);
+    assert_eq!(numbers.count(), 3, "both figures and their ratio: {text}");
+}

@@ -13,6 +13,8 @@ use raft_core::id::{ClusterId, LogIndex};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeBuilder, ReadMode};
+use raft_core::sessions::Sessions;
+use raft_core::state_machine::StateMachine;
 use raft_kv::local::{certified, free_ports};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -35,6 +37,8 @@ pub(super) struct Shape {
     pub(super) config: Config,
     /// The size of the state machine's snapshots.
     pub(super) state_bytes: u64,
+    /// Whether the state machine is in [`Sessions`].
+    pub(super) has_sessions: bool,
     /// Whether nodes on sockets run on the runtime of their callers.
     pub(super) shares_runtime: bool,
 }
@@ -78,7 +82,16 @@ impl Shape {
             nodes,
             config,
             state_bytes: 8,
+            has_sessions: false,
             shares_runtime: false,
+        }
+    }
+
+    fn machine(&self) -> Box<dyn StateMachine> {
+        let sink = Sink::of(self.state_bytes);
+        match self.has_sessions {
+            true => Box::new(Sessions::new(sink)),
+            false => Box::new(sink),
         }
     }
 
@@ -151,8 +164,8 @@ impl Cluster {
             false => {
                 let runtime = self.thread.as_ref().map(RuntimeThread::handle);
                 let stores = MemoryStores::new().open();
-                let machine = Sink::of(self.shape.state_bytes);
-                Node::builder(id, stores, self.network.transport(id), machine)
+                let transport = Box::new(self.network.transport(id));
+                Node::builder_boxed(id, stores, transport, self.shape.machine())
                     .runtime(runtime.unwrap_or_else(Handle::current))
             }
             true if self.shape.shares_runtime => place.on_sockets()?.runtime(Handle::current()),
@@ -265,7 +278,7 @@ impl Place {
         let stores = stores.map_err(|error| Failure::of(&error))?;
         let transport = config.bind_transport();
         let transport = transport.map_err(|error| Failure::of(&error))?;
-        let machine = Box::new(Sink::of(self.shape.state_bytes));
+        let machine = self.shape.machine();
         Ok(Node::builder_boxed(self.id, stores, transport, machine))
     }
 

@@ -4,6 +4,7 @@ mod budget;
 mod catch_up;
 mod chart;
 mod cluster;
+mod compare;
 mod failover;
 mod figures;
 mod floor;
@@ -20,6 +21,8 @@ mod reads;
 mod report;
 mod restart;
 mod restore;
+mod rows;
+mod service;
 mod setting;
 mod side_load;
 mod sink;
@@ -28,9 +31,12 @@ mod thread;
 mod usage;
 mod writes;
 
+pub use compare::CompareOptions;
 pub use groups::GroupsOptions;
 pub use large_state::KeyValues;
 pub use options::{BenchOptions, Work};
+pub use rows::WriteRows;
+pub use service::ServiceOptions;
 pub use setting::Setting;
 
 use std::path::Path;
@@ -57,13 +63,18 @@ use self::restart::restart;
 use self::restore::restore;
 use self::snapshot::snapshot;
 use self::usage::Usage;
-use self::writes::{measure_writes, subjects};
+use self::writes::{measure_writes, rows_of, subjects};
 
 /// Runs the benchmark, and prints its figures.
 pub fn run(options: &BenchOptions) -> ExitCode {
+    run_with_rows(options, &WriteRows::default())
+}
+
+/// As [`run`], with these variants of writes.
+pub fn run_with_rows(options: &BenchOptions, rows: &WriteRows) -> ExitCode {
     exit_code(match &options.node {
         Some(place) => in_runtime(run_node(place)),
-        None => measure_all(options),
+        None => measure_all(options, rows),
     })
 }
 
@@ -100,6 +111,19 @@ pub fn run_groups(options: &GroupsOptions) -> ExitCode {
     exit_code(measured.and_then(|()| publish(&report, &general)))
 }
 
+/// Measures the servers `kv` and `sqlite` beside etcd, and prints the figures.
+pub fn run_service(options: &ServiceOptions) -> ExitCode {
+    let general = options.general();
+    let mut report = Report::begin(&general);
+    let measured = in_runtime(options.measure(&mut report));
+    exit_code(measured.and_then(|()| publish(&report, &general)))
+}
+
+/// Runs this program and that of a different build in turn, and prints their figures side by side.
+pub fn run_compare(options: &CompareOptions) -> ExitCode {
+    exit_code(options.compare())
+}
+
 fn exit_code(done: Result<(), Failure>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -110,7 +134,7 @@ fn exit_code(done: Result<(), Failure>) -> ExitCode {
     }
 }
 
-fn measure_all(options: &BenchOptions) -> Result<(), Failure> {
+fn measure_all(options: &BenchOptions, rows: &WriteRows) -> Result<(), Failure> {
     if usage::cpu().is_none() {
         return Err(Failure::new(
             "cannot measure CPU time on this system: run the benchmark on Linux or macOS",
@@ -122,7 +146,9 @@ fn measure_all(options: &BenchOptions) -> Result<(), Failure> {
     let mut report = Report::begin(options);
     for subject in &subjects {
         announce(format_args!("{subject}"));
-        let measured = measure_in_turn(subject, &peers, options, &mut report);
+        let mut runs = 0..options.runs;
+        let measured =
+            runs.try_for_each(|_| measure_in_turn(subject, &peers, options, rows, &mut report));
         report.note(&subject.to_string(), measured);
     }
     other_work(options, &mut report);
@@ -145,16 +171,24 @@ fn publish(report: &Report, options: &BenchOptions) -> Result<(), Failure> {
     }
 }
 
-/// Measures every library in each run, so that a noisy minute meets all of them.
+/// Makes one run of every row and library, so that a noisy minute meets all of them.
 fn measure_in_turn(
     subject: &Subject,
     peers: &Peers,
     options: &BenchOptions,
+    rows: &WriteRows,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    for _ in 0..options.runs {
-        let measured = in_runtime(measure_writes(subject, options))?;
+    for row in rows_of(subject, options, rows) {
+        let subject = &Subject {
+            kind: rows.kind(row),
+            ..subject.clone()
+        };
+        let measured = in_runtime(measure_writes(subject, row, options, rows))?;
         report.add(subject, OURS, measured);
+        if !row.is_compared() {
+            continue;
+        }
         if subject.setting.is_durable() && !subject.processes {
             let measured = in_runtime(measure_floor(subject, options.time()))?;
             report.add(subject, FLOOR, measured);

@@ -34,7 +34,7 @@ pub(super) struct Report {
 /// The circumstances of a measurement.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Subject {
-    /// The calls: `writes` or `reads`.
+    /// The calls, such as `writes` or `reads`.
     pub(super) calls: &'static str,
     /// Their kind, for example the mode of a read. Empty if there is only one.
     pub(super) kind: String,
@@ -304,11 +304,12 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Writes the closed-loop writes of all libraries as Markdown: a table for each payload and cluster size.
+    /// Writes the closed-loop calls of all libraries as Markdown: a table for each call, payload and cluster size.
     fn write_comparison(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut tables: IndexMap<_, IndexMap<_, BTreeMap<u16, String>>> = IndexMap::new();
         for line in self.lines.iter().filter(|line| self.has_peers(line)) {
             let Subject {
+                calls,
                 load,
                 setting,
                 nodes,
@@ -318,22 +319,27 @@ impl Report {
             if let Load::Callers(writers) = load {
                 let median = |figure| line.spread(figure).median;
                 let (rate, p99) = (median(Figure::Rate), median(Figure::P99) / 1e3);
-                let rows = tables.entry((nodes, payload)).or_default();
+                let rows = tables.entry((calls, nodes, payload)).or_default();
                 let row = (setting.name(), line.subject.kind.as_str(), line.name());
                 let cells = rows.entry(row).or_default();
                 cells.insert(writers, format!("{} ({})", short(rate), short(p99)));
             }
         }
-        for ((nodes, payload), rows) in tables {
+        for ((calls, nodes, payload), rows) in tables {
+            let caller = if calls == "writes" {
+                "writer"
+            } else {
+                "client"
+            };
             let columns: BTreeSet<&u16> = rows.values().flat_map(BTreeMap::keys).collect();
             writeln!(
                 f,
-                "\nWrites of {payload} bytes per second on {nodes} nodes (p99 latency in ms):\n"
+                "\nThe {calls} of {payload} bytes per second on {nodes} nodes (p99 latency in ms):\n"
             )?;
             write!(f, "| setting | library |")?;
             for writers in &columns {
                 let plural = if **writers == 1 { "" } else { "s" };
-                write!(f, " {} writer{plural} |", thousands((**writers).into()))?;
+                write!(f, " {} {caller}{plural} |", thousands((**writers).into()))?;
             }
             writeln!(f, "\n|---|---|{}", "--:|".repeat(columns.len()))?;
             for ((setting, kind, library), cells) in &rows {
@@ -420,7 +426,7 @@ written to the disk, by any program, for each node and byte of payload. `noise` 
 programs used meanwhile: figures with more than 0.1 are worth little. The `baseline` copies the same writes to \
 the files of a majority, without Raft. Only raft-core counts its messages and fsyncs.";
 
-pub(super) const NOT_MEASURED: &str = "callers on another machine or in another process, real networks, and a disk of \
+pub(super) const NOT_MEASURED: &str = "callers on another machine, real networks, and a disk of \
 its own for each node: all nodes share one machine.";
 
 #[cfg(test)]

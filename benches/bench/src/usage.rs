@@ -29,13 +29,21 @@ pub(crate) struct Usage {
 impl Usage {
     /// The costs until now.
     pub(crate) fn now() -> Self {
-        let io = read_to_string("/proc/self/io").unwrap_or_default();
         Self {
-            cpu: cpu().unwrap_or_default(),
             machine_cpu: machine_cpu(),
-            switches: switches(),
-            calls: number(&io, "syscr") + number(&io, "syscw"),
             disk_bytes: disk_bytes(),
+            ..Self::of_process("/proc/self", cpu().unwrap_or_default())
+        }
+    }
+
+    /// The costs of the process with this directory in `/proc`, without the figures of the whole machine.
+    pub(crate) fn of_process(process: &str, cpu: Duration) -> Self {
+        let io = read_to_string(format!("{process}/io")).unwrap_or_default();
+        Self {
+            cpu,
+            switches: switches(process),
+            calls: number(&io, "syscr") + number(&io, "syscw"),
+            ..Self::default()
         }
     }
 
@@ -107,8 +115,8 @@ fn temporary_device() -> Option<[u32; 2]> {
 }
 
 /// The context switches of every thread that still runs.
-fn switches() -> u64 {
-    let Ok(threads) = read_dir("/proc/self/task") else {
+fn switches(process: &str) -> u64 {
+    let Ok(threads) = read_dir(format!("{process}/task")) else {
         return 0;
     };
     let statuses = threads.flatten().map(|thread| {
@@ -131,4 +139,4 @@ pub(crate) fn number(text: &str, name: &str) -> u64 {
 const SECTORS_WRITTEN: usize = 9;
 const SECTOR_BYTES: u64 = 512;
 /// The unit of `/proc/stat`.
-const TICK_MILLIS: u64 = 10;
+pub(crate) const TICK_MILLIS: u64 = 10;

@@ -1,26 +1,39 @@
 //! Writes at the leader.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use raft_admin::failure::Failure;
+use raft_admin::failure::{Failure, OrFail};
 use raft_core::entry::HEADER_BYTES;
 use raft_core::node::{Node, ProposeError};
+use raft_core::sessions::{SessionClient, SessionError, SessionLimits};
+use raft_service::Replica;
 use tokio::sync::Mutex;
 
-use super::cluster::{Cluster, Shape, counts};
+use super::cluster::{Cluster, Shape, applied, counts};
 use super::load::{CallError, Counts, Load, Measured, Operation, measure};
 use super::options::{BenchOptions, Work};
 use super::process::{LEADER, NodeProcess};
 use super::report::Subject;
 use super::restart::fill;
+use super::rows::{Row, WriteRows};
 use super::setting::Setting;
 
 /// One write at the leader.
 pub(super) struct Write {
     leader: Node,
+    through: Through,
     nodes: Vec<Node>,
     /// The nodes that do not run in this process.
     processes: Mutex<Vec<NodeProcess>>,
     payload: Bytes,
+}
+
+/// The API that a write takes.
+enum Through {
+    Node,
+    Session(SessionClient<Node>),
+    Replica(Replica),
 }
 
 /// The writes that the options ask for.
@@ -49,15 +62,6 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
             }
         }
     }
-    // The Go libraries run all nodes and the writer on one scheduler. That matters most to a single writer.
-    let is_compared = |it: &&Subject| {
-        options.peers && it.load == Load::Callers(1) && it.setting.has_network() && !it.processes
-    };
-    let shared = subjects.iter().filter(is_compared).map(|it| Subject {
-        kind: SHARED_RUNTIME.to_owned(),
-        ..it.clone()
-    });
-    subjects.extend(Vec::from_iter(shared));
     if !options.work.contains(&Work::All) {
         return subjects;
     }
@@ -77,29 +81,62 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
     subjects
 }
 
+/// The rows in which these writes are measured.
+pub(super) fn rows_of(subject: &Subject, options: &BenchOptions, rows: &WriteRows) -> Vec<Row> {
+    let mut rows = rows.of(subject.setting);
+    // The Go libraries run all nodes and the writer on one scheduler. That matters most to a single writer.
+    let is_single = subject.load == Load::Callers(1);
+    if options.peers && is_single && subject.setting.has_network() && !subject.processes {
+        rows.push(Row::SharedRuntime);
+    }
+    rows
+}
+
 /// Measures one run of writes.
 pub(super) async fn measure_writes(
     subject: &Subject,
+    row: Row,
     options: &BenchOptions,
+    rows: &WriteRows,
 ) -> Result<Measured, Failure> {
-    let shape = Shape {
-        shares_runtime: subject.kind == SHARED_RUNTIME,
+    let mut shape = Shape {
+        shares_runtime: row == Row::SharedRuntime,
+        has_sessions: matches!(row, Row::Session | Row::Execute),
         ..Shape::new(subject.setting, subject.nodes, options)
     };
+    if row == Row::State {
+        shape.state_bytes = rows.state_mib() << 20;
+    }
     let (cluster, processes) = match subject.processes && subject.nodes > 1 {
         true => start_processes(shape).await?,
         false => (Cluster::start(shape).await?, Vec::new()),
     };
     let write = Write {
+        through: Through::of(row, cluster.leader().await?).await?,
         processes: Mutex::new(processes),
         ..Write::at_leader(&cluster, subject.payload).await?
     };
-    if options.aged && subject.setting.is_durable() {
+    if row == Row::State {
+        take_first_snapshots(&write).await?;
+    }
+    if (options.aged || row == Row::Aged) && subject.setting.is_durable() {
         age(&write.leader, subject.payload).await?;
     }
     let measured = measure(write, subject.load, options.time()).await;
     cluster.stop().await?;
     measured.map_err(Failure::new)
+}
+
+/// Nodes that have grown a large state have a snapshot of it, and know its size.
+async fn take_first_snapshots(write: &Write) -> Result<(), Failure> {
+    let last = fill(write.leader.clone(), 1, write.payload.len()).await?;
+    for node in &write.nodes {
+        applied(node, last).await?;
+        node.snapshot()
+            .await
+            .or_fail(|| "the first snapshot".into())?;
+    }
+    Ok(())
 }
 
 /// Writes the entries of several snapshots, so that the files of the store have reached their size.
@@ -126,9 +163,23 @@ impl Write {
     pub(super) async fn at_leader(cluster: &Cluster, payload: usize) -> Result<Self, Failure> {
         Ok(Self {
             leader: cluster.leader().await?,
+            through: Through::Node,
             nodes: cluster.nodes(),
             processes: Mutex::default(),
             payload: Bytes::from(vec![0x5a; payload]),
+        })
+    }
+}
+
+impl Through {
+    async fn of(row: Row, leader: Node) -> Result<Self, Failure> {
+        Ok(match row {
+            Row::Session => {
+                let opened = SessionClient::open(leader, SessionLimits::default(), SESSION_TIMEOUT);
+                Self::Session(opened.await.or_fail(|| "cannot open a session".into())?)
+            }
+            Row::Execute => Self::Replica(Replica::new(leader)),
+            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime => Self::Node,
         })
     }
 }
@@ -142,8 +193,20 @@ pub(super) fn call_error(error: &ProposeError) -> CallError {
 
 impl Operation for Write {
     async fn call(&self) -> Result<(), CallError> {
-        let proposed = self.leader.propose(self.payload.clone()).await;
-        proposed.map(drop).map_err(|error| call_error(&error))
+        let command = self.payload.clone();
+        let executed = match &self.through {
+            Through::Node => {
+                let proposed = self.leader.propose(command).await;
+                return proposed.map(drop).map_err(|error| call_error(&error));
+            }
+            Through::Session(session) => session.execute(command, SESSION_TIMEOUT).await,
+            Through::Replica(replica) => replica.execute(command).await,
+        };
+        match executed {
+            Ok(_) => Ok(()),
+            Err(SessionError::Unanswered { cause, .. }) => Err(call_error(&cause)),
+            Err(error) => Err(CallError::Final(error.to_string())),
+        }
     }
 
     async fn counts(&self) -> Result<Counts, String> {
@@ -159,8 +222,7 @@ impl Operation for Write {
     }
 }
 
-/// The kind of writes for which the nodes have no threads of their own.
-const SHARED_RUNTIME: &str = "nodes on the caller's runtime";
+const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
 const AGE_SNAPSHOTS: u64 = 6;
 const WRITERS: [u16; 5] = [1, 16, 64, 256, 1024];
 /// The settings in which everything is measured also with other payloads and larger groups.

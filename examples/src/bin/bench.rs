@@ -3,7 +3,10 @@
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, value_parser};
-use raft_bench::{BenchOptions, GroupsOptions, run, run_groups, run_restore};
+use raft_bench::{
+    BenchOptions, CompareOptions, GroupsOptions, ServiceOptions, WriteRows, run_compare,
+    run_groups, run_restore, run_service, run_with_rows,
+};
 
 #[derive(Parser)]
 #[command(
@@ -13,6 +16,9 @@ use raft_bench::{BenchOptions, GroupsOptions, run, run_groups, run_restore};
     disable_help_subcommand = true
 )]
 struct Arguments {
+    // The help begins with the description of the last flattened options.
+    #[command(flatten)]
+    rows: WriteRows,
     #[command(flatten)]
     options: BenchOptions,
     /// Instead of other work, measure purging and catching up with this many MiB of state in RocksDB. Needs the feature
@@ -29,23 +35,29 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     Groups(GroupsOptions),
+    Service(ServiceOptions),
+    Compare(CompareOptions),
 }
 
 fn main() -> ExitCode {
     let Arguments {
         options,
+        rows,
         large_state,
         restore_from,
         command,
     } = Arguments::parse();
-    if let Some(Command::Groups(options)) = command {
-        return run_groups(&options);
+    match command {
+        Some(Command::Groups(options)) => return run_groups(&options),
+        Some(Command::Service(options)) => return run_service(&options),
+        Some(Command::Compare(options)) => return run_compare(&options),
+        None => {}
     }
     if let Some(index) = restore_from {
         return run_restore(&options, index);
     }
     match large_state {
-        None => run(&options),
+        None => run_with_rows(&options, &rows),
         #[cfg(feature = "rocksdb")]
         Some(mib) => raft_bench::run_large_state(&options, mib, raft_examples::rocks::Rocks::open),
         #[cfg(not(feature = "rocksdb"))]

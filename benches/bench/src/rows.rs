@@ -1,0 +1,72 @@
+//! The variants of writes that `bench writes` can show side by side.
+
+use clap::{Args, ValueEnum, value_parser};
+
+use super::setting::Setting;
+
+/// The rows of `bench writes`. The default has only plain writes.
+#[derive(Clone, Debug, Default, Args)]
+pub struct WriteRows {
+    /// The variants of writes, which each run measures in turn. Default: `plain`.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    rows: Vec<Row>,
+    /// The size of the state in the row `state`, in MiB. Default: 256.
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    state_mib: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Row {
+    /// `Node::propose` on a new log, with a state of 8 bytes.
+    Plain,
+    /// On a log that was purged several times. Only on disk.
+    Aged,
+    /// With snapshots of `--state-mib`. Only on disk. Choose `--seconds` long enough for several snapshots.
+    State,
+    /// Exactly once, through one `SessionClient` with the default window of 64.
+    Session,
+    /// Exactly once, through `Replica::execute`, as the routes of a service write.
+    Execute,
+    /// The nodes have no threads of their own.
+    #[value(skip)]
+    SharedRuntime,
+}
+
+const STATE_MIB: u32 = 256;
+
+impl WriteRows {
+    /// The rows that were asked for and that `setting` has a use for, each once.
+    pub(super) fn of(&self, setting: Setting) -> Vec<Row> {
+        if self.rows.is_empty() {
+            return vec![Row::Plain];
+        }
+        let all = Row::value_variants().iter().copied();
+        let wanted = all.filter(|row| self.rows.contains(row));
+        wanted
+            .filter(|row| setting.is_durable() || !matches!(row, Row::Aged | Row::State))
+            .collect()
+    }
+
+    pub(super) fn state_mib(&self) -> u64 {
+        self.state_mib.unwrap_or(STATE_MIB).into()
+    }
+
+    /// The name of a row in the report.
+    pub(super) fn kind(&self, row: Row) -> String {
+        match row {
+            Row::Plain => String::new(),
+            Row::Aged => "aged log".to_owned(),
+            Row::State => format!("state of {} MiB", self.state_mib()),
+            Row::Session => "session".to_owned(),
+            Row::Execute => "Replica::execute".to_owned(),
+            Row::SharedRuntime => "nodes on the caller's runtime".to_owned(),
+        }
+    }
+}
+
+impl Row {
+    /// Whether the baseline and the other libraries do the same work.
+    pub(super) fn is_compared(self) -> bool {
+        matches!(self, Self::Plain | Self::Aged | Self::SharedRuntime)
+    }
+}

@@ -1,0 +1,175 @@
+//! etcd with its default settings, over gRPC. All clients share one connection, as those of its own library do.
+//!
+//! Its gateway for HTTP and JSON would be simpler to call, and unfair: it translates each request to gRPC.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use bytes::{BufMut as _, Bytes};
+use h2::client::{Builder, SendRequest};
+use hyper::header::{CONTENT_TYPE, HeaderValue, TE};
+use hyper::{Request, Uri};
+use raft_admin::failure::{Failure, OrFail};
+
+use super::http::{connect, get, metric};
+use super::servers::{Call, Member, Plan, Servers, Store, in_time, key_name};
+use crate::load::Counts;
+
+pub(super) struct Etcd {
+    servers: Servers,
+    connection: SendRequest<Bytes>,
+    value: String,
+}
+
+/// Large enough that flow control never holds a response back.
+const WINDOW_BYTES: u32 = 64 << 20;
+
+impl Etcd {
+    pub(super) async fn start(plan: &Plan) -> Result<Self, Failure> {
+        let mut servers =
+            Servers::start(|own, all, directory| Ok(command(plan, own, all, directory)))?;
+        let leads = async |address| {
+            let page = get(address, "/metrics").await?;
+            Ok(metric(page.body(), "etcd_server_is_leader")? == 1)
+        };
+        Ok(Self {
+            connection: open(servers.leader(leads).await?).await?,
+            servers,
+            value: plan.value.clone(),
+        })
+    }
+
+    /// Calls a method, and returns the size of its response in bytes.
+    async fn send(&self, method: &'static str, message: Bytes) -> Result<usize, Failure> {
+        let failed = || format!("{method} failed");
+        let request = Request::post(Uri::from_static(method))
+            .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
+            .header(TE, HeaderValue::from_static("trailers"));
+        let request = request.body(()).or_fail(failed)?;
+        let mut connection = self.connection.clone().ready().await.or_fail(failed)?;
+        let (response, mut stream) = connection.send_request(request, false).or_fail(failed)?;
+        stream.send_data(message, true).or_fail(failed)?;
+        let (head, mut body) = response.await.or_fail(failed)?.into_parts();
+        let mut bytes = 0;
+        while let Some(part) = body.data().await {
+            let length = part.or_fail(failed)?.len();
+            body.flow_control()
+                .release_capacity(length)
+                .or_fail(failed)?;
+            bytes += length;
+        }
+        // An error may come without a body, and then has its status in the head.
+        let outcome = body
+            .trailers()
+            .await
+            .or_fail(failed)?
+            .unwrap_or(head.headers);
+        match outcome.get("grpc-status") {
+            Some(status) if status == "0" => Ok(bytes),
+            _ => Err(Failure::new(format!("{}: {outcome:?}", failed()))),
+        }
+    }
+}
+
+impl Store for Etcd {
+    async fn connect(&self, _: u16) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn call(&self, call: Call, key: u32) -> Result<(), Failure> {
+        let key = key_name(key);
+        let request = match call {
+            Call::Put => self.send(PUT, message(&[&key, &self.value])),
+            Call::Get => self.send(RANGE, message(&[&key])),
+        };
+        let bytes = in_time(request).await?;
+        if call == Call::Get && bytes < self.value.len() {
+            return Err(Failure::new(format!("the value of key {key} is missing")));
+        }
+        Ok(())
+    }
+
+    async fn counts(&self) -> Result<Counts, Failure> {
+        Ok(Counts {
+            other_processes: self.servers.usage()?,
+            ..Counts::default()
+        })
+    }
+}
+
+const PUT: &str = "http://127.0.0.1/etcdserverpb.KV/Put";
+/// A range is linearizable unless the request says otherwise.
+const RANGE: &str = "http://127.0.0.1/etcdserverpb.KV/Range";
+
+async fn open(address: SocketAddr) -> Result<SendRequest<Bytes>, Failure> {
+    let mut builder = Builder::new();
+    builder.initial_window_size(WINDOW_BYTES);
+    builder.initial_connection_window_size(WINDOW_BYTES);
+    let opened = builder.handshake(connect(address).await?).await;
+    let (sender, connection) = opened.or_fail(|| format!("cannot speak HTTP/2 with {address}"))?;
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
+fn command(plan: &Plan, own: Member, all: &[Member], directory: &Path) -> Command {
+    let cluster = all
+        .iter()
+        .map(|member| format!("{}=http://{}", member.id, member.peer));
+    let name = own.id.to_string();
+    let peer = format!("http://{}", own.peer);
+    let client = format!("http://{}", own.client);
+    let mut command = Command::new(&plan.program);
+    command.args(["--name", &name]);
+    command.arg("--data-dir").arg(directory.join(name));
+    command.args(["--listen-peer-urls", &peer]);
+    command.args(["--initial-advertise-peer-urls", &peer]);
+    command.args(["--listen-client-urls", &client]);
+    command.args(["--advertise-client-urls", &client]);
+    command.args(["--initial-cluster", &Vec::from_iter(cluster).join(",")]);
+    command.args([
+        "--election-timeout",
+        &plan.election_timeout.as_millis().to_string(),
+    ]);
+    command.args(["--logger", "zap", "--log-level", "error"]);
+    command
+}
+
+/// A gRPC frame with a Protocol Buffers message, whose fields 1, 2 and so on are these.
+fn message(fields: &[&str]) -> Bytes {
+    const LENGTH_DELIMITED: u8 = 2;
+    const UNCOMPRESSED: u8 = 0;
+    let mut message = Vec::new();
+    for (number, field) in (1..).zip(fields) {
+        message.put_u8(number << 3 | LENGTH_DELIMITED);
+        put_varint(&mut message, field.len());
+        message.put_slice(field.as_bytes());
+    }
+    let length = u32::try_from(message.len()).expect("the options limit the size of a value");
+    [&[UNCOMPRESSED][..], &length.to_be_bytes(), &message]
+        .concat()
+        .into()
+}
+
+fn put_varint(out: &mut Vec<u8>, mut number: usize) {
+    loop {
+        let [lowest, ..] = number.to_le_bytes();
+        number >>= 7;
+        if number == 0 {
+            return out.put_u8(lowest);
+        }
+        out.put_u8(lowest | 0x80);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_put_has_the_wire_format_of_grpc() {
+        let value = "v".repeat(300);
+        let head = [0, 0, 0, 1, 50, 0x0a, 1, b'k', 0x12, 0xac, 0x02];
+        assert_eq!(message(&["k", &value]), [&head, value.as_bytes()].concat());
+    }
+}
