@@ -1,6 +1,7 @@
 //! Writes commits to the newest segment, begins new segments, and uses old files again.
 
 pub(crate) mod draft;
+mod room;
 mod spares;
 pub(crate) mod synced_file;
 
@@ -19,6 +20,7 @@ use crate::format::frame::{self, Mark};
 use crate::format::segment::{self, Head, next_salt};
 use crate::state::{Place, State};
 use crate::writer::draft::{Draft, Part};
+use crate::writer::room::Room;
 use crate::writer::spares::data_directory;
 use crate::writer::synced_file::SyncedFile;
 
@@ -33,9 +35,7 @@ pub(crate) struct Writer {
     end: u64,
     /// The [`frame::Header::check`] of the frame before it.
     previous: u32,
-    /// The size of the file. The space up to there was written before, so a sync after a write to it need
-    /// not store a new size.
-    room: u64,
+    room: Room,
     /// The size up to which the newest segment takes entries.
     limit: u64,
     /// Whether a segment was begun since segments were last given back.
@@ -61,8 +61,6 @@ pub(crate) struct Written {
     pub(crate) place: Place,
 }
 
-/// A file doubles its size within these bounds, until it has room for a full segment.
-const GROWTH_BYTES: (u64, u64) = (64 << 10, 1 << 20);
 /// Room for 128 votes, each in a block of its own. A smaller segment has less.
 const RESERVE_BYTES: u64 = 512 << 10;
 /// A larger commit leaves the last part of the node's reserve to votes and restarts.
@@ -80,7 +78,7 @@ impl Writer {
         spares::trim(directory, config)?;
         sync_directory(directory)?;
         let file = SyncedFile::open(&path, false).map_err(StoreError::io(&place, "open"))?;
-        let room = file.len().map_err(StoreError::io(&place, "stat"))?;
+        let size = file.len().map_err(StoreError::io(&place, "stat"))?;
         let writer = Self {
             directory: directory.to_path_buf(),
             config: config.clone(),
@@ -88,8 +86,11 @@ impl Writer {
             file,
             end,
             previous: check,
-            // The file may be cut short in the padding of its last commit, which must not be written again.
-            room: room.max(end),
+            room: Room {
+                // The file may be cut short in the padding of its last commit, which must not be written again.
+                size: size.max(end),
+                written: end,
+            },
             limit: config.segment.0,
             has_begun: false,
         };
@@ -145,7 +146,7 @@ impl Writer {
         state: Option<&State>,
     ) -> Result<Vec<Place>, StoreError> {
         let end = self.end + frames.len() as u64;
-        let uses_reserve = !has_entries && end <= self.room;
+        let uses_reserve = !has_entries && end <= self.room.size;
         let is_full = end > self.limit && !uses_reserve;
         let alignment = BLOCK_BYTES as u64;
         // A segment of an earlier version may end within a sector that holds acknowledged commits.
@@ -289,25 +290,18 @@ impl Writer {
 
     /// Enlarges the newest segment. Returns false if the disk is full.
     fn grow_to(&mut self, end: u64) -> Result<bool, StoreError> {
-        let has_to_grow = end > self.room;
-        while end > self.room {
-            let mut zeros = Blocks::default();
-            let step = (end - self.room).min(GROWTH_BYTES.1);
-            zeros.fill_to(usize::try_from(step).unwrap_or_default());
-            match self.file.write(&zeros, self.room) {
-                Err(error) if is_lack_of_space(&error) => break,
-                written => written.map_err(failed(&self.directory, self.head.number, "write"))?,
+        if end > self.room.size {
+            match self.room.grow_to(&mut self.file, end) {
+                Err(error) if is_lack_of_space(&error) => {}
+                grown => grown.map_err(failed(&self.directory, self.head.number, "write"))?,
             }
-            self.room += zeros.len() as u64;
-        }
-        if has_to_grow {
             self.file
                 .sync()
                 .map_err(failed(&self.directory, self.head.number, "sync"))?;
         }
         // If the disk is full after all, later entries use the space that was taken.
-        self.limit = self.limit.max(end.min(self.room));
-        Ok(end <= self.room)
+        self.limit = self.limit.max(end.min(self.room.size));
+        Ok(end <= self.room.size)
     }
 
     /// Whether the disk would keep half of its free space if `bytes` were taken.
@@ -329,27 +323,26 @@ impl Writer {
             true => WriteSize::Small,
             false => WriteSize::Large,
         };
-        if end + reserve > self.room {
-            let (least, most) = GROWTH_BYTES;
-            let grown = end + self.room.clamp(least, most);
-            let room = grown.min(self.full_bytes()).max(end + reserve);
-            self.room = room.next_multiple_of(BLOCK_BYTES as u64);
-            let length = usize::try_from(self.room - self.end).unwrap_or(frames.len());
-            frames.fill_to(length);
-        }
-        let has_grown = frames.len() as u64 > end - self.end;
+        let has_to_grow = end + reserve > self.room.size;
+        let full = self.full_bytes();
+        self.room.zero_ahead(frames, self.end);
         let data = data_directory(&self.directory);
         // The commit is not acknowledged, and no earlier one shares its blocks, so it may be written again.
         with_reserve(data, size, || {
             let written = self.file.write(frames, self.end);
             let failed = |operation| failed(&self.directory, self.head.number, operation);
             written.map_err(failed("write"))?;
-            // Some versions of Linux (5.5 to 6.6) do not store the new size of an ext4 file with a synced write past the
-            // cache.
-            match has_grown {
-                true => self.file.sync().map_err(failed("sync")),
-                false => Ok(()),
+            self.room.note_write(self.end + frames.len() as u64);
+            if !has_to_grow {
+                return Ok(());
             }
+            let grown = self
+                .room
+                .grow_ahead(&mut self.file, end + reserve, end - self.end, full);
+            grown.map_err(failed("write"))?;
+            // Some versions of Linux (5.5 to 6.6) do not store the new size of an ext4 file even with a synced write past the
+            // cache.
+            self.file.sync().map_err(failed("sync"))
         })?;
         self.end = end;
         Ok(())
@@ -362,8 +355,11 @@ impl Writer {
         let open = || SyncedFile::open(&spare, true);
         let opened = with_reserve(data_directory(&self.directory), WriteSize::Small, open);
         self.file = opened.map_err(StoreError::io(&place, "open"))?;
-        let room = self.file.len();
-        self.room = room.map_err(StoreError::io(&place, "stat"))?;
+        let size = self.file.len().map_err(StoreError::io(&place, "stat"))?;
+        self.room = Room {
+            size,
+            written: size,
+        };
         (self.limit, self.has_begun) = (self.config.segment.0, true);
         self.append(content, self.reserve())?;
         let rename = || fs::rename(&spare, self.newest_path());

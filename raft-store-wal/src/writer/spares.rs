@@ -1,7 +1,7 @@
 //! The files that become the next segments: those of purged segments, or else an empty one whose space is allocated.
 //!
-//! A new file is written twice: with zeros, and with entries. A used one is written once. A purge frees all segments
-//! since the snapshot before, and as many are needed until the next one, so one spare file would not be enough.
+//! Writes to a used file are faster (`room`). A purge frees all segments since the snapshot before, and as many are needed
+//! until the next one, so one spare file would not be enough.
 
 use std::fs;
 use std::io;

@@ -8,6 +8,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use raft_core::store::file_bytes;
+
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::simulated::{Device, current_device};
 
@@ -39,6 +41,13 @@ impl SyncedFile {
     pub(crate) fn len(&self) -> io::Result<u64> {
         let bytes = self.file.metadata()?.len();
         Ok(bytes - bytes % BLOCK_BYTES as u64)
+    }
+
+    /// Enlarges the file to `bytes` within its [allocated](Self::allocate) space. The new part reads as zeros. Returns false
+    /// if the file lacks that space, or if the system cannot do this.
+    pub(crate) fn extend(&self, bytes: u64) -> io::Result<bool> {
+        let is_allocated = file_bytes(&self.file.metadata()?) >= bytes;
+        Ok(is_allocated && system::extend(&self.file, bytes)?)
     }
 
     /// Makes the size of the file durable, too.
@@ -136,6 +145,22 @@ mod system {
         }
     }
 
+    pub(super) fn extend(file: &File, bytes: u64) -> io::Result<bool> {
+        // The number of a file's blocks does not prove that they are those of this range.
+        let allocated =
+            fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes).map_err(io::Error::from);
+        let Err(error) = allocated.and_then(|()| file.set_len(bytes)) else {
+            return Ok(true);
+        };
+        match Errno::from_io_error(&error) {
+            // There may still be room for a smaller write.
+            Some(Errno::OPNOTSUPP | Errno::NOSPC | Errno::DQUOT | Errno::FBIG | Errno::INTR) => {
+                Ok(false)
+            }
+            Some(_) | None => Err(error),
+        }
+    }
+
     pub(super) fn evict(file: &File) -> io::Result<()> {
         Ok(fadvise(file, 0, None, Advice::DontNeed)?)
     }
@@ -170,6 +195,10 @@ mod system {
 
     pub(super) fn allocate(_: &File, _: u64) -> io::Result<()> {
         Ok(())
+    }
+
+    pub(super) fn extend(_: &File, _: u64) -> io::Result<bool> {
+        Ok(false)
     }
 
     pub(super) fn evict(_: &File) -> io::Result<()> {

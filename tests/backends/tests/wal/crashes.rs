@@ -213,7 +213,12 @@ fn an_opening_reads_the_last_commit_from_the_disk_and_not_from_the_cache() {
     let cached = fs::read(&crate::used::segments(directory.path())[0]).expect("read");
     let before = fetched();
     drop(raft_store_wal::open(directory.path()).expect("open"));
-    assert!(fetched() - before >= cached.len());
+    // The blocks after the last commit were never written, so the system does not fetch them.
+    let written = cached
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .expect("a commit");
+    assert!(fetched() - before > written);
 }
 
 /// The last release began its commits at multiples of 512 bytes.

@@ -103,13 +103,9 @@ fn an_opening_gives_spare_files_back_to_a_disk_that_is_getting_full() {
 #[test]
 fn the_newest_segment_and_a_spare_one_have_their_disk_space_from_the_start() {
     use std::os::unix::fs::MetadataExt;
-    let mut used = Used::new(0);
-    used.directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let disk = rustix::fs::statfs(used.path()).expect("the file system");
-    let (ext4, xfs) = (0xef53, 0x5846_5342);
-    if ![ext4, xfs].contains(&disk.f_type) {
-        return println!("not tested: this file system may not allocate space in advance");
-    }
+    let Some(mut used) = with_preallocation() else {
+        return;
+    };
     let segment = ByteSize(1 << 20);
     let mut stores = open_with(used.path(), &WalConfig { segment, ..small() }).expect("open");
     while used.segments().len() < 4 {
@@ -119,6 +115,45 @@ fn the_newest_segment_and_a_spare_one_have_their_disk_space_from_the_start() {
         }
         used.append(&mut stores, 1, 1, 100 << 10);
     }
+}
+
+/// An empty directory on a file system that allocates space in advance, if there is one.
+#[cfg(target_os = "linux")]
+fn with_preallocation() -> Option<Used> {
+    const EXT4: rustix::fs::FsWord = 0xef53;
+    const XFS: rustix::fs::FsWord = 0x5846_5342;
+    let mut used = Used::new(0);
+    used.directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let disk = rustix::fs::statfs(used.path()).expect("the file system");
+    if ![EXT4, XFS].contains(&disk.f_type) {
+        println!("not tested: this file system may not allocate space in advance");
+        return None;
+    }
+    Some(used)
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_new_log_writes_few_zeros_with_small_commits_and_none_with_large_ones() {
+    let Some(mut used) = with_preallocation() else {
+        return;
+    };
+    let config = segments_of(ByteSize(4 << 20));
+    let mut stores = open_with(used.path(), &config).expect("open");
+    let mut written_kib = |bytes| {
+        let before = crate::io::written_bytes();
+        used.append(&mut stores, 1, 1, bytes);
+        (crate::io::written_bytes() - before) >> 10
+    };
+    let small: Vec<usize> = (0..171).map(|_| written_kib(256)).collect();
+    assert_eq!(small.iter().max(), Some(&68));
+    assert_eq!(small.iter().sum::<usize>(), 171 * 4 + 10 * 64);
+    for _ in 0..30 {
+        // The header of a segment takes a further block.
+        let written = written_kib(158 << 10);
+        assert!([160, 164].contains(&written), "{written}");
+    }
+    assert_eq!(used.segments().len(), 2);
 }
 
 /// The number of segments and spare files that have been written to.
