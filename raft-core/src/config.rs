@@ -117,13 +117,16 @@ pub struct Config {
     /// The largest number of read barriers that wait at once. Default 65,536. Further ones are rejected as
     /// overload.
     pub reads_max: usize,
-    /// A snapshot is taken when this many entries were applied since the last one. Default
-    /// 100,000.
+    /// A snapshot is taken when this many entries were applied since the last one.
+    ///
+    /// The default, 99,999, is only a minimum: the node also waits until its log has grown by 60 to 100 % of the size of
+    /// its last snapshot. So the work for snapshots is proportional to the bytes logged. Every other value is exact.
     #[doc(alias("SnapshotThreshold", "snapshot_policy"))]
     pub snapshot_entries: u64,
     /// A snapshot is also taken when entries of this many bytes were applied since the last one. Default
-    /// 256 MiB. Together with [`Config::trailing_bytes`] and [`Config::snapshots_retained`] this bounds the log on
-    /// disk, and with it the time that a start takes.
+    /// 255 MiB, which is only a minimum, like the default of [`Config::snapshot_entries`]. Every other value is exact:
+    /// together with [`Config::trailing_bytes`] and [`Config::snapshots_retained`] it bounds the log on disk, and with it
+    /// the time that a start takes.
     #[serde(with = "size")]
     pub snapshot_bytes: u64,
     /// A disk with less free space than this counts as full. Its node purges as much of the log as it can, and as a
@@ -196,8 +199,8 @@ impl Default for Config {
             cached_bytes_max: 32 * MIB,
             applying_bytes_max: 8 * MIB,
             reads_max: 65_536,
-            snapshot_entries: 100_000,
-            snapshot_bytes: 256 << 20,
+            snapshot_entries: DEFAULT_SNAPSHOT_ENTRIES,
+            snapshot_bytes: DEFAULT_SNAPSHOT_BYTES,
             disk_reserve: 256 << 20,
             snapshot_interval: None,
             trailing_entries: 10_000,
@@ -308,6 +311,10 @@ impl Config {
         entries.saturating_add(MESSAGE_BYTES)
     }
 }
+
+// These two adapt to the size of the state. They are not round, so that no number that a user has chosen is taken for them.
+pub(crate) const DEFAULT_SNAPSHOT_ENTRIES: u64 = 99_999;
+pub(crate) const DEFAULT_SNAPSHOT_BYTES: u64 = 255 << 20;
 
 /// The largest command that any configuration may allow: 1 GiB.
 pub const ENTRY_BYTES_LIMIT: usize = 1 << 30;

@@ -113,7 +113,7 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
     let shown = group.done("settings", "node 1").await;
     let shown = Vec::from_iter(shown.split(' ').filter(|word| !word.is_empty())).join(" ");
     for line in [
-        "\nsnapshot_entries 100000 may change\n",
+        "\nsnapshot_entries 99999 may change\n",
         "\nlease_reads false fixed\n",
     ] {
         assert!(shown.contains(line), "{shown}");
@@ -125,7 +125,7 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
     let all = "settings --all snapshot_entries=9 reads_max=7";
     let done = group.done(all, "this lasts until a node restarts").await;
     assert!(
-        done.contains("node 1: snapshot_entries 100000 -> 9\n"),
+        done.contains("node 1: snapshot_entries 99999 -> 9\n"),
         "{done}"
     );
     for id in 1..=3 {

@@ -394,6 +394,7 @@ impl Raft {
 
     fn on_persisted(&mut self, sequence: Sequence, out: &mut Effects) {
         let released = self.state.pending.persisted(sequence);
+        self.state.compaction.cost.note_commit();
         if let Some(log_end) = released.log_end {
             self.state.log.set_durable(log_end);
             self.state.pump_apply(out);

@@ -12,6 +12,7 @@ use super::Raft;
 use super::effect::{Effect, Effects};
 use super::state::progress::Replication;
 use super::state::role::Leader;
+use super::state::snapshot_cost::SnapshotCost;
 use super::state::timer::Timer;
 use super::state::{Compaction, NodeState};
 use crate::config::Config;
@@ -47,9 +48,9 @@ impl NodeState {
                     .compaction
                     .snapshot_bytes
                     .max(self.worth_purging_bytes());
-        let is_due = entries >= self.config.snapshot_entries
-            || (entries > 0 && (bytes >= self.config.snapshot_bytes || makes_room));
-        if is_due {
+        let cost = &self.compaction.cost;
+        let is_due = cost.is_due(&self.config, self.id, entries, bytes);
+        if entries > 0 && (is_due || makes_room) {
             self.ask_for_snapshot(out);
         }
         self.await_snapshot();
@@ -119,6 +120,7 @@ impl NodeState {
         out: &mut Effects,
     ) {
         self.compaction.is_taking = false;
+        self.compaction.cost.note_snapshot(meta.size);
         self.keep_snapshot(meta, needed_after);
         self.timers.stop(Timer::Snapshot);
         self.consider_snapshot(out);
@@ -198,6 +200,7 @@ impl NodeState {
     /// No snapshot could be taken. Tries again after the usual number of entries, or the usual time.
     pub(super) fn on_snapshot_not_taken(&mut self) {
         self.compaction.is_taking = false;
+        self.compaction.cost.forget();
         self.compaction.failed_at = self.apply.applied;
         self.apply.bytes_since_snapshot = 0;
         self.timers.stop(Timer::Snapshot);
@@ -222,6 +225,11 @@ impl NodeState {
 const ABSTINENCE_TIMEOUTS: u32 = 10;
 
 impl Raft {
+    /// For the replica, which knows why and how a snapshot is taken.
+    pub(crate) fn snapshot_cost(&mut self) -> &mut SnapshotCost {
+        &mut self.state.compaction.cost
+    }
+
     /// A snapshot that was to be sent in `term` is damaged or missing.
     pub(super) fn on_snapshot_unreadable(&mut self, to: NodeId, term: Term, out: &mut Effects) {
         self.state.replace_unreadable_snapshot(out);

@@ -12,6 +12,7 @@ pub(super) mod progress;
 pub(super) mod quorum;
 pub(super) mod role;
 pub(super) mod snapshot_attempts;
+pub(super) mod snapshot_cost;
 pub(super) mod timer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -25,6 +26,7 @@ use self::log_view::LogView;
 use self::memberships::Memberships;
 use self::pending::Pending;
 use self::progress::Progress;
+use self::snapshot_cost::SnapshotCost;
 use self::timer::Timers;
 use super::reasons::{LeadershipReason, Obstacle};
 use crate::config::Config;
@@ -159,6 +161,7 @@ pub(crate) struct Compaction {
     pub(crate) snapshot: Option<LogId>,
     /// The size of that snapshot, in bytes.
     pub(crate) snapshot_bytes: u64,
+    pub(crate) cost: SnapshotCost,
     /// The last entry of the snapshot before it. The node falls back to that one if the newest is corrupt.
     pub(crate) previous: Option<LogId>,
     /// Whether a snapshot is being taken.

@@ -14,6 +14,7 @@ use crate::node::requests::pending_snapshots::{SNAPSHOT_TIMEOUT, SnapshotResult}
 use crate::node::requests::retention::Removal;
 use crate::node::workers::jobs::{Delivery, Frozen, Job, Replaced};
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::Body;
 
 impl Replica {
     /// Takes a snapshot of everything that is applied, and answers when it is durable.
@@ -54,6 +55,7 @@ impl Replica {
 
     pub(super) fn core_asks_for_snapshot(&mut self) {
         if self.snapshotting.core_asks() {
+            self.raft.snapshot_cost().measure();
             self.begin_snapshot(Job::SnapshotForPurge);
         }
     }
@@ -90,6 +92,13 @@ impl Replica {
             && frozen.as_ref().is_some_and(|it| it.1.is_placeholder())
         {
             restoring.note_placeholder();
+        }
+        // A checkpoint copies nothing, whatever its size.
+        if frozen
+            .as_ref()
+            .is_some_and(|it| matches!(it.1.body(), Body::Checkpoint(_)))
+        {
+            self.raft.snapshot_cost().forget();
         }
         match frozen {
             Some(frozen) => self.output(Output::WriteSnapshot(frozen)),
@@ -128,6 +137,7 @@ impl Replica {
         let Replaced {
             meta, ends_delay, ..
         } = replaced;
+        self.raft.snapshot_cost().forget();
         self.published.restored.replace(());
         if self.history_end.is_some_and(|end| end < meta.id().index) {
             log!(self, info, %meta, "a backup has replaced the state");

@@ -1,18 +1,20 @@
 //! Taking, sending, receiving and restoring snapshots.
 
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::id::{LogId, Term};
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::StoreError;
+use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_test_support::{
-    AlteredTransport, Book, Cluster, assert_matches, assert_says, cluster_test, event, fails, id,
-    is_hosted, known_leader, members, next_snapshot, on_snapshot_create, on_snapshot_open,
-    succeeds,
+    AlteredTransport, Book, Cluster, assert_matches, assert_says, cluster_test, event, fails,
+    found_if_new, id, is_hosted, known_leader, members, next_snapshot, on_snapshot_create,
+    on_snapshot_open, succeeds, write_at_once,
 };
 
 use crate::fixtures::{header, link};
@@ -240,4 +242,41 @@ async fn a_snapshot_of_a_separate_bootstrap_is_rejected_before_it_is_stored() {
     let inbox = hosted.as_ref().map_or(inbox, |(_, inbox)| inbox);
     let offered = inbox.receive_snapshot(id(2), Term::new(100), foreign);
     assert_says(offered.unwrap_err(), "bootstrap id");
+}
+
+/// A state of 12 MiB that no command changes.
+struct Ballast;
+
+impl StateMachine for Ballast {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        Ok(vec![Bytes::new(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(vec![0; 12 << 20]))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        Ok(())
+    }
+}
+
+#[cluster_test(
+    start_paused = true,
+    memory = "the default threshold needs many entries"
+)]
+async fn by_default_small_writes_beside_a_large_state_cause_fewer_snapshots() {
+    let cluster = Cluster::unstarted(1);
+    let node = cluster.start_machine(1, Ballast).await;
+    found_if_new(&node).await;
+    known_leader(&node).await;
+    let mut events = node.events();
+    for _ in 0..55 {
+        write_at_once(&node, 0..5_000).await;
+    }
+    let first = next_snapshot(&mut events).await.index.get();
+    let second = next_snapshot(&mut events).await.index.get();
+    assert!(first < 110_000, "{first}");
+    // 70 % of the state, in entries of about 60 bytes.
+    assert!(second - first > 120_000, "{first}, {second}");
 }

@@ -1,0 +1,128 @@
+//! Keeps the work for snapshots proportional to the bytes logged (thesis §5.1.2).
+//!
+//! The cost of the next snapshot is the size of the last one that this node has written to purge its log. A stored or a
+//! received snapshot, or a backup, tells nothing about that, because the state machine may purge with placeholders.
+
+use std::hash::{Hash, Hasher};
+
+use crate::config::{Config, DEFAULT_SNAPSHOT_BYTES, DEFAULT_SNAPSHOT_ENTRIES};
+use crate::id::NodeId;
+
+/// A commit takes at least one sector of the log, however small its entries are.
+const SECTOR_BYTES: u64 = 4 << 10;
+
+/// The cost of the next snapshot. Safety does not depend on it, so the model check ignores it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SnapshotCost {
+    /// Zero if unknown.
+    bytes: u64,
+    /// The number of commits to the log since the last snapshot.
+    commits: u32,
+    /// Whether the snapshot in progress is taken to purge the log.
+    is_measuring: bool,
+}
+
+impl SnapshotCost {
+    /// Whether node `id` should take a snapshot, after it has applied this much since the last one.
+    #[inline]
+    pub(crate) fn is_due(&self, config: &Config, id: NodeId, entries: u64, bytes: u64) -> bool {
+        let reaches = |amount, threshold, default| {
+            amount >= threshold && (threshold != default || self.is_covered(id, bytes))
+        };
+        reaches(entries, config.snapshot_entries, DEFAULT_SNAPSHOT_ENTRIES)
+            || reaches(bytes, config.snapshot_bytes, DEFAULT_SNAPSHOT_BYTES)
+    }
+
+    fn is_covered(&self, id: NodeId, bytes: u64) -> bool {
+        let logged = bytes.max(u64::from(self.commits) * SECTOR_BYTES);
+        // Members with consecutive ids wait for different amounts, so a quorum rarely writes snapshots at the same time.
+        let tenths = 6 + id.get() % 5;
+        logged >= self.bytes / 10 * tenths
+    }
+
+    pub(crate) fn note_commit(&mut self) {
+        self.commits = self.commits.saturating_add(1);
+    }
+
+    /// The snapshot that begins now is taken to purge the log.
+    pub(crate) fn measure(&mut self) {
+        self.is_measuring = true;
+    }
+
+    /// The node has a new snapshot of `size` bytes.
+    pub(crate) fn note_snapshot(&mut self, size: u64) {
+        self.commits = 0;
+        if std::mem::take(&mut self.is_measuring) || size < self.bytes {
+            self.bytes = size;
+        }
+    }
+
+    /// Lets the thresholds alone decide about the next snapshot.
+    pub(crate) fn forget(&mut self) {
+        *self = Self::default();
+    }
+}
+
+impl Hash for SnapshotCost {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const NODE: NodeId = NodeId::new(4);
+
+    fn measured(size: u64) -> SnapshotCost {
+        let mut cost = SnapshotCost::default();
+        cost.measure();
+        cost.note_snapshot(size);
+        cost
+    }
+
+    #[test]
+    fn by_default_each_member_waits_for_a_different_part_of_its_last_snapshot() {
+        let cost = measured(1_000 * MIB);
+        let config = Config::default();
+        for (id, mib) in [(1, 700), (2, 800), (3, 900), (4, 1_000), (5, 600)] {
+            assert!(!cost.is_due(&config, NodeId::new(id), u64::MAX, mib * MIB - 1));
+            assert!(cost.is_due(&config, NodeId::new(id), 1, mib * MIB));
+        }
+        assert!(!measured(MIB).is_due(&config, NODE, 99_998, 254 * MIB));
+    }
+
+    #[test]
+    fn a_threshold_that_was_set_is_exact() {
+        let cost = measured(1_000 * MIB);
+        let by_entries = Config {
+            snapshot_entries: 100_000,
+            ..Config::default()
+        };
+        assert!(cost.is_due(&by_entries, NODE, 100_000, MIB));
+        let by_bytes = Config {
+            snapshot_bytes: 256 * MIB,
+            ..Config::default()
+        };
+        assert!(cost.is_due(&by_bytes, NODE, 1, 256 * MIB));
+    }
+
+    #[test]
+    fn a_small_commit_counts_as_a_whole_sector() {
+        let mut cost = measured(10 * SECTOR_BYTES);
+        for _ in 0..10 {
+            assert!(!cost.is_due(&Config::default(), NODE, u64::MAX, 1));
+            cost.note_commit();
+        }
+        assert!(cost.is_due(&Config::default(), NODE, u64::MAX, 1));
+    }
+
+    #[test]
+    fn a_backup_can_only_lower_the_cost() {
+        let mut cost = measured(MIB);
+        cost.note_snapshot(1_000 * MIB);
+        assert_eq!(cost.bytes, MIB);
+        cost.note_snapshot(1);
+        assert_eq!(cost.bytes, 1);
+    }
+}
