@@ -10,7 +10,7 @@ use crate::snapshot::ContentDigest;
 use crate::store::StoreError;
 
 pub(super) const BUFFER_BYTES: usize = 256 << 10;
-/// Arriving files are synced after this many bytes, so that no single fsync holds up the log's for long.
+/// The files of a spool are synced after this many bytes, so that no single fsync holds up the log's for long.
 pub(super) const SYNC_BYTES: u64 = 16 << 20;
 
 /// Identifies the content of a file. A CRC alone is too short to decide that a member has a file already.

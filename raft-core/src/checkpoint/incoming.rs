@@ -10,12 +10,13 @@ use std::path::PathBuf;
 
 use super::directory::StateDirectory;
 use super::files::{
-    Digester, SYNC_BYTES, at, joined, link_or_copy, names, remove_file, remove_needless, sync_file,
+    Digester, at, joined, link_or_copy, names, remove_file, remove_needless, sync_file,
 };
 use super::manifest::{Listed, Manifest, invalid};
 use super::reader::Hold;
 use crate::id::LogIndex;
 use crate::snapshot::ContentDigest;
+use crate::store::support::paced_file::PacedFile;
 
 /// The file with the index of the snapshot that was received last.
 const INDEX: &str = "index";
@@ -41,7 +42,7 @@ struct Arriving {
     /// The number of its bytes that the stream has passed.
     passed: u64,
     /// Open once a byte is written, so a file of the database is never opened for writing.
-    file: Option<File>,
+    file: Option<PacedFile>,
 }
 
 impl Incoming {
@@ -225,13 +226,10 @@ impl Arriving {
         if is_new {
             let mut file = match self.file.take() {
                 Some(file) => file,
-                None => File::options().append(true).open(&self.path)?,
+                None => PacedFile::new(File::options().append(true).open(&self.path)?),
             };
             file.write_all(bytes)?;
             self.held.add(bytes);
-            if self.held.content.size / SYNC_BYTES > held / SYNC_BYTES {
-                file.sync_data()?;
-            }
             self.file = Some(file);
         }
         self.passed += bytes.len() as u64;

@@ -27,6 +27,7 @@ use crate::id::LogId;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::store::StoreError;
 use crate::store::support::directory::sync_directory;
+use crate::store::support::paced_file::PacedFile;
 
 /// The data of one snapshot that have arrived.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ pub(super) struct Partial {
     /// The number of the sink that may write. Numbers are never used twice.
     pub(super) owner: u64,
     paths: Paths,
-    data: BufWriter<File>,
+    data: BufWriter<PacedFile>,
     marks: File,
     head_check: u32,
     marked: u64,
@@ -56,7 +57,7 @@ const MARKS: &str = ".marks";
 const BUFFER_BYTES: usize = 256 << 10;
 /// There is a mark after each such number of bytes.
 const MARK_EVERY_BYTES: u64 = 1 << 20;
-/// Data and marks are synced after each such number of bytes.
+/// The marks are synced, with their data, after each such number of bytes.
 const SYNC_EVERY_BYTES: u64 = 32 << 20;
 
 impl Partial {
@@ -83,7 +84,7 @@ impl Partial {
             kept: kept.kept,
             owner,
             paths,
-            data: BufWriter::with_capacity(BUFFER_BYTES, data),
+            data: BufWriter::with_capacity(BUFFER_BYTES, PacedFile::new(data)),
             marks,
             head_check,
             marked: kept.kept.size,
@@ -153,7 +154,7 @@ impl Partial {
         self.marks.write_all(&encode_mark(self.kept))?;
         self.marked = self.kept.size;
         if self.marked - self.synced >= sync_every {
-            self.data.get_ref().sync_data()?;
+            self.data.get_mut().sync_data()?;
             self.marks.sync_data()?;
             self.synced = self.marked;
         }

@@ -8,18 +8,17 @@ use std::sync::Arc;
 use super::directory::Directory;
 use super::format;
 use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
+use crate::store::support::paced_file::PacedFile;
 use crate::store::{SnapshotSink, StoreError};
 
 /// An unfinished snapshot. Its file is removed if this is dropped.
 pub(super) struct FileSink {
     directory: Arc<Directory>,
     path: PathBuf,
-    file: BufWriter<File>,
+    file: BufWriter<PacedFile>,
     header: SnapshotHeader,
     head_check: u32,
     written: ContentDigest,
-    /// The number of bytes since the last sync.
-    unsynced: u64,
     state: State,
 }
 
@@ -44,11 +43,10 @@ impl FileSink {
         let mut sink = Self {
             directory,
             path,
-            file: BufWriter::with_capacity(BUFFER_BYTES, file),
+            file: BufWriter::with_capacity(BUFFER_BYTES, PacedFile::new(file)),
             header: header.clone(),
             head_check,
             written: ContentDigest::NOTHING,
-            unsynced: 0,
             state: State::Writing,
         };
         sink.file
@@ -88,13 +86,6 @@ impl Write for FileSink {
         })?;
         let taken = bytes.get(..written).unwrap_or_default();
         self.written.add(taken);
-        self.unsynced += taken.len() as u64;
-        if self.unsynced >= SYNC_EVERY_BYTES {
-            self.unsynced = 0;
-            self.flush()?;
-            let synced = self.file.get_ref().sync_data();
-            synced.inspect_err(|_| self.state = State::Failed)?;
-        }
         Ok(written)
     }
 
@@ -123,6 +114,3 @@ impl Drop for FileSink {
 }
 
 const BUFFER_BYTES: usize = 256 << 10;
-/// The file is synced after each such number of bytes. Otherwise the system would write all of it at once, and the
-/// syncs of the log would wait for that.
-const SYNC_EVERY_BYTES: u64 = 8 << 20;

@@ -4,6 +4,7 @@
 pub(crate) mod directory;
 pub(crate) mod directory_format;
 mod open_file;
+pub(crate) mod paced_file;
 pub mod records;
 pub(crate) mod reserve;
 pub(super) mod stored;
