@@ -1,12 +1,14 @@
 //! The log of a host: stages the writes of all replicas, and makes them durable with one commit. It has no thread of its own.
 
+mod share;
+
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
+use self::share::Share;
 use super::work::{LogJob, Opening, Report};
-use crate::consensus::Write;
-use crate::entry::Entry;
+use crate::consensus::{Sequence, Write};
 use crate::node::requests::request::ReplicaKey;
 use crate::node::startup::stores::stage_if_empty;
 use crate::node::workers::completion::Completion;
@@ -23,6 +25,7 @@ pub struct HostLog {
     replicas: Vec<Option<Attached>>,
     /// The replicas that have work, in the order of their turns.
     waiting: VecDeque<ReplicaKey>,
+    share: Share,
     catalog_jobs: VecDeque<LogJob>,
     log_bytes_max: u64,
     /// The bytes that were written since the store was asked for its oldest groups.
@@ -42,8 +45,6 @@ struct Attached {
     detaches: bool,
 }
 
-/// A commit takes this much of one group while others wait, and at least one write.
-const GROUP_BYTES_MAX: usize = 1 << 20;
 /// After this much, a commit takes only writes without entries, such as votes.
 const COMMIT_BYTES_MAX: usize = 8 << 20;
 const CATALOG_JOBS_MAX: usize = 1_024;
@@ -66,6 +67,7 @@ impl HostLog {
             store: None,
             replicas: Vec::new(),
             waiting: VecDeque::new(),
+            share: Share::default(),
             catalog_jobs: VecDeque::new(),
             log_bytes_max: u64::MAX,
             unchecked_bytes: 0,
@@ -122,7 +124,7 @@ impl HostLog {
     pub fn commit(&mut self, now: impl Fn() -> Timestamp, reports: &mut Vec<Report>) -> usize {
         let (began, first) = (now(), reports.len());
         let is_counted = self.store.is_some() && self.has_writes();
-        let bytes = self.stage_writes(reports);
+        let bytes = self.stage_writes(began, reports);
         if let Err(error) = self.commit_store(bytes, reports) {
             self.has_failed = true;
             reports.truncate(first);
@@ -136,6 +138,7 @@ impl HostLog {
             }
         }
         if is_counted {
+            self.share.last_commit = elapsed;
             reports.push(Report::Committed(elapsed));
         }
         bytes
@@ -151,12 +154,13 @@ impl HostLog {
     }
 
     /// Gives each waiting replica one turn. Those that get nothing are first in the next commit.
-    fn stage_writes(&mut self, reports: &mut Vec<Report>) -> usize {
-        let (count, mut total, mut served) = (self.waiting.len(), 0, Vec::new());
-        let share = if count == 1 {
-            usize::MAX
-        } else {
-            GROUP_BYTES_MAX
+    fn stage_writes(&mut self, now: Timestamp, reports: &mut Vec<Report>) -> usize {
+        let count = self.waiting.len();
+        let mut total = 0;
+        let mut served = Vec::new();
+        let share = match self.waiting.front() {
+            Some(first) if self.store.is_some() => self.share.next(now, *first, count),
+            Some(_) | None => usize::MAX,
         };
         for _ in 0..count {
             let Some(key) = self.waiting.pop_front() else {
@@ -245,17 +249,30 @@ fn open(store: &mut dyn HostStore, opening: &Opening) -> Result<Stores, StartErr
 }
 
 impl Attached {
-    /// The number of writes that begin within `room` bytes or have no entries, and the size of their entries.
-    fn take(&self, room: usize) -> (usize, usize) {
+    /// The number of writes whose entries all begin within `room` bytes, and the size of those. Divides the write that
+    /// crosses this limit.
+    fn take(&mut self, room: usize) -> (usize, usize) {
         let mut bytes = 0;
-        let fits = |write: &&Write| {
-            let fits = bytes < room || write.append.is_empty();
-            if fits {
-                bytes += write.append.iter().map(Entry::record_bytes).sum::<usize>();
+        for (position, write) in self.writes.iter_mut().enumerate() {
+            let mut count = 0;
+            for entry in &write.append {
+                if bytes >= room && (count == 0 || only_appends(write)) {
+                    break;
+                }
+                bytes += entry.record_bytes();
+                count += 1;
             }
-            fits
-        };
-        (self.writes.iter().take_while(fits).count(), bytes)
+            if count == write.append.len() {
+                continue;
+            }
+            if count == 0 {
+                return (position, bytes);
+            }
+            let beginning = split_off_beginning(write, count);
+            self.writes.insert(position, beginning);
+            return (position + 1, bytes);
+        }
+        (self.writes.len(), bytes)
     }
 
     /// Gives the first `count` writes to the stores. After an error the stores are dropped, and later writes too.
@@ -280,6 +297,35 @@ impl Attached {
     }
 }
 
+/// Whether the write changes nothing but the end of the log, so that each beginning of it is a valid write too.
+fn only_appends(write: &Write) -> bool {
+    matches!(
+        write,
+        Write {
+            sequence: _,
+            append: _,
+            hard_state: None,
+            truncate_from: None,
+            purge_through: None,
+            repaired: false,
+            protective_stop: None,
+        }
+    )
+}
+
+/// Moves the first `count` entries to a write of their own. That one has the number of the write before, so its report
+/// promises none of the entries.
+fn split_off_beginning(write: &mut Write, count: usize) -> Write {
+    let mut append = write.append.clone();
+    append.truncate(count);
+    write.append.advance(count);
+    Write {
+        sequence: Sequence(write.sequence.0.saturating_sub(1)),
+        append,
+        ..Write::default()
+    }
+}
+
 impl fmt::Debug for HostLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("HostLog").finish_non_exhaustive()
@@ -290,9 +336,9 @@ impl fmt::Debug for HostLog {
 mod tests {
     use bytes::Bytes;
 
+    use super::share::{ALONE_AFTER, SHARE_BYTES_MIN};
     use super::*;
-    use crate::consensus::Sequence;
-    use crate::entry::Proposal;
+    use crate::entry::{Entry, Proposal};
     use crate::id::{ChainLink, GroupId};
     use crate::memory::MemoryHostStores;
     use crate::memory::fixtures::{chained, link};
@@ -303,6 +349,7 @@ mod tests {
         stores: MemoryHostStores,
         /// The last entry and the last write of each replica.
         ends: Vec<(ChainLink, u64)>,
+        now: Timestamp,
     }
 
     impl Tested {
@@ -315,20 +362,30 @@ mod tests {
                 log.push(LogJob::Attach(ReplicaKey::first_at(index), writer));
             }
             let ends = vec![(link(0, 0, 0), 0); replicas];
-            Self { log, stores, ends }
+            Self {
+                log,
+                stores,
+                ends,
+                now: Timestamp::ZERO,
+            }
         }
 
         /// Queues a write with one command of this size, or without entries if it is zero.
         fn write(&mut self, index: usize, bytes: usize) {
+            self.write_many(index, usize::from(bytes > 0), bytes, Write::default());
+        }
+
+        /// Queues a write with `count` commands of this size, and the other changes of `rest`.
+        fn write_many(&mut self, index: usize, count: usize, bytes: usize, rest: Write) {
             let (last, sequence) = &mut self.ends[index];
-            let command = (bytes > 0).then(|| (1, 0, Proposal::command(vec![0; bytes])));
-            let append = chained(*last, command);
+            let commands = (0..count).map(|_| (1, 0, Proposal::command(vec![0; bytes])));
+            let append = chained(*last, commands);
             *last = append.last().map_or(*last, Entry::link);
             *sequence += 1;
             let write = Write {
                 sequence: Sequence(*sequence),
                 append: append.into(),
-                ..Write::default()
+                ..rest
             };
             self.log
                 .push(LogJob::Write(ReplicaKey::first_at(index), write.into()));
@@ -337,7 +394,7 @@ mod tests {
         /// The reports of one commit, in words.
         fn commit(&mut self) -> Vec<String> {
             let mut reports = Vec::new();
-            self.log.commit(|| Timestamp::ZERO, &mut reports);
+            self.log.commit(|| self.now, &mut reports);
             let describe = |report| match report {
                 Report::Completed(key, Completion::Persisted(done, _)) => {
                     Some(format!("{} through {}", key.index(), done.through.0))
@@ -353,13 +410,41 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_takes_a_bounded_share_of_a_group_only_while_others_wait() {
+    fn a_commit_takes_a_bounded_share_of_a_group_only_while_others_have_written_recently() {
         let mut it = Tested::new(2);
-        (0..5).for_each(|_| it.write(0, GROUP_BYTES_MAX / 2));
+        (0..9).for_each(|_| it.write(0, SHARE_BYTES_MIN / 2));
         it.write(1, 1);
         assert_eq!(it.commit(), ["0 through 2", "1 through 1"]);
-        assert_eq!(it.commit(), ["0 through 5"]);
+        assert_eq!(it.commit(), ["0 through 4"]);
+        it.now = it.now + ALONE_AFTER;
+        assert_eq!(it.commit(), ["0 through 9"]);
         assert!(!it.log.has_work());
+    }
+
+    #[test]
+    fn a_large_write_takes_several_commits_and_is_reported_with_the_last() {
+        let mut it = Tested::new(2);
+        it.write(1, 1);
+        it.commit();
+        it.write_many(0, 5, SHARE_BYTES_MIN / 2, Write::default());
+        assert_eq!(it.commit(), ["0 through 0"]);
+        it.write(1, 1);
+        assert_eq!(it.commit(), ["0 through 0", "1 through 2"]);
+        assert_eq!(it.commit(), ["0 through 1"]);
+        let stored = it.stores.group(GroupId::new(0)).open().log.bounds();
+        assert_eq!(stored.unwrap().last, it.ends[0].0);
+    }
+
+    #[test]
+    fn a_write_with_a_new_term_is_not_divided() {
+        let mut it = Tested::new(2);
+        let with_term = Write {
+            hard_state: Some(crate::HardState::default()),
+            ..Write::default()
+        };
+        it.write_many(0, 5, SHARE_BYTES_MIN, with_term);
+        it.write(1, 1);
+        assert_eq!(it.commit(), ["0 through 1", "1 through 1"]);
     }
 
     #[test]
@@ -376,7 +461,7 @@ mod tests {
     #[test]
     fn a_replica_is_released_after_its_last_write() {
         let mut it = Tested::new(2);
-        it.write(0, GROUP_BYTES_MAX);
+        it.write(0, SHARE_BYTES_MIN);
         it.write(0, 1);
         it.write(1, 1);
         it.log.push(LogJob::Detach(ReplicaKey::first_at(0)));
