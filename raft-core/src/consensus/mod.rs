@@ -156,6 +156,7 @@ impl Raft {
             findings: recovery.findings,
             dropped: 0,
             transfer: None,
+            slow_history: state::disk_speed::SlowHistory::default(),
             promise: None,
             former_promise: Timestamp::ZERO,
             backoff: PriorityBackoff::default(),

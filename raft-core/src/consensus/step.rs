@@ -393,6 +393,7 @@ impl Raft {
     }
 
     fn on_persisted(&mut self, sequence: Sequence, out: &mut Effects) {
+        self.state.time_write();
         let released = self.state.pending.persisted(sequence);
         self.state.compaction.cost.note_commit();
         if let Some(log_end) = released.log_end {
@@ -406,6 +407,9 @@ impl Raft {
             }
         }
         self.if_leader(|leader, state| {
+            leader
+                .disk_race
+                .note_durable(state.now, state.log.durable());
             leader.advance_commit(state, out);
             leader.drive_change(state, out);
         });

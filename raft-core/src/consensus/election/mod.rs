@@ -4,6 +4,7 @@ mod bootstrap;
 mod divergence;
 mod lost_leader;
 mod priority;
+mod slow_disk;
 mod term_jump;
 mod transfer;
 mod vote;

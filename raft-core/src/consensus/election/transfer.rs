@@ -97,6 +97,7 @@ impl Leader {
 
     /// Begins a transfer of leadership to `to`, which is a voter.
     pub(crate) fn begin_transfer(&mut self, state: &mut NodeState, to: NodeId, out: &mut Effects) {
+        self.note_slow_handover(state);
         let stage = TransferStage::CatchingUp(state.log.last().id.index);
         state.transfer = Some(Transfer { to, stage });
         let patience = ASKING_TIMEOUTS * state.config.election_timeout;

@@ -28,6 +28,7 @@ impl Leader {
             return;
         }
         state.commit_through(agreed, out);
+        self.time_commit(state);
         self.unconfirmed_reads.answer_committed(state, out);
         self.send_commit_notices(state, out);
     }

@@ -194,6 +194,7 @@ impl Follower {
         let lost_after = self.note_loss(state, from, commit.id, out);
         let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
         let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
+        let may_lead = may_lead && !state.is_too_slow_to_replace(from);
         let reply = Body::HeartbeatReply {
             round,
             verified: self.verified,

@@ -128,6 +128,7 @@ impl Leader {
             entry
         };
         let entries: Entries = commands.into_iter().map(place).collect();
+        self.disk_race.note_append(state.now, last.id.index);
         self.unapplied.push_back((last.id.index, bytes));
         self.unapplied_bytes += bytes;
         state.append(entries, out);
@@ -246,6 +247,7 @@ impl Leader {
         self.drive_change(state, out);
         self.transfer_to_preferred(state, out);
         self.transfer_to_able(state, out);
+        self.transfer_to_faster(state, out);
         self.confirm_reads(state, out);
         None
     }

@@ -4,6 +4,7 @@
 //! with its functions in backquotes.
 
 mod dedup;
+pub(super) mod disk_speed;
 pub(super) mod findings;
 pub(super) mod log_view;
 pub(super) mod memberships;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::dedup::Seen;
+use self::disk_speed::SlowHistory;
 use self::findings::Findings;
 use self::log_view::LogView;
 use self::memberships::Memberships;
@@ -89,6 +91,8 @@ pub(crate) struct NodeState {
     pub(crate) backoff: PriorityBackoff,
     /// The nodes that did not take over after a transfer of leadership, or that fell silent as leaders.
     pub(crate) failures: BTreeMap<NodeId, Failures>,
+    /// The leaderships that this node has given up for its slow disk (`slow_disk`).
+    pub(crate) slow_history: SlowHistory,
     /// The reason why no leader was elected when this node last campaigned.
     pub(crate) obstacle: Option<Obstacle>,
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::ReadBatch;
+use super::disk_speed::DiskRace;
 use super::progress::Progress;
 use super::snapshot_attempts::SnapshotAttempts;
 use crate::consensus::effect::RoleName;
@@ -104,6 +105,8 @@ pub(crate) struct Leader {
     /// The nodes that have forwarded proposals, each with the last entry that was made from them, and the nodes
     /// whose reads wait for an entry. A node is told as soon as that entry is committed.
     pub(crate) commit_notices: BTreeMap<NodeId, LogIndex>,
+    /// The comparison of this node's disk with those of the followers (`slow_disk`).
+    pub(crate) disk_race: DiskRace,
     /// The search for a voter that is preferred as leader.
     pub(crate) preferred: PreferredLeader,
     /// The last membership for which [`Effect::MembershipSettled`](crate::consensus::Effect::MembershipSettled) was

@@ -1,4 +1,4 @@
-//! Decides which host should lead a group, and transfers leaderships for a rebalance, a drain and a shutdown.
+//! Decides which host should lead a group, and transfers leaderships for a rebalance, a drain, a shutdown and a slow disk.
 //!
 //! Each group ranks its voters by priority, and then by a hash of group and node. So all hosts agree on the ranks, and the
 //! leaders spread evenly without a coordinator.
@@ -65,7 +65,7 @@ impl<D: Driver> Groups<D> {
         hosted.pace.handovers = if self.is_draining { DRAIN_ATTEMPTS } else { 1 };
     }
 
-    /// At the end of a turn: queues the transfer that a drain or a rebalance needs.
+    /// At the end of a turn: queues the transfer that a drain, a rebalance or a slow disk needs.
     pub(super) fn review_handover(&mut self, hosted: &mut Hosted<D::Workers>) {
         let raft = hosted.replica.raft();
         if raft.leadership().role != RoleName::Leader {
@@ -77,19 +77,35 @@ impl<D: Driver> Groups<D> {
                 None if self.is_draining => {} // The leader has input when a voter becomes ready.
                 None => hosted.pace.handovers = 0,
             }
+        } else if raft.leads_with_slow_disk() && self.faster_successor(hosted).is_some() {
+            self.enqueue(hosted, Queue::Handovers);
         }
     }
 
     /// Returns whether a transfer has begun.
     pub(super) fn hand_over(&mut self, hosted: &mut Hosted<D::Workers>) -> bool {
         let may = hosted.pace.handovers > 0 && !hosted.replica.raft().hands_over();
-        let Some(successor) = self.successor(hosted).filter(|_| may) else {
+        let requested = self.successor(hosted).filter(|_| may);
+        let Some(successor) = requested.or_else(|| self.faster_successor(hosted)) else {
             return false;
         };
-        hosted.pace.handovers -= 1;
-        self.sums.handovers += 1;
+        if requested.is_some() {
+            hosted.pace.handovers -= 1;
+            self.sums.handovers += 1;
+        }
         (hosted.replica).push_event(Event::TransferRequested(TransferTarget::Node(successor)));
         true
+    }
+
+    /// The voter that should lead because this replica's disk is slow, if there is one.
+    fn faster_successor(&self, hosted: &Hosted<D::Workers>) -> Option<NodeId> {
+        let faster = hosted.replica.raft().faster_voters();
+        let willing = faster.filter(|node| !self.is_drained(*node));
+        willing.min_by_key(|node| rank(hosted, *node))
+    }
+
+    fn is_drained(&self, node: NodeId) -> bool {
+        self.neighbors.get(&node).is_some_and(|it| it.is_draining)
     }
 
     /// The voter that should lead in place of this replica, if there is one.
@@ -102,9 +118,8 @@ impl<D: Driver> Groups<D> {
             return None;
         }
         let is_faulty = |node: NodeId| faults.iter().any(|(member, _)| *member == node);
-        let is_drained = |node: &NodeId| self.neighbors.get(node).is_some_and(|it| it.is_draining);
         let successors = hosted.replica.raft().successors();
-        let successors = successors.filter(|(node, _)| !is_drained(node));
+        let successors = successors.filter(|(node, _)| !self.is_drained(*node));
         // A drain avoids a voter that has just failed to take over. A rebalance is often meant for a host that has crashed.
         let order = |(node, has_failed): &(NodeId, bool)| {
             (

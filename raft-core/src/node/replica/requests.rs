@@ -173,6 +173,15 @@ impl Replica {
     }
 
     pub(super) fn transfer_ended(&mut self, outcome: Result<NodeId, TransferError>) {
+        if let Some(write_took) = self.raft.take_slow_disk_report() {
+            log!(
+                self,
+                warn,
+                ?write_took,
+                ?outcome,
+                "offered the leadership to a voter with a faster disk: check this node's disk"
+            );
+        }
         let answers_caller = self.pending.administration.answers_caller();
         // If another transfer is in progress, wait for its end.
         let is_over = !matches!(outcome, Err(TransferError::InProgress(_)));

@@ -34,6 +34,7 @@ mod scratch_files;
 mod sessions;
 mod settings;
 mod shutdown;
+mod slow_disk;
 mod snapshots;
 mod spooled_backups;
 mod staged_backups;

@@ -1,0 +1,137 @@
+//! Moves the leadership away from a slow disk.
+//!
+//! Every answer waits for the leader's own disk (rule 46), but not for that of a slow follower. So a leader whose writes
+//! are steadily committed long before it has stored them hands over to one of the followers that were faster.
+//!
+//! Three things prevent flapping. The comparison is relative, so equally slow disks change nothing. Each further handover
+//! needs twice as long a streak, in case it is the leading that makes a node slow. And a priority does not bring the
+//! leadership back while the disk stays slow.
+
+use std::time::Duration;
+
+use crate::consensus::Raft;
+use crate::consensus::effect::Effects;
+use crate::consensus::state::NodeState;
+use crate::consensus::state::disk_speed::{SlowHandover, SlowScore, SlowStreak};
+use crate::consensus::state::role::Leader;
+use crate::id::NodeId;
+
+/// A leader first hands over when its disk has been slow for this many election timeouts.
+const STREAK_TIMEOUTS: u32 = 10;
+const DOUBLINGS_MAX: u32 = 8;
+/// The doubling begins again if a node has not handed over for this many of its streaks.
+const FORGOTTEN_AFTER_STREAKS: u32 = 32;
+/// A disk has recovered when its writes are this many times as fast as at the handover.
+const RECOVERY_FACTOR: u32 = 3;
+
+impl Leader {
+    /// The commit index has advanced.
+    #[inline]
+    pub(crate) fn time_commit(&mut self, state: &NodeState) {
+        self.disk_race
+            .note_commit(state.now, state.committed, |index| {
+                let holders = self.peers.iter().filter(|(_, it)| it.matched >= index);
+                holders.map(|(peer, _)| *peer).collect()
+            });
+    }
+
+    /// Transfers the leadership of a lone node whose disk is slow. A host paces the transfers of its groups itself.
+    pub(crate) fn transfer_to_faster(&mut self, state: &mut NodeState, out: &mut Effects) {
+        if state.hosting.is_none()
+            && let Some(successor) = self.best_successor(state, self.faster_voters(state))
+        {
+            self.begin_transfer(state, successor, out);
+        }
+    }
+
+    /// A transfer begins. If the disk is slow, it counts as a handover for that reason, even if it fails.
+    pub(crate) fn note_slow_handover(&mut self, state: &mut NodeState) {
+        let Some(streak) = self.lasting_streak(state) else {
+            return;
+        };
+        state.slow_history.0 = Some(Box::new(SlowHandover {
+            at: state.now,
+            count: state.slow_handovers().saturating_add(1),
+            took: streak.took,
+            score: SlowScore::default(),
+            slow_at: state.now,
+            is_reported: false,
+        }));
+        self.disk_race.streak = None;
+    }
+
+    /// The voters that should lead in place of this node. Empty unless its disk is slow.
+    fn faster_voters(&self, state: &NodeState) -> impl Iterator<Item = NodeId> {
+        let faster = self.lasting_streak(state).map(|it| it.faster.as_slice());
+        faster.unwrap_or_default().iter().copied().filter(|node| {
+            let is_busy = state.transfer.is_some() || state.membership().goal().is_some();
+            !is_busy && state.membership().is_voter(*node) && self.is_ready(state, *node)
+        })
+    }
+
+    fn lasting_streak(&self, state: &NodeState) -> Option<&SlowStreak> {
+        let streak = self.disk_race.streak.as_deref()?;
+        let lasts = streak.last.since(streak.first) >= state.streak_after(state.slow_handovers());
+        (lasts && streak.score.is_steady()).then_some(streak)
+    }
+}
+
+impl NodeState {
+    /// The oldest write is about to be reported as durable. After a handover, its time shows whether the disk has recovered.
+    #[inline]
+    pub(crate) fn time_write(&mut self) {
+        if let Some(handover) = &mut self.slow_history.0
+            && let Some(began) = self.pending.waiting_since()
+        {
+            let is_slow = self.now.since(began) > handover.took / RECOVERY_FACTOR;
+            handover.score.note(is_slow);
+            if handover.score.is_steady() {
+                handover.slow_at = self.now;
+            }
+        }
+    }
+
+    /// Whether `leader` would hand over to this node for its priority, although its disk was slow a short while ago.
+    pub(crate) fn is_too_slow_to_replace(&self, leader: NodeId) -> bool {
+        self.slow_history.0.as_ref().is_some_and(|handover| {
+            self.now.since(handover.slow_at) < self.streak_after(handover.count)
+                && self.membership().priority(self.id) > self.membership().priority(leader)
+        })
+    }
+
+    /// The number of handovers in a row that are not forgotten.
+    fn slow_handovers(&self) -> u32 {
+        let is_recent = |it: &&SlowHandover| {
+            self.now.since(it.at) < FORGOTTEN_AFTER_STREAKS * self.streak_after(it.count)
+        };
+        let recent = self.slow_history.0.as_deref().filter(is_recent);
+        recent.map_or(0, |it| it.count)
+    }
+
+    /// The time for which the disk must be slow, after this many handovers.
+    fn streak_after(&self, handovers: u32) -> Duration {
+        (STREAK_TIMEOUTS << handovers.min(DOUBLINGS_MAX)) * self.config.election_timeout
+    }
+}
+
+impl Raft {
+    /// Whether this node leads, and its disk has been slow for long enough to hand over.
+    #[inline]
+    pub(crate) fn leads_with_slow_disk(&self) -> bool {
+        let leader = self.role.as_leader();
+        leader.is_some_and(|it| it.lasting_streak(&self.state).is_some())
+    }
+
+    /// On such a leader: the voters that are faster, and ready to lead.
+    pub(crate) fn faster_voters(&self) -> impl Iterator<Item = NodeId> {
+        let leader = self.role.as_leader().into_iter();
+        leader.flat_map(|it| it.faster_voters(&self.state))
+    }
+
+    /// The duration of a write, once after each handover for a slow disk.
+    pub(crate) fn take_slow_disk_report(&mut self) -> Option<Duration> {
+        let handover = self.state.slow_history.0.as_mut()?;
+        let is_reported = std::mem::replace(&mut handover.is_reported, true);
+        (!is_reported).then_some(handover.took)
+    }
+}
