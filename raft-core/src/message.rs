@@ -35,6 +35,11 @@ pub struct Message {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u64);
 
+impl Round {
+    /// Marks a heartbeat that the link between two hosts has carried. A leader's rounds begin with 1.
+    pub(crate) const RELAYED: Self = Self(0);
+}
+
 /// Names a read barrier at the node that it was requested on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);

@@ -7,6 +7,7 @@
 //! make a follower reject votes for longer. Commits, read rounds and leases count only the group's own messages.
 
 pub(crate) mod history;
+mod relay;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -195,6 +195,15 @@ impl Follower {
         let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
         let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
         let may_lead = may_lead && !state.is_too_slow_to_replace(from);
+        if round == Round::RELAYED && self.is_delegated {
+            let has_news = lost_after.is_some()
+                || state.committed < through
+                || (!may_lead && state.membership().is_voter(state.id))
+                || state.ended_incarnation_with_vote().is_some();
+            // A reply could be lost, but the end of a delegation reaches the leader, which then asks (`relay`).
+            self.is_delegated = !has_news;
+            return;
+        }
         let reply = Body::HeartbeatReply {
             round,
             verified: self.verified,

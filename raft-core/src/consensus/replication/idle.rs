@@ -2,12 +2,13 @@
 //!
 //! Nothing puts a leader to sleep or wakes it. After every step its timer runs exactly if it is not [idle](Leader::is_idle).
 
+use super::leader::heartbeat;
 use crate::consensus::effect::Effects;
 use crate::consensus::state::progress::{Progress, Replication};
 use crate::consensus::state::role::Leader;
 use crate::consensus::state::{NodeState, quorum};
 use crate::id::NodeId;
-use crate::message::Round;
+use crate::message::{Body, Round};
 
 /// A peer whose reply is overdue gets a heartbeat after this many were withheld.
 const OVERDUE_WITHHELD_MAX: u32 = 2;
@@ -21,16 +22,15 @@ impl Leader {
         if !self.needs_round(state) {
             return;
         }
-        // Reads, also those by lease, count the replies to rounds.
-        let has_reads = state.config.lease_reads || self.read_quorum.rounds > 0;
         // A lost disk gives up its vote only if the other voters have answered a round since (`check_quorum`).
         let awaits_vote = |(peer, it): (&NodeId, &Progress)| {
             state.membership().is_voter(*peer)
                 && self.counted_progress(state, *peer).is_none()
                 && !self.is_served(state, *peer, it)
         };
-        let asks_all =
-            has_reads || self.needs_full_round(state) || self.peers.iter().any(awaits_vote);
+        let asks_all = self.has_reads(state)
+            || self.needs_full_round(state)
+            || self.peers.iter().any(awaits_vote);
         let peers = self.peers.iter();
         let can_wait = peers.filter(|(peer, it)| !asks_all && self.can_wait(state, **peer, it));
         let can_wait: Vec<NodeId> = can_wait.map(|(peer, _)| *peer).collect();
@@ -45,6 +45,38 @@ impl Leader {
         } else if can_wait.len() < self.peers.iter().count() {
             self.start_round_to(|_, peer| !can_wait.contains(&peer), state, out);
         }
+    }
+
+    /// Reads, also those by lease, count the replies to rounds.
+    fn has_reads(&self, state: &NodeState) -> bool {
+        state.config.lease_reads || self.read_quorum.rounds > 0
+    }
+
+    /// Counts the peer as informed of the commit, and returns the heartbeat that tells it, unless a reply is needed (`relay`).
+    pub(crate) fn take_relayed_heartbeat(
+        &mut self,
+        state: &NodeState,
+        peer: NodeId,
+    ) -> Option<Body> {
+        let last = state.log.last().id.index;
+        let is_unable =
+            state.membership().is_voter(peer) && self.preferred.unable_to_lead.contains(&peer);
+        let needs_reply = is_unable
+            || self.full_disks.contains(&peer)
+            || self.has_reads(state)
+            || self.needs_full_round(state);
+        if needs_reply || state.committed < last || !self.delegated.contains(&peer) {
+            return None;
+        }
+        let progress = self.peers.get_mut(&peer)?;
+        let (round, end) = progress.informed?;
+        // The peer's silence means that its last reply still holds, so there must be one for the current membership.
+        let has_replied = progress.round >= round && end >= state.memberships.current_at().index;
+        if !has_replied || end == last || progress.matched < last {
+            return None;
+        }
+        progress.informed = Some((round, last));
+        Some(heartbeat(state, Round::RELAYED, progress, last))
     }
 
     /// Whether the peer can do without this regular heartbeat. The link tells both sides that the other one is alive, and

@@ -43,7 +43,7 @@ pub(crate) struct Progress {
     /// The commit index in the last commit notice to the follower.
     pub(crate) noticed: LogIndex,
     /// In a host: the first round of heartbeats that told the follower that the whole log is committed, and the end of
-    /// that log.
+    /// that log. A relayed heartbeat moves only the end.
     pub(crate) informed: Option<(Round, LogIndex)>,
     /// The number of regular heartbeats in a row that a host has made unnecessary (`idle`).
     pub(crate) heartbeats_withheld: u8,

@@ -141,6 +141,7 @@ impl<D: Driver> Groups<D> {
         match notice {
             Notice::Follows(term) => self.on_follows(from, group, term),
             Notice::Ends(term) => self.on_ends(from, group, term),
+            Notice::Committed(relayed) => self.on_relayed(from, group, &relayed),
             Notice::Unknown => {
                 self.note_absent(from, group);
                 self.on_unknown(from, group);

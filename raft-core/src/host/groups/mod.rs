@@ -18,6 +18,7 @@
 //! | `inputs` | the replica that an input belongs to |
 //! | `links` | when hosts send heartbeats, and which links exist |
 //! | `delegation` | when a follower delegates its election timer to the link |
+//! | `relay` | which commits the link tells |
 //! | `lifecycle/` | how a replica is created, started, stopped, repaired and deleted |
 //! | `deletion` | whether a replica is deleted, and what becomes of its data |
 //! | `pacing` | when an election, a creation or a retry has its turn |
@@ -43,6 +44,7 @@ mod overload;
 mod pacing;
 mod permits;
 mod queries;
+mod relay;
 mod slots;
 mod space;
 mod state;

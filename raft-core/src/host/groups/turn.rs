@@ -239,6 +239,9 @@ impl<D: Driver> Groups<D> {
         }
         hosted.replica.flush();
         self.advance(hosted);
+        if self.lone.is_none() && hosted.replica.raft().is_heartbeat_due() {
+            self.relay_commit(hosted);
+        }
         hosted.replica.wake();
         self.advance(hosted);
         while hosted.replica.stop_reason().is_none() {

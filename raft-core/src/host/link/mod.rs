@@ -67,6 +67,8 @@ struct Generation {
     acknowledged: u64,
     /// The number of waiting notices that were sent.
     sent: usize,
+    /// The number of notices at the end of `waiting` that cause no heartbeat by themselves.
+    unhurried: usize,
     /// The time of the last acknowledgement, or since which a notice waits.
     progressed: Timestamp,
     /// The number of notices from the other host that were handled.
@@ -75,6 +77,8 @@ struct Generation {
 
 /// The size of the notices in one heartbeat. A larger notice travels alone.
 const NOTICE_BYTES_MAX: usize = 64 << 10;
+/// This many notices are worth a heartbeat, even if they could wait.
+const UNHURRIED_MAX: usize = 256;
 
 impl Link {
     /// `boot` must be random.
@@ -116,6 +120,16 @@ impl Link {
         }
         if generation.is_up {
             generation.waiting.push_back((group, notice));
+        }
+        generation.unhurried = 0;
+    }
+
+    /// As [`Link::notify`], for a notice that can wait for the next regular heartbeat.
+    pub(crate) fn notify_later(&mut self, now: Timestamp, group: GroupId, notice: Notice) {
+        let unhurried = self.generation.unhurried + 1;
+        self.notify(now, group, notice);
+        if self.is_up() && unhurried < UNHURRIED_MAX {
+            self.generation.unhurried = unhurried;
         }
     }
 
@@ -219,9 +233,14 @@ impl Link {
     pub(crate) fn next_heartbeat(&mut self) -> Option<HostHeartbeat> {
         let generation = &mut self.generation;
         let end = generation.waiting.len().min(self.limits.window);
-        if !std::mem::take(&mut self.owes_heartbeat) && generation.sent >= end {
+        let urgent = generation
+            .waiting
+            .len()
+            .saturating_sub(generation.unhurried);
+        if !std::mem::take(&mut self.owes_heartbeat) && generation.sent >= end.min(urgent) {
             return None;
         }
+        generation.unhurried = 0;
         let mut bytes = 0;
         let fits = |(_, notice): &&(GroupId, Notice)| {
             let is_first = bytes == 0;

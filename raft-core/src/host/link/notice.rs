@@ -8,6 +8,7 @@ use crate::host::catalog::Tombstone;
 use crate::id::{
     ChainLink, FoundingId, GroupId, Incarnation, LogId, LogIndex, RecoveryEpoch, Term,
 };
+use crate::message::Acknowledged;
 
 /// Shows that a host is alive, and carries its notices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -100,6 +101,19 @@ pub(crate) enum Notice {
         founding: Option<FoundingId>,
         epoch: RecoveryEpoch,
     },
+    /// A heartbeat of the sender's replica that tells a commit, and needs no reply.
+    Committed(Box<RelayedHeartbeat>),
+}
+
+/// The fields of a leader's heartbeat that the link does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct RelayedHeartbeat {
+    pub(crate) epoch: RecoveryEpoch,
+    pub(crate) founding: Option<FoundingId>,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) term: Term,
+    pub(crate) commit: ChainLink,
+    pub(crate) acknowledged: Option<Acknowledged>,
 }
 
 /// A node is not a member of this group as of this committed entry.
@@ -154,7 +168,8 @@ impl Notice {
             | Self::Destroy(_)
             | Self::Tombstone(_)
             | Self::Corrupt { .. }
-            | Self::Replaceable { .. } => 1,
+            | Self::Replaceable { .. }
+            | Self::Committed(_) => 1,
         }
     }
 
@@ -168,6 +183,7 @@ impl Notice {
             | Self::RemovedAfter { .. }
             | Self::Destroy(_)
             | Self::Tombstone(_) => 2 * FIXED,
+            Self::Committed(_) => 3 * FIXED,
             _ => FIXED,
         }
     }

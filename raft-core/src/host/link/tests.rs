@@ -453,6 +453,17 @@ fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
             founding,
             epoch,
         },
+        Notice::Committed(Box::new(notice::RelayedHeartbeat {
+            epoch,
+            founding,
+            incarnation,
+            term: Term::new(15),
+            commit: last,
+            acknowledged: Some(crate::message::Acknowledged {
+                incarnation,
+                through: LogIndex::new(16),
+            }),
+        })),
     ];
     let encoded = notices.map(|notice| {
         let bytes = crate::codec::encode("notice", &notice).unwrap();
@@ -473,6 +484,8 @@ fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
          0003000000000000000400000000000000",
         "0f0000000d000000",
         "100000000e0000000101000000000000000200000000000000",
+        "11000000020000000000000001010000000000000006000000000000000f00000000000000030000\
+         00000000000400000000000000050000000106000000000000001000000000000000",
     ];
     assert_eq!(encoded, expected);
 }

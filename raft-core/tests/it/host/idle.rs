@@ -1,5 +1,7 @@
 //! Groups whose followers have delegated their election timers to the link with the leader's host.
 
+use std::time::Duration;
+
 use raft_core::MembershipChange;
 use raft_core::consensus::{RoleName, TransferTarget};
 use raft_core::host::{GroupState, LinkState};
@@ -40,8 +42,36 @@ async fn a_write_to_an_idle_group_wakes_no_other_group() {
     hosts.write(7..=7, 0..1).await;
     hosts.holds(3, 7, 0..1).await;
     hosts.become_idle().await;
-    // An append and a heartbeat for each follower, with their replies.
-    assert_eq!(hosts.total(|it| it.messages_sent).await - before, 8);
+    // An append for each follower, with its reply. The link tells the commit.
+    assert_eq!(hosts.total(|it| it.messages_sent).await - before, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_commits_of_many_groups_share_the_heartbeats_of_their_hosts() {
+    let hosts = Hosts::with_groups(3, 40).await;
+    let before = hosts.total(|it| it.host_heartbeats_sent).await;
+    for number in 1..=40 {
+        write(&hosts.node(1, number), 0..1).await;
+        sleep(Duration::from_millis(1)).await;
+    }
+    hosts.holds(3, 40, 0..1).await;
+    let heartbeats = hosts.total(|it| it.host_heartbeats_sent).await - before;
+    assert!(heartbeats < 40, "{heartbeats}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_learns_of_a_commit_whose_notice_was_lost() {
+    // The link outlasts only the first cut.
+    for cut in [TIMEOUT / 2, 3 * TIMEOUT] {
+        let hosts = Hosts::with_groups(3, 1).await;
+        write(&hosts.node(1, 1), 0..1).await;
+        sleep(Duration::from_millis(10)).await;
+        hosts.network.cut(1, 3);
+        sleep(cut).await;
+        hosts.network.heal();
+        hosts.holds(3, 1, 0..1).await;
+        hosts.become_idle().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -319,4 +349,22 @@ async fn a_leader_does_not_wake_for_a_preferred_voter_that_is_down() {
         with_preference <= usual + 10,
         "{with_preference}, and {usual} before"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_could_not_lead_makes_its_leader_ask_until_it_can() {
+    let hosts = Hosts::unstarted(3);
+    hosts.books[&3].state().may_block = true;
+    let hosts = hosts.and_groups(1).await;
+    let machine = hosts.books[&3].gate(1);
+    machine.close();
+    for line in 0..2 {
+        write(&hosts.node(1, 1), line..line + 1).await;
+        sleep(2 * TIMEOUT).await;
+    }
+    let messages = hosts.messages_during(TIMEOUT).await;
+    machine.open();
+    assert!(messages > 0);
+    hosts.holds(3, 1, 0..2).await;
+    hosts.become_idle().await;
 }

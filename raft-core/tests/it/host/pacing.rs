@@ -153,7 +153,7 @@ async fn a_write_that_waits_for_a_follower_adds_few_heartbeats() {
     sleep(10 * TIMEOUT).await;
     let sent = heartbeats.lock().unwrap().clone();
     let [current, behind] = [2, 3].map(|to| sent.iter().filter(|it| it.to == id(to)).count());
-    assert_eq!(current, 1);
+    assert_eq!(current, 0, "the link tells the commit");
     assert!((10..=20).contains(&behind), "{behind}");
     hosts.network.heal();
     hosts.holds(3, 1, 0..1).await;

@@ -1,0 +1,37 @@
+//! Tells a delegated follower of a commit by a heartbeat that needs no reply.
+//!
+//! The link between the hosts carries such a *relayed* heartbeat, and either delivers it or ends the delegation. The
+//! follower checks it like any other. If its reply would have had news, it ends the delegation instead. In both cases the
+//! leader sends an ordinary round.
+//!
+//! A relayed heartbeat belongs to no round, so it confirms no read and renews no lease.
+
+use crate::consensus::Raft;
+use crate::consensus::state::role::Role;
+use crate::consensus::state::timer::Timer;
+use crate::id::{LogId, NodeId, Term};
+use crate::message::Message;
+
+impl Raft {
+    /// Whether this node leads, and its next step sends the regular heartbeats.
+    #[inline]
+    pub(crate) fn is_heartbeat_due(&self) -> bool {
+        let due = self.state.timers.deadline(Timer::Heartbeat);
+        due.is_some_and(|due| due <= self.state.now)
+    }
+
+    /// The heartbeat for `peer`, if that has nothing to do but tell the commit. The caller must give it to the link.
+    pub(crate) fn take_relayed_heartbeat(&mut self, peer: NodeId) -> Option<Message> {
+        let Role::Leader(leader) = &mut self.role else {
+            return None;
+        };
+        let body = leader.take_relayed_heartbeat(&self.state, peer)?;
+        Some(self.state.message(peer, body))
+    }
+
+    /// Whether this node should get a relayed heartbeat. It need not if the delegation has ended, or if an ordinary
+    /// heartbeat with a later commit has overtaken it.
+    pub(crate) fn takes_relayed_heartbeat(&self, from: NodeId, term: Term, commit: LogId) -> bool {
+        self.state.term() == term && self.is_delegated(from) && commit >= self.state.relied_on
+    }
+}

@@ -1,0 +1,75 @@
+//! Tells the commits of many groups in one host heartbeat, in place of a round of heartbeats for each.
+
+use super::driver::Driver;
+use super::slots::Hosted;
+use super::state::Groups;
+use crate::host::link::notice::{Notice, RelayedHeartbeat};
+use crate::id::{GroupId, NodeId};
+use crate::message::{Body, Message, Round};
+use crate::transport::Inbound;
+
+impl<D: Driver> Groups<D> {
+    /// Before a leader's regular heartbeats: gives those to the links that would only tell the commit.
+    pub(super) fn relay_commit(&mut self, hosted: &mut Hosted<D::Workers>) {
+        for peer in hosted.peer_states.iter().map(|it| it.peer) {
+            let Some(neighbor) = self.neighbors.get_mut(&peer) else {
+                continue;
+            };
+            // Half of the window stays free for the notices that have no other way.
+            let has_room = neighbor.link.backlog() < self.settings.notices_max / 2;
+            if has_room
+                && neighbor.link.is_up()
+                && neighbor.revision > 0
+                && let Some(message) = hosted.replica.raft_mut().take_relayed_heartbeat(peer)
+                && let Body::Heartbeat {
+                    commit,
+                    acknowledged,
+                    ..
+                } = message.body
+            {
+                let notice = Notice::Committed(Box::new(RelayedHeartbeat {
+                    epoch: hosted.epoch,
+                    founding: message.founding,
+                    incarnation: message.incarnation,
+                    term: message.term,
+                    commit,
+                    acknowledged,
+                }));
+                neighbor.link.notify_later(self.now, hosted.group, notice);
+                self.links_busy_at = self.now;
+                // Idle links have longer pauses.
+                let soon = self.now + self.settings.config.heartbeat_interval;
+                self.next_heartbeat = self.next_heartbeat.min(soon);
+            }
+        }
+    }
+
+    /// A replica that does not take the heartbeat has had a later one, or its leader learns that the delegation is over.
+    pub(super) fn on_relayed(&mut self, from: NodeId, group: GroupId, relayed: &RelayedHeartbeat) {
+        let Some(key) = self.slots.key_of(group) else {
+            return;
+        };
+        let message = Message {
+            group,
+            from,
+            incarnation: relayed.incarnation,
+            founding: relayed.founding,
+            to: self.id(),
+            term: relayed.term,
+            body: Body::Heartbeat {
+                round: Round::RELAYED,
+                commit: relayed.commit,
+                acknowledged: relayed.acknowledged,
+            },
+        };
+        self.visit(key, |groups, hosted| {
+            let raft = hosted.replica.raft();
+            if relayed.epoch == hosted.epoch
+                && raft.takes_relayed_heartbeat(from, relayed.term, relayed.commit.id)
+                && let Some(message) = groups.screen(hosted, relayed.epoch, message)
+            {
+                hosted.replica.receive(Inbound::Message(message, None));
+            }
+        });
+    }
+}
