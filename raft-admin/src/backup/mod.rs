@@ -14,9 +14,9 @@ pub(crate) mod file;
 #[cfg(test)]
 mod fuzzing;
 #[cfg(feature = "server")]
-pub(crate) mod host_schedule;
-#[cfg(feature = "server")]
 mod name;
+#[cfg(feature = "server")]
+pub(crate) mod schedule;
 #[cfg(feature = "server")]
 pub(crate) mod stream;
 

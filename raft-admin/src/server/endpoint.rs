@@ -21,8 +21,8 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 use super::access::Access;
-use super::directory::{Directory, Location};
 use super::options::AdminOptions;
+use super::urls::{Location, Urls};
 use crate::api::{About, EventReport, Problem, now};
 use crate::backup::BackupConfig;
 use crate::health::TLS_REJECTED;
@@ -38,7 +38,7 @@ pub(crate) struct Endpoint {
     /// The version of this program.
     pub(super) version: String,
     /// The URLs of the other nodes' APIs.
-    pub(super) directory: Directory,
+    pub(super) urls: Urls,
     /// Held while the files are measured, so that a stalled disk blocks only one thread.
     measuring: Arc<Mutex<()>>,
     /// The HTTP server, as soon as it has passed a request on.
@@ -103,7 +103,7 @@ impl Endpoint {
             cluster,
             cluster_name: options.cluster_name.clone(),
             version: options.version.clone(),
-            directory: Directory::new(id, options.url.clone(), options.others.clone()),
+            urls: Urls::new(id, options.url.clone(), options.others.clone()),
             measuring: Arc::default(),
             connections: OnceLock::new(),
             client,

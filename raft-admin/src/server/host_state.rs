@@ -16,7 +16,7 @@ use super::endpoint::{BackupMeter, Endpoint};
 use super::events::RecentEvents;
 use super::options::AdminOptions;
 use super::recoveries::Recoveries;
-use super::state::Api;
+use super::replica::Api;
 use crate::api::{HostReport, HostVerdict, Problem};
 use crate::health::host_probe::HostProbe;
 use crate::health::host_readiness::Answers;
@@ -58,7 +58,7 @@ impl std::ops::Deref for HostShared {
 impl HostShared {
     pub(super) fn new(host: Host, options: &AdminOptions) -> HostApi {
         let endpoint = Endpoint::new(host.id(), host.identity().cluster, options);
-        endpoint.directory.mark_as_host();
+        endpoint.urls.mark_as_host();
         let answers = match other_urls(&endpoint).is_empty() {
             true => Answers::NobodyToAsk,
             false => Answers::Awaited,
@@ -177,12 +177,9 @@ impl HostShared {
 
 /// The configured and the announced URLs of the other hosts' admin APIs.
 pub(super) fn other_urls(api: &Endpoint) -> BTreeSet<String> {
-    let directory = &api.directory;
-    let announced = directory
-        .hosts()
-        .into_iter()
-        .filter_map(|id| directory.url(id));
-    let own = directory.url(api.id.get());
-    let all = announced.chain(directory.others.iter().cloned());
+    let urls = &api.urls;
+    let announced = urls.hosts().into_iter().filter_map(|id| urls.url(id));
+    let own = urls.url(api.id.get());
+    let all = announced.chain(urls.others.iter().cloned());
     all.filter(|url| Some(url) != own.as_ref()).collect()
 }

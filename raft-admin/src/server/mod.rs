@@ -31,7 +31,6 @@
 //! names: `?node=3`. A request that needs a leader is [retried](crate::http::Retry) through an election.
 
 mod access;
-mod directory;
 mod endpoint;
 mod epochs;
 mod events;
@@ -42,10 +41,11 @@ mod host_state;
 mod metrics;
 mod options;
 mod recoveries;
+mod replica;
 mod routes;
-mod state;
 mod survey;
 mod tasks;
+mod urls;
 
 pub use crate::api::{
     ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,
@@ -66,7 +66,7 @@ use axum::Router;
 use raft_core::host::Host;
 use raft_core::node::Node;
 
-use state::Api;
+use replica::Api;
 use tasks::{announce, autopilot, backup, join};
 
 /// The admin API of `node`. Nest it at a path of your choice, for example `/raft`. Call this within a Tokio
@@ -104,7 +104,7 @@ fn start(node: Node, options: AdminOptions) -> Router {
     let backups = options.backups.clone();
     let api = Api::new(node, options);
     tokio::spawn(announce::run(api.downgrade()));
-    tokio::spawn(state::record_history(api.downgrade()));
+    tokio::spawn(replica::record_history(api.downgrade()));
     tokio::spawn(autopilot::run(api.downgrade(), pilot));
     if !backups.is_default() {
         tokio::spawn(backup::run(api.downgrade(), backups));

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
-use super::directory::Location;
-use super::state::Shared;
+use super::replica::Shared;
+use super::urls::Location;
 use crate::api::NodeView;
 use crate::health::ClusterReport;
 
@@ -50,7 +50,7 @@ async fn ask_all(api: &Shared) -> ClusterReport {
     let mut ids: BTreeSet<u64> = members.map(|member| member.id).collect();
     // The other nodes of a lone node's directory wait to be added. Most hosts have nothing to do with this group.
     if api.host.is_none() {
-        ids.extend(api.directory.nodes());
+        ids.extend(api.urls.nodes());
     }
     ids.remove(&own.id);
     let others = join_all(ids.into_iter().map(|id| view_of(api, id))).await;
@@ -100,7 +100,7 @@ mod tests {
 
     use super::*;
     use crate::server::access::Access;
-    use crate::server::state::Api;
+    use crate::server::replica::Api;
     use crate::server::tasks::autopilot::tests::Nothing;
 
     #[tokio::test(start_paused = true)]

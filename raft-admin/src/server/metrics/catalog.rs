@@ -8,7 +8,7 @@ use raft_core::node::{Histogram, Latencies, Status, StopReason};
 use crate::api::{NodeReport, ProgressReport};
 use crate::health::{ClusterReport, Fault, Verdict, days_of_old_certificate};
 use crate::server::endpoint::{BackupMeter, Endpoint};
-use crate::server::state::Shared;
+use crate::server::replica::Shared;
 use crate::server::survey::recent_survey;
 
 /// A metric of a node.

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::catalog::{Labels, Metric, Value, measure};
 use super::host;
 use crate::server::host_state::HostShared;
-use crate::server::state::Shared;
+use crate::server::replica::Shared;
 
 /// A metric with the labels of one sample.
 type Name = (&'static str, Labels);

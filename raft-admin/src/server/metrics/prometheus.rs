@@ -11,7 +11,7 @@ use super::catalog::{Metric, Value, measure};
 use super::host;
 use crate::api::Problem;
 use crate::server::host_state::HostApi;
-use crate::server::state::Api;
+use crate::server::replica::Api;
 
 pub(crate) async fn metrics(api: Api) -> Result<impl IntoResponse, Problem> {
     let identity = api.node.identity();

@@ -22,10 +22,10 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use crate::api::{NodeReport, Problem, SettingsReport};
 use crate::backup::file::Header;
 use crate::backup::stream::BackupStream;
-use crate::server::directory::Location;
-use crate::server::state::Api;
+use crate::server::replica::Api;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::tasks::backup::take;
+use crate::server::urls::Location;
 
 pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
     let node = &api.node;

@@ -15,7 +15,7 @@ use crate::api::{
     Transferred, with_values,
 };
 use crate::join::unmark_promoted;
-use crate::server::state::Api;
+use crate::server::replica::Api;
 
 pub(super) async fn members(
     api: Api,

@@ -19,7 +19,7 @@ use super::parameters::value;
 use crate::api::Problem;
 use crate::http::Retry;
 use crate::server::endpoint::Endpoint;
-use crate::server::state::Api;
+use crate::server::replica::Api;
 
 /// How many nodes have passed a request on, in a header.
 #[derive(Clone, Copy)]
@@ -102,7 +102,7 @@ pub(super) async fn to_named_host(
     next: Next,
 ) -> Response {
     let path = request.uri().path_and_query().map(ToString::to_string);
-    let url = |node: NodeId| Some(endpoint.directory.url(node.get())? + &path?);
+    let url = |node: NodeId| Some(endpoint.urls.url(node.get())? + &path?);
     to_node(&endpoint, url, request, next).await
 }
 

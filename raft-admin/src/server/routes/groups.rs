@@ -14,7 +14,7 @@ use super::loss::check_discard;
 use super::parameters::{ACCEPT_LOSS, ERASE, IF_ABSENT, invalid, is_set, pairs, parse};
 use crate::api::{Deleted, GroupList, GroupReport, NewGroup, NewMember, Problem};
 use crate::server::host_state::{HostApi, HostShared};
-use crate::server::state::Addressed;
+use crate::server::replica::Addressed;
 
 /// The group that the path names.
 pub(super) struct Named(pub(super) GroupId);

@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use super::probes::{Answer, unavailable};
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
 use crate::health::hosts::HostsReport;
-use crate::server::directory::Location;
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
+use crate::server::urls::Location;
 
 pub(super) async fn status(State(api): State<HostApi>) -> Result<Json<HostReport>, Problem> {
     Ok(Json(api.report().await?))
@@ -22,17 +22,17 @@ pub(super) async fn status(State(api): State<HostApi>) -> Result<Json<HostReport
 pub(super) async fn all(State(api): State<HostApi>) -> Result<Json<HostsReport>, Problem> {
     let own = api.report().await?;
     let mut ids: BTreeSet<u64> = own.peers.iter().map(|peer| peer.id).collect();
-    ids.extend(api.directory.hosts());
+    ids.extend(api.urls.hosts());
     ids.insert(own.id);
     let views = ids.into_iter().map(|id| view_of(&api, &own, id));
     Ok(Json(HostsReport::new(join_all(views).await)))
 }
 
 async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {
-    let url = api.directory.url(id);
+    let url = api.urls.url(id);
     let asked = match url.clone().map(Location::from) {
         _ if id == own.id => Ok(own.clone()),
-        Some(_) if !api.directory.hosts().contains(&id) => Err("it is a lone node".into()),
+        Some(_) if !api.urls.hosts().contains(&id) => Err("it is a lone node".into()),
         Some(host) => (api.ask(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN)).await,
         None => Err("it has not announced the URL of its admin API".into()),
     };

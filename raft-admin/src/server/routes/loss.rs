@@ -11,10 +11,10 @@ use raft_core::id::{GroupId, LogIndex};
 use crate::api::{ChangeRequest, NodeReport, NodeView, Problem};
 use crate::health::{ClusterReport, Verdict};
 use crate::http::Retry;
-use crate::server::directory::Location;
 use crate::server::host_state::HostShared;
-use crate::server::state::Api;
+use crate::server::replica::Api;
 use crate::server::survey::{ANSWER_WITHIN, own_view, survey};
+use crate::server::urls::Location;
 
 /// A replica that has just stopped may have led. Its successor must be elected, and hear its followers.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
@@ -110,7 +110,7 @@ fn harm_of_removal(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
 
 /// Asks every known node, because a stopped or outdated replica cannot tell the members.
 async fn survey_of_group(api: &HostShared, group: GroupId) -> ClusterReport {
-    let mut others = api.directory.nodes();
+    let mut others = api.urls.nodes();
     others.retain(|id| *id != api.id.get());
     let mut views = join_all(others.into_iter().map(|id| view_of(api, group, id))).await;
     let own = match api.replica(group).await {
@@ -145,7 +145,7 @@ async fn view_of(api: &HostShared, group: GroupId, id: u64) -> NodeView {
 fn silent_view(api: &HostShared, group: GroupId, id: u64) -> NodeView {
     NodeView {
         id,
-        url: api.directory.url_of_group(id, group.get()),
+        url: api.urls.url_of_group(id, group.get()),
         ..NodeView::default()
     }
 }

@@ -26,7 +26,7 @@ use super::access::{Access, Right};
 use super::endpoint::learn_server;
 use super::host_state::HostApi;
 use super::metrics::prometheus;
-use super::state::{Addressed, Api};
+use super::replica::{Addressed, Api};
 use super::tasks::announce;
 use crate::api::Problem;
 use crate::http::{Retry, without_entity_tags};

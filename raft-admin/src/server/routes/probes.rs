@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::api::{NodeReport, Problem};
 use crate::health::{Fault, has_vote, readiness};
-use crate::server::state::{Addressed, Shared};
+use crate::server::replica::{Addressed, Shared};
 
 pub(super) type Answer = (StatusCode, String);
 

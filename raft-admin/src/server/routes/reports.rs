@@ -18,7 +18,7 @@ use crate::health::overview::Overview;
 use crate::http::Streams;
 use crate::server::events::RecentEvents;
 use crate::server::history::HistoryReport;
-use crate::server::state::Api;
+use crate::server::replica::Api;
 use crate::server::survey::{own_view, survey};
 
 pub(super) async fn status(api: Api) -> Result<Json<Extended<NodeReport>>, Problem> {

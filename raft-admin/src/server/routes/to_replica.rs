@@ -17,9 +17,9 @@ use tokio::time::Instant;
 use super::forward::{HEADER, Hops};
 use crate::api::{NodeReport, Problem};
 use crate::server::access::is_of_another_site;
-use crate::server::directory::Location;
 use crate::server::host_state::HostShared;
 use crate::server::survey::ANSWER_WITHIN;
+use crate::server::urls::Location;
 
 /// The URL of the admin API at which each group was last found, and the time.
 #[derive(Debug, Default)]
@@ -89,10 +89,10 @@ impl ReplicaFinder {
 /// Asks all other hosts at the same time. The first one whose replica knows a leader wins.
 async fn search(api: &HostShared, group: GroupId) -> Option<String> {
     let (path, cluster) = (&format!("/groups/{group}/status"), &api.cluster.to_string());
-    let mut others = api.directory.hosts();
+    let mut others = api.urls.hosts();
     others.retain(|id| *id != api.id.get());
     let asked = others.into_iter().map(|id| async move {
-        let host = Location::from(api.directory.url(id)?);
+        let host = Location::from(api.urls.url(id)?);
         let report = api.ask::<NodeReport>(&host, (Method::GET, path), &(), ANSWER_WITHIN);
         let report = report.await.ok()?;
         // A different program may have taken over the URL.

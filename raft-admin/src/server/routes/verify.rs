@@ -9,7 +9,7 @@ use raft_core::units::HumanDuration;
 
 use super::parameters::value;
 use crate::api::Problem;
-use crate::server::state::Api;
+use crate::server::replica::Api;
 
 /// The time that the members have for their digests, unless the request names one.
 const WITHIN: Duration = Duration::from_secs(10 * 60);

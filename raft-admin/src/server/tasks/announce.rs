@@ -17,10 +17,10 @@ use tokio::time::sleep;
 
 use super::recovered::{self, set_fence};
 use crate::api::Problem;
-use crate::server::directory::{Entry, Location};
 use crate::server::endpoint::Endpoint;
 use crate::server::host_state::{HostApi, HostShared};
-use crate::server::state::{Api, Shared};
+use crate::server::replica::{Api, Shared};
+use crate::server::urls::{Entry, Location};
 
 /// The message with which nodes tell each other what they know.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ pub(super) trait Announcer: Deref<Target = Endpoint> + Sync {
 impl Announcer for Shared {
     async fn announcement(&self) -> Announcement {
         let identity = self.node.identity();
-        let mut known = self.directory.known().clone();
+        let mut known = self.urls.known().clone();
         // While this node asks to join, a member may have its id. The URL of that member counts.
         if self.joins && self.is_new().await {
             known.remove(&self.id.get());
@@ -77,7 +77,7 @@ impl Announcer for Shared {
         };
         let epoch = news.recovery_epoch.unwrap_or(0);
         if self.epochs.learn(news.from, epoch, &own) {
-            self.directory.learn(news.known);
+            self.urls.learn(news.known);
         }
     }
 }
@@ -99,7 +99,7 @@ impl Announcer for AsHost<'_> {
             from: self.id.get(),
             cluster: self.cluster.to_string(),
             group: None,
-            known: self.directory.known().clone(),
+            known: self.urls.known().clone(),
             recovery_epoch: None,
             recovered: self.0.recoveries.announced().clone(),
         }
@@ -108,10 +108,9 @@ impl Announcer for AsHost<'_> {
     async fn record(&self, mut news: Announcement) {
         if recovered::hear(self.0, news.from, news.recovered).await {
             // The sender may be a recovered copy, whose URL would replace that of a member.
-            news.known
-                .retain(|node, _| self.directory.url(*node).is_none());
+            news.known.retain(|node, _| self.urls.url(*node).is_none());
         }
-        self.directory.learn(news.known);
+        self.urls.learn(news.known);
     }
 }
 
@@ -155,7 +154,7 @@ impl Announcer for AsReplica {
         if epoch == own.recovery_epoch {
             let known = news.known.into_iter();
             let known = known.map(|(node, entry)| (node, entry.for_host(self.group)));
-            self.directory.learn(known.collect());
+            self.urls.learn(known.collect());
         }
         recovered::learn(&self.host, news.from, epoch, own);
     }
@@ -224,7 +223,7 @@ async fn announce_to_lone_nodes(api: &HostApi, peers: &[PeerHost]) {
 pub(crate) async fn run_on_host(api: Weak<HostShared>) {
     let mut last = String::new();
     while let Some(api) = api.upgrade() {
-        let before = api.directory.nodes();
+        let before = api.urls.nodes();
         let Ok(status) = api.host.status().await else {
             return;
         };
@@ -234,13 +233,13 @@ pub(crate) async fn run_on_host(api: Weak<HostShared>) {
             return;
         };
         warn_once(&api, &errors, &mut last);
-        let has_url = |peer: &PeerHost| api.directory.url(peer.id.get()).is_some();
+        let has_url = |peer: &PeerHost| api.urls.url(peer.id.get()).is_some();
         // Without a group, no peer shows that a configured host is still missing.
         let is_complete =
             status.peers.iter().all(has_url) && (errors.is_empty() || !status.peers.is_empty());
         // A replica that is starting may turn out to be recovered.
         let is_complete = is_complete && status.groups.starting == 0;
-        let is_settled = is_complete && api.directory.nodes() == before;
+        let is_settled = is_complete && api.urls.nodes() == before;
         drop(api);
         sleep(if is_settled {
             ANNOUNCE_EVERY
@@ -264,7 +263,7 @@ fn warn_once(api: &Endpoint, errors: &[String], last: &mut String) {
 pub(crate) async fn run(api: Weak<Shared>) {
     let (mut last, mut was_current) = (String::new(), true);
     while let Some(api) = api.upgrade() {
-        let (before, was_new) = (api.directory.nodes(), api.is_new().await);
+        let (before, was_new) = (api.urls.nodes(), api.is_new().await);
         let Some((_, errors)) = api.while_running(announce_once(&*api)).await else {
             return;
         };
@@ -273,9 +272,9 @@ pub(crate) async fn run(api: Weak<Shared>) {
             return;
         };
         let mut members = own.members.iter();
-        let is_complete = members.all(|member| api.directory.url(member.id).is_some());
+        let is_complete = members.all(|member| api.urls.url(member.id).is_some());
         let is_current = set_fence(&api, &own, &mut was_current);
-        let is_settled = is_complete && is_current && !was_new && api.directory.nodes() == before;
+        let is_settled = is_complete && is_current && !was_new && api.urls.nodes() == before;
         let epochs = Arc::clone(&api.epochs);
         drop(api);
         tokio::select! {
@@ -293,7 +292,7 @@ pub(super) async fn announce_once(api: &impl Announcer) -> (Vec<Location>, Vec<S
         .filter(|(node, entry)| **node != own.from && entry.is_host == own.group.is_none());
     let known = known.map(|(_, entry)| tell(api, own, Location::from(entry.url.clone())));
     let is_new = |url: &&String| own.known.values().all(|entry| entry.url != **url);
-    let others = api.directory.others.iter().filter(is_new);
+    let others = api.urls.others.iter().filter(is_new);
     let others = others.map(|url| tell_all_at(api, own, url));
     let (known, others) = join(join_all(known), join_all(others)).await;
     let known = known.into_iter().map(|answer| answer.map(Vec::from_iter));

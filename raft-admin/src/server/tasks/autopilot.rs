@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::NodeReport;
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, LOOK_EVERY, Mode, Pilot};
-use crate::server::state::Shared;
+use crate::server::replica::Shared;
 use crate::server::survey::survey;
 
 /// Runs until the API is dropped or the node has stopped.

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::api::{Problem, now};
 use crate::backup::archive::{Archive, Author, Source};
 use crate::backup::{BackupConfig, destination};
-use crate::server::state::Shared;
+use crate::server::replica::Shared;
 
 /// The longest pause between two looks at the wall clock, which may be stepped.
 const LOOK_EVERY: Duration = Duration::from_secs(60);

@@ -15,8 +15,8 @@ use super::announce::announce_once;
 use crate::api::{Changed, NodeReport};
 use crate::health::ClusterReport;
 use crate::join::{Step, next_step, request};
-use crate::server::directory::Location;
-use crate::server::state::Shared;
+use crate::server::replica::Shared;
+use crate::server::urls::Location;
 
 /// The pause between two attempts.
 const RETRY_EVERY: Duration = Duration::from_secs(1);

@@ -11,10 +11,10 @@ use raft_core::id::GroupId;
 use tokio::time::sleep;
 
 use crate::api::NodeReport;
-use crate::server::directory::Location;
 use crate::server::host_state::{HostApi, HostShared};
-use crate::server::state::Shared;
+use crate::server::replica::Shared;
 use crate::server::survey::ANSWER_WITHIN;
+use crate::server::urls::Location;
 
 /// The number of recovered groups in one announcement. An abandoned host polls the members of each.
 const ANNOUNCED_MAX: usize = 1000;

@@ -11,9 +11,9 @@ use tokio::time::sleep;
 
 use crate::api::HostReport;
 use crate::health::host_probe::ASK_EVERY;
-use crate::server::directory::Location;
 use crate::server::host_state::{HostShared, other_urls};
 use crate::server::survey::ANSWER_WITHIN;
+use crate::server::urls::Location;
 
 /// Runs until the host is in service or has stopped, or the API is dropped.
 pub(crate) async fn enter_service(api: Weak<HostShared>) {

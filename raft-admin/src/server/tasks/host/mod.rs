@@ -22,10 +22,10 @@ use crate::api::{HostReport, now};
 use crate::autopilot::dead_hosts::HostObservation;
 use crate::autopilot::{Autopilot, LOOK_EVERY, Mode};
 use crate::backup::BackupConfig;
-use crate::backup::host_schedule::{HostSchedule, Round};
-use crate::server::directory::Location;
+use crate::backup::schedule::{Round, Schedule};
 use crate::server::host_state::{BackupRound, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
+use crate::server::urls::Location;
 
 /// Runs until the API is dropped or the host has stopped.
 pub(crate) async fn autopilot(api: Weak<HostShared>, settings: Autopilot) {
@@ -50,7 +50,7 @@ async fn look(api: &HostShared, sweep: &mut Sweep) -> Result<Vec<String>, StopRe
     let report = HostReport::of(&api.host.status().await?);
     let own = HostObservation::of(&report);
     let ask = async |id: u64| {
-        let host = Location::from(api.directory.url(id)?);
+        let host = Location::from(api.urls.url(id)?);
         let answer = api.ask::<HostReport>(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN);
         let answer = answer.await.ok()?;
         // A different program may have taken over the URL.
@@ -144,12 +144,12 @@ pub(crate) async fn backups(api: Weak<HostShared>, config: BackupConfig) {
 async fn round(
     api: &HostShared,
     config: &BackupConfig,
-    schedule: &mut Option<HostSchedule>,
+    schedule: &mut Option<Schedule>,
 ) -> io::Result<Round> {
     let schedule = match schedule {
         Some(schedule) => schedule,
         None => {
-            let mut new = HostSchedule::new(config, api.cluster_name.clone())?;
+            let mut new = Schedule::new(config, api.cluster_name.clone())?;
             let recoveries = Arc::clone(&api.recoveries);
             new.is_given_up = Box::new(move |group| {
                 recoveries

@@ -242,18 +242,18 @@ async fn a_host_that_rebalances_at_an_interval_gives_leaderships_away() {
     until(async || hosts[0].status().await.unwrap().groups.leader < 12).await;
 }
 
-fn schedule(place: &TempDir) -> HostSchedule {
+fn schedule(place: &TempDir) -> Schedule {
     let config = BackupConfig {
         directory: Some(place.path().into()),
         every: HumanDuration(Duration::from_secs(EVERY)),
         keep: 2,
         ..BackupConfig::default()
     };
-    HostSchedule::new(&config, Some("orders".into())).unwrap()
+    Schedule::new(&config, Some("orders".into())).unwrap()
 }
 
 /// The number of backups that a round in this interval writes.
-async fn written(schedule: &mut HostSchedule, host: &Host, interval: u64) -> usize {
+async fn written(schedule: &mut Schedule, host: &Host, interval: u64) -> usize {
     let round = schedule.round(host, || interval * EVERY).await.unwrap();
     assert_eq!(round.failure, None);
     round.written

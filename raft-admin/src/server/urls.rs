@@ -17,7 +17,7 @@ use crate::http::host_and_port;
 
 /// The known URLs.
 #[derive(Debug)]
-pub(super) struct Directory {
+pub(super) struct Urls {
     /// This node, if it has a URL.
     own: Option<u64>,
     known: Mutex<BTreeMap<u64, Entry>>,
@@ -61,7 +61,7 @@ impl Entry {
 /// The number of URLs that a node remembers. No group is as large.
 const KNOWN_MAX: usize = 1000;
 
-impl Directory {
+impl Urls {
     pub(super) fn new(own: NodeId, url: Option<String>, others: Vec<String>) -> Self {
         let trimmed = |url: String| url.trim_end_matches('/').to_owned();
         let own = url.map(|url| {
@@ -193,17 +193,17 @@ mod tests {
 
     #[test]
     fn the_latest_word_of_a_node_about_itself_counts() {
-        let directory = Directory::new(NodeId::new(1), Some("http://a/raft/".into()), vec![]);
-        assert_eq!(directory.url(1).unwrap(), "http://a/raft");
-        directory.learn([(1, entry("http://old", 7)), (2, entry("http://b", 7))].into());
-        directory.learn([(2, entry("http://c", 9))].into());
-        directory.learn([(2, entry("http://b", 7))].into());
+        let urls = Urls::new(NodeId::new(1), Some("http://a/raft/".into()), vec![]);
+        assert_eq!(urls.url(1).unwrap(), "http://a/raft");
+        urls.learn([(1, entry("http://old", 7)), (2, entry("http://b", 7))].into());
+        urls.learn([(2, entry("http://c", 9))].into());
+        urls.learn([(2, entry("http://b", 7))].into());
         // Node 1 has moved, and its clock was ahead before.
         let ahead = now() + 3_600_000;
-        directory.learn([(1, entry("http://before", ahead))].into());
-        assert_eq!(directory.known()[&1], entry("http://a/raft", ahead + 1));
-        assert_eq!(directory.url(1).unwrap(), "http://a/raft");
-        assert_eq!(directory.url(2).unwrap(), "http://c");
-        assert_eq!(directory.nodes(), [1, 2]);
+        urls.learn([(1, entry("http://before", ahead))].into());
+        assert_eq!(urls.known()[&1], entry("http://a/raft", ahead + 1));
+        assert_eq!(urls.url(1).unwrap(), "http://a/raft");
+        assert_eq!(urls.url(2).unwrap(), "http://c");
+        assert_eq!(urls.nodes(), [1, 2]);
     }
 }

@@ -25,7 +25,7 @@ const FAILURES_MAX: usize = 64;
 const BACKUP_WITHIN_MIN: Duration = Duration::from_secs(3600);
 
 /// The schedule of one host.
-pub(crate) struct HostSchedule {
+pub(crate) struct Schedule {
     config: BackupConfig,
     cluster_name: Option<String>,
     folders: Folders,
@@ -61,7 +61,7 @@ struct Done {
     retention_error: Option<io::Error>,
 }
 
-impl HostSchedule {
+impl Schedule {
     pub(crate) fn new(config: &BackupConfig, cluster_name: Option<String>) -> io::Result<Self> {
         Ok(Self {
             folders: open_folders(config)?,

@@ -12,7 +12,6 @@ use raft_core::node::{Node, Status, StopReason};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::directory::Location;
 use super::endpoint::{BackupMeter, Endpoint};
 use super::epochs::Epochs;
 use super::events::RecentEvents;
@@ -20,6 +19,7 @@ use super::fence::Fence;
 use super::history::{self, History};
 use super::options::AdminOptions;
 use super::recoveries::Recovery;
+use super::urls::Location;
 use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
 
 /// The admin API of one replica. Clones are handles to it. A lone node has one while it is served; a host makes one for each
@@ -142,9 +142,9 @@ impl Shared {
     pub(super) fn url(&self, node: u64) -> Option<String> {
         match self.host {
             Some(_) => self
-                .directory
+                .urls
                 .url_of_group(node, self.node.identity().group.get()),
-            None => self.directory.url(node),
+            None => self.urls.url(node),
         }
     }
 
