@@ -59,6 +59,8 @@ mod printable;
 #[cfg(feature = "server")]
 pub mod reload;
 #[cfg(feature = "server")]
+mod replicas;
+#[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "server")]
 pub mod signals;

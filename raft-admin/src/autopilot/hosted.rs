@@ -9,7 +9,7 @@ use raft_core::id::{GroupId, NodeId};
 use super::Autopilot;
 use super::dead_hosts::HostObservation;
 use super::pilot::{Action, Pilot};
-use crate::api::{NodeReport, NodeView};
+use crate::api::NodeReport;
 use crate::health::SILENT_MILLIS;
 
 /// Those of the groups that this host leads, and that have a member on a `dead` host.
@@ -40,25 +40,7 @@ pub(crate) fn decide(
         }
     }
     joining.retain(|id| dead.contains_key(&id.get()));
-    let views = disk_faults(others, &report);
     let mut pilot = Pilot::new(settings);
     let look = pilot.judge(report, &joining)?;
-    Some(pilot.decide(&look, &views))
-}
-
-/// The views of the hosts that cannot store entries, and so are neither spares nor part of the tolerance.
-fn disk_faults(others: &[HostObservation], leader: &NodeReport) -> Vec<NodeView> {
-    let faulty = (others.iter()).filter(|host| host.disk_is_full || host.disk_is_stalled);
-    let views = faulty.map(|host| NodeView {
-        id: host.id,
-        report: Some(NodeReport {
-            id: host.id,
-            recovery_epoch: leader.recovery_epoch,
-            disk_is_full: host.disk_is_full,
-            disk_waits: u64::from(host.disk_is_stalled) * SILENT_MILLIS,
-            ..NodeReport::default()
-        }),
-        ..NodeView::default()
-    });
-    views.collect()
+    Some(pilot.decide_among_hosts(&look, others))
 }

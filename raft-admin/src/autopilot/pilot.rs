@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use raft_core::id::{LogId, NodeId};
 
+use super::dead_hosts::HostObservation;
 use super::{Autopilot, Decision, Mode};
 use crate::api::{ChangeRequest, NodeReport, NodeView};
 use crate::health::{Fault, SILENT_MILLIS, Verdict};
@@ -82,7 +83,24 @@ impl Pilot {
 
     /// Decides by a look, and by the views of all nodes.
     pub(crate) fn decide(&mut self, look: &Look, nodes: &[NodeView]) -> Action {
-        let decision = self.settings.decide_by(&Verdict::new(&look.report, nodes));
+        self.act(look, &Verdict::new(&look.report, nodes))
+    }
+
+    /// Decides by a look, and by the disks of the other hosts. One that cannot store entries is neither a spare nor part of
+    /// the tolerance.
+    pub(crate) fn decide_among_hosts(&mut self, look: &Look, hosts: &[HostObservation]) -> Action {
+        let mut verdict = Verdict::new(&look.report, &[]);
+        for host in hosts {
+            if let Some(evidence) = verdict.evidence_mut(host.id) {
+                evidence.disk_is_full = host.disk_is_full;
+                evidence.disk_is_stalled = host.disk_is_stalled;
+            }
+        }
+        self.act(look, &verdict)
+    }
+
+    fn act(&mut self, look: &Look, verdict: &Verdict<'_>) -> Action {
+        let decision = self.settings.decide_by(verdict);
         let is_news = self.told.is_new_decision(decision.as_ref());
         let Some(decision) = decision else {
             return Action::default();

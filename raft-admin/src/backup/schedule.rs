@@ -1,4 +1,7 @@
-//! The scheduled backups of the groups that a host leads. Each group has an [`Archive`] in a folder of its own.
+//! The scheduled backups of the groups that this process leads. Each group has an [`Archive`].
+//!
+//! A lone node writes into the destination itself, in every interval. A host gives each group a folder, and skips the groups
+//! that have not changed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,14 +9,14 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
-use raft_core::host::{GroupQuery, GroupState, Host};
 use raft_core::id::GroupId;
 use raft_core::node::{Node, ReadMode};
 use tokio::time::timeout;
 
 use super::archive::{Archive, Author, Source};
 use super::config::BackupConfig;
-use super::destination::{Folders, open_folders};
+use super::destination::{Folders, open, open_folders};
+use crate::replicas::Replicas;
 
 /// The number of groups that are listed at a time.
 const PAGE: usize = 256;
@@ -24,16 +27,16 @@ const FAILURES_MAX: usize = 64;
 /// The least time for a group's backup. Without a limit, one hung state machine would end the backups of all groups.
 const BACKUP_WITHIN_MIN: Duration = Duration::from_secs(3600);
 
-/// The schedule of one host.
+/// The schedule of one process.
 pub(crate) struct Schedule {
     config: BackupConfig,
     cluster_name: Option<String>,
     folders: Folders,
-    /// The groups that this host led when a round last passed them.
+    /// The groups that this process led when a round last passed them.
     led: BTreeMap<GroupId, Led>,
     /// The group after which the next round begins, so that groups which keep failing do not starve the later ones.
     after: Option<GroupId>,
-    /// Whether a recovery has continued a group without this host.
+    /// Whether a recovery has continued a group without this process.
     pub(crate) is_given_up: Box<dyn Fn(GroupId) -> bool + Send + Sync>,
 }
 
@@ -47,17 +50,22 @@ struct Led {
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     pub(crate) written: usize,
+    /// The location of the last backup that was written.
+    pub(crate) location: Option<String>,
+    /// The time of the newest known backup of any group, in seconds since 1970.
+    pub(crate) newest: Option<u64>,
     pub(crate) failed: usize,
-    /// The first failure, with its group.
+    /// The first failure. On a host it names its group.
     pub(crate) failure: Option<String>,
     /// The first failure to delete old backups. Its group has a current one, and does not count as failed.
     pub(crate) retention_failure: Option<String>,
 }
 
-/// The result for a group that needs no further backup from this host in this interval.
+/// The result for a group that needs no further backup from this process in this interval.
 #[derive(Default)]
 struct Done {
-    is_written: bool,
+    /// The location of the new backup, if one was due.
+    written: Option<String>,
     retention_error: Option<io::Error>,
 }
 
@@ -73,39 +81,36 @@ impl Schedule {
         })
     }
 
-    /// Backs up each group that the host leads and that is not done in this interval. `now` returns seconds since 1970.
+    /// Backs up each group that the process leads and that is not done in this interval. `now` returns seconds since 1970.
     pub(crate) async fn round(
         &mut self,
-        host: &Host,
+        replicas: &Replicas,
         now: impl Fn() -> u64 + Sync,
     ) -> io::Result<Round> {
         let mut round = Round::default();
         // A round that begins in the middle wraps around, so one without failures has seen every group.
         let mut must_wrap = self.after.is_some();
         loop {
-            let mut query = GroupQuery::default();
-            (query.after, query.limit, query.state) = (self.after, PAGE, Some(GroupState::Leader));
-            let page = host.groups(query).await.map_err(io::Error::other)?;
+            let page = replicas
+                .leaders(self.after, PAGE)
+                .await
+                .map_err(io::Error::other)?;
             let mut known = self.take_known(page.next);
-            let jobs = page.groups.iter().filter_map(|summary| {
-                let group = summary.info.id;
-                let node = host.node(group)?;
-                let author = Author::of(
-                    node.identity(),
-                    summary.membership.as_deref()?,
-                    self.cluster_name.clone(),
-                );
-                let led = known
-                    .remove(&group)
-                    .filter(|led| led.archive.is_of(&author));
-                let led = led.unwrap_or_else(|| self.begin(group, author));
-                Some(self.back_up(host, node, led, &now))
-            });
-            let jobs: Vec<_> = jobs.collect();
+            let mut jobs = Vec::new();
+            for (node, membership) in page.replicas {
+                let group = node.identity().group;
+                let author = Author::of(node.identity(), &membership, self.cluster_name.clone());
+                let led = match known.remove(&group) {
+                    Some(led) if led.archive.is_of(&author) => led,
+                    Some(_) | None => self.begin(replicas, group, author)?,
+                };
+                jobs.push(self.back_up(replicas, node, led, &now));
+            }
             let results: Vec<_> = iter(jobs).buffer_unordered(BACKUPS_MAX).collect().await;
             for (group, led, result) in results {
+                round.newest = round.newest.max(led.archive.newest());
+                round.count(replicas.host().map(|_| group), result);
                 self.led.insert(group, led);
-                round.count(group, result);
             }
             self.after = page.next;
             let is_last = self.after.is_none() && !std::mem::take(&mut must_wrap);
@@ -115,7 +120,7 @@ impl Schedule {
         }
     }
 
-    /// Removes the groups of the page that ends with `last`. So those that the host no longer leads are forgotten.
+    /// Removes the groups of the page that ends with `last`. So those that the process no longer leads are forgotten.
     fn take_known(&mut self, last: Option<GroupId>) -> BTreeMap<GroupId, Led> {
         use std::ops::Bound::{Excluded, Included, Unbounded};
         let range = (
@@ -129,7 +134,7 @@ impl Schedule {
 
     async fn back_up(
         &self,
-        host: &Host,
+        replicas: &Replicas,
         node: Node,
         mut led: Led,
         now: &(impl Fn() -> u64 + Sync),
@@ -142,9 +147,12 @@ impl Schedule {
             return (identity.group, led, Ok(Done::default()));
         }
         let within = every.max(BACKUP_WITHIN_MIN);
-        let work = Box::pin(self.back_up_changes(host, &node, &mut led.archive, now));
+        let work = Box::pin(self.write_and_prune(replicas, &node, &mut led.archive, now));
         let late = |_| Err(io::Error::other(format!("it took more than {within:?}")));
-        let result = timeout(within, work).await.unwrap_or_else(late);
+        let result = match replicas {
+            Replicas::Lone(_) => work.await,
+            Replicas::Hosted(_) => timeout(within, work).await.unwrap_or_else(late),
+        };
         led.done_in = interval.filter(|_| {
             result
                 .as_ref()
@@ -153,7 +161,7 @@ impl Schedule {
         let leadership = node.watch();
         let leads =
             leadership.has_changed().is_ok() && leadership.borrow().leader == Some(node.id());
-        // The new leader's host takes over.
+        // The new leader takes over.
         let result = if leads {
             result
         } else {
@@ -162,57 +170,73 @@ impl Schedule {
         (identity.group, led, result)
     }
 
-    fn begin(&self, group: GroupId, author: Author) -> Led {
-        let folder = (self.folders)(&format!("g{group}"));
-        Led {
-            archive: Archive::new(folder, &self.config, author),
+    fn begin(&self, replicas: &Replicas, group: GroupId, author: Author) -> io::Result<Led> {
+        let destination = match replicas {
+            Replicas::Lone(_) => open(&self.config)?,
+            Replicas::Hosted(_) => (self.folders)(&format!("g{group}")),
+        };
+        Ok(Led {
+            archive: Archive::new(destination, &self.config, author),
             done_in: None,
-        }
+        })
     }
 
-    async fn back_up_changes(
+    async fn write_and_prune(
         &self,
-        host: &Host,
+        replicas: &Replicas,
         node: &Node,
         archive: &mut Archive,
         now: u64,
     ) -> io::Result<Done> {
         if (self.is_given_up)(node.identity().group) {
-            return Err(io::Error::other(
-                "a recovery has given this replica up, so its state is not the group's: discard the replica",
-            ));
+            return Err(io::Error::other(match replicas {
+                Replicas::Lone(_) => {
+                    "a recovery has given this node up, so its state is not the group's: stop the node"
+                }
+                Replicas::Hosted(_) => {
+                    "a recovery has given this replica up, so its state is not the group's: discard the replica"
+                }
+            }));
         }
         // A new leader's own commit index may lack writes that were acknowledged.
         let committed = node.read_barrier(ReadMode::Linearizable).await;
         let committed = committed.map_err(io::Error::other)?.get();
         let source = async {
-            let source = Source::of(node, Some(host), self.cluster_name.clone()).await;
+            let source = Source::of(node, replicas.host(), self.cluster_name.clone()).await;
             source.map_err(io::Error::other)
         };
-        let written = archive.back_up_changes(now, committed, source).await?;
+        let written = match replicas {
+            Replicas::Lone(_) => archive.back_up(now, source).await?,
+            Replicas::Hosted(_) => archive.back_up_changes(now, committed, source).await?,
+        };
         if let Some(location) = &written {
             tracing::debug!(node = %node.id(), %location, "wrote and verified a scheduled backup");
         }
         Ok(Done {
-            is_written: written.is_some(),
+            written,
             retention_error: archive.prune().await.err(),
         })
     }
 }
 
 impl Round {
-    fn count(&mut self, group: GroupId, result: io::Result<Done>) {
+    fn count(&mut self, group: Option<GroupId>, result: io::Result<Done>) {
+        let describe = |error: io::Error| match group {
+            Some(group) => format!("group {group}: {error}"),
+            None => error.to_string(),
+        };
         match result {
             Ok(done) => {
-                self.written += usize::from(done.is_written);
+                self.written += usize::from(done.written.is_some());
+                self.location = done.written.or(self.location.take());
                 if let Some(error) = done.retention_error {
                     self.retention_failure
-                        .get_or_insert_with(|| format!("group {group}: {error}"));
+                        .get_or_insert_with(|| describe(error));
                 }
             }
             Err(error) => {
                 self.failed += 1;
-                (self.failure).get_or_insert_with(|| format!("group {group}: {error}"));
+                (self.failure).get_or_insert_with(|| describe(error));
             }
         }
     }
@@ -226,10 +250,10 @@ mod tests {
     fn a_failed_deletion_is_reported_and_does_not_count_as_a_missing_backup() {
         let mut round = Round::default();
         let done = Done {
-            is_written: true,
+            written: Some("a file".into()),
             retention_error: Some(io::Error::other("locked")),
         };
-        round.count(GroupId::new(7), Ok(done));
+        round.count(Some(GroupId::new(7)), Ok(done));
         assert_eq!([round.written, round.failed], [1, 0]);
         assert_eq!(round.retention_failure.unwrap(), "group 7: locked");
     }

@@ -64,6 +64,11 @@ impl<'a> Verdict<'a> {
         }
     }
 
+    /// For facts about a member that are not from its report. `None` if the node is not a member.
+    pub(crate) fn evidence_mut(&mut self, id: u64) -> Option<&mut Evidence> {
+        self.evidence.get_mut(&id)
+    }
+
     /// `None` if the group can rely on this member.
     pub(crate) fn fault(&self, id: u64) -> Option<Fault> {
         self.evidence.get(&id)?.fault()

@@ -1,4 +1,4 @@
-//! The part of the admin API that exists once in a process, whether that runs a lone node or a host.
+//! Describes this process, and sends requests to the admin APIs of the other ones.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, PoisonError};
@@ -24,7 +24,6 @@ use super::access::Access;
 use super::options::AdminOptions;
 use super::urls::{Location, Urls};
 use crate::api::{About, EventReport, Problem, now};
-use crate::backup::BackupConfig;
 use crate::health::TLS_REJECTED;
 use crate::http::watchdog::while_alive;
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
@@ -51,25 +50,6 @@ pub(crate) struct Endpoint {
     _follows_files: JoinSet<()>,
     /// It has the token for requests to other nodes.
     access: Access,
-}
-
-/// The state of the backup schedule, for the metrics.
-#[derive(Default)]
-pub(super) struct BackupMeter {
-    /// The interval between backups. `None` if there is no schedule.
-    pub(super) every: Option<Duration>,
-    /// The time of the newest known backup, in seconds since 1970.
-    pub(super) newest: Option<u64>,
-    pub(super) failures: u64,
-}
-
-impl BackupMeter {
-    pub(super) fn of(backups: &BackupConfig) -> Self {
-        Self {
-            every: (!backups.is_default()).then_some(backups.every.0),
-            ..Self::default()
-        }
-    }
 }
 
 /// Learns from the first request which server serves this API.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::api::NodeReport;
@@ -13,8 +12,6 @@ use crate::api::NodeReport;
 #[derive(Debug, Default)]
 pub(super) struct Epochs {
     heard: Mutex<Heard>,
-    /// Notified when a node begins to announce a newer recovery epoch than that of this node.
-    pub(super) newer: Notify,
 }
 
 /// The first and the last time at which a node has announced a recovery epoch, by node and epoch. Two processes may
@@ -39,7 +36,6 @@ impl Epochs {
         }
         if epoch > own.recovery_epoch && first.is_none() {
             // Only the next round of announcements can show whether it is a copy.
-            self.newer.notify_one();
             return false;
         }
         !is_of_copy(&epochs, epoch, own)
@@ -113,7 +109,6 @@ mod tests {
     async fn the_epoch_of_a_recovered_copy_does_not_count_while_every_voter_runs() {
         let (epochs, own) = of_three();
         assert!(!epochs.learn(3, 7, &own));
-        epochs.newer.notified().await;
         tokio::time::advance(Duration::from_secs(1)).await;
         epochs.learn(3, 0, &own);
         assert_eq!(epochs.newest(&own), 7, "node 2 may be recovered");

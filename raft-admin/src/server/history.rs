@@ -1,14 +1,16 @@
-//! The recent throughput and latency of a node, so that the charts of the web UI are filled when it is opened.
+//! The recent throughput and latency of a node or a host, so that the charts of the web UI are filled when it is opened.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raft_core::node::{Histogram, Status};
+use raft_core::host::HostStatus;
+use raft_core::node::{Histogram, Status, StopReason};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::api::now;
+use crate::replicas::Replicas;
 
 /// The time from one sample to the next.
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
@@ -57,15 +59,13 @@ struct Counters {
 
 impl History {
     /// Adds the sample for the time since the last call.
-    pub(super) fn record(&self, status: &Status) {
-        let raft = &status.raft;
-        let committed = raft.committed.max(raft.heard_commit).get();
-        self.samples().add(Counters {
-            at: Instant::now(),
-            committed,
-            knows_leader: raft.leadership.leader.is_some() && committed > 0,
-            commit: status.latencies.commit,
-        });
+    pub(super) async fn record(&self, replicas: &Replicas) -> Result<(), StopReason> {
+        let counters = match replicas {
+            Replicas::Lone(node) => Counters::of_node(&node.status().await?),
+            Replicas::Hosted(host) => Counters::of_host(&host.status().await?),
+        };
+        self.samples().add(counters);
+        Ok(())
     }
 
     pub(super) fn report(&self) -> HistoryReport {
@@ -78,6 +78,29 @@ impl History {
 
     fn samples(&self) -> MutexGuard<'_, Samples> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Counters {
+    fn of_node(status: &Status) -> Self {
+        let raft = &status.raft;
+        let committed = raft.committed.max(raft.heard_commit).get();
+        Self {
+            at: Instant::now(),
+            committed,
+            knows_leader: raft.leadership.leader.is_some() && committed > 0,
+            commit: status.latencies.commit,
+        }
+    }
+
+    /// Counts only in the groups that the host leads, so that the rates of all hosts add up to that of the cluster.
+    fn of_host(status: &HostStatus) -> Self {
+        Self {
+            at: Instant::now(),
+            committed: status.latencies.commit.count(),
+            knows_leader: true,
+            commit: status.latencies.commit,
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use super::fence::Fence;
 use super::host_state::{HostApi, HostShared};
 use super::options::AdminOptions;
 use super::routes::{self, ReplicaFinder};
-use super::tasks::{self, announce};
+use super::tasks;
 
 /// The admin API of a host, for a service that also needs its fences and its request forwarding. A clone is a handle to the
 /// same API. Its background tasks end with the host, or with the last handle and router.
@@ -35,24 +35,16 @@ impl HostAdmin {
     /// Not generic, so that the tasks are compiled here, and not in each program.
     fn start(host: Host, options: AdminOptions) -> Self {
         let api = HostShared::new(host, &options);
-        tokio::spawn(announce::run_on_host(Arc::downgrade(&api)));
+        tasks::start(&api.admin, &options);
         tokio::spawn(tasks::host::enter_service(Arc::downgrade(&api)));
         tokio::spawn(tasks::host::watch_loss(Arc::downgrade(&api)));
-        let pilot = options.autopilot.clone();
-        tokio::spawn(tasks::host::autopilot(Arc::downgrade(&api), pilot));
         if let Some(every) = options.rebalance_every {
             tokio::spawn(tasks::host::rebalance(Arc::downgrade(&api), every));
         }
-        if !options.backups.is_default() {
-            let backups = options.backups.clone();
-            tokio::spawn(tasks::host::backups(Arc::downgrade(&api), backups));
-        }
         #[cfg(feature = "metrics")]
         if let Some(every) = options.publish_every {
-            tokio::spawn(super::metrics::facade::publish_host(
-                Arc::downgrade(&api),
-                every,
-            ));
+            use super::metrics::facade::{Measured, publish};
+            tokio::spawn(publish(api.id, Measured::Host(Arc::downgrade(&api)), every));
         }
         Self {
             api,
@@ -68,8 +60,7 @@ impl HostAdmin {
 
     /// The fence of this host's replica of a group. Get it for each write.
     pub fn fence(&self, group: GroupId) -> Fence {
-        let recovery = self.api.recoveries.of(group);
-        recovery.map(|it| it.fence).unwrap_or_default()
+        self.api.recoveries.fence(group)
     }
 
     /// For a middleware: runs `next`, unless the replica of `group` runs only on different hosts. Then one of those gets the

@@ -1,9 +1,8 @@
-//! The state that the handlers and tasks of a host's admin API share. It keeps nothing for an ordinary group.
+//! The part of the admin API that only a host has: its report and its verdict.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use raft_core::host::{GroupError, GroupState, Host, HostStatus};
@@ -12,67 +11,46 @@ use raft_core::node::StopReason;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::endpoint::{BackupMeter, Endpoint};
-use super::events::RecentEvents;
+use super::endpoint::Endpoint;
 use super::options::AdminOptions;
-use super::recoveries::Recoveries;
 use super::replica::Api;
+use super::state::Admin;
 use crate::api::{HostReport, HostVerdict, Problem};
 use crate::health::host_probe::HostProbe;
 use crate::health::host_readiness::Answers;
+use crate::replicas::Replicas;
 
 /// A handle to the admin API of a host.
 pub(crate) type HostApi = Arc<HostShared>;
 
 pub(crate) struct HostShared {
     pub(super) host: Host,
-    pub(super) endpoint: Arc<Endpoint>,
-    pub(super) recent: Arc<RecentEvents>,
-    pub(super) backups: watch::Sender<BackupMeter>,
-    pub(super) recoveries: Arc<Recoveries>,
-    pub(super) last_backups: watch::Sender<BackupRound>,
+    pub(super) admin: Arc<Admin>,
     pub(super) unnamed_loss: watch::Sender<Option<PathBuf>>,
     readiness: Mutex<HostProbe>,
 }
 
-/// The last round of scheduled backups, or the start of the API before the first one.
-pub(super) struct BackupRound {
-    pub(super) ended: Instant,
-    /// The number of groups whose backup has failed in it.
-    pub(super) failed: usize,
-}
-
-/// A round of backups is overdue after 1.5 intervals, but not before this time.
-const BACKUPS_OVERDUE_MIN: Duration = Duration::from_secs(60);
 /// A report must not grow with the number of groups.
 const NAMED_GROUPS_MAX: usize = 10;
 
 impl std::ops::Deref for HostShared {
-    type Target = Endpoint;
+    type Target = Admin;
 
-    fn deref(&self) -> &Endpoint {
-        &self.endpoint
+    fn deref(&self) -> &Admin {
+        &self.admin
     }
 }
 
 impl HostShared {
     pub(super) fn new(host: Host, options: &AdminOptions) -> HostApi {
-        let endpoint = Endpoint::new(host.id(), host.identity().cluster, options);
-        endpoint.urls.mark_as_host();
-        let answers = match other_urls(&endpoint).is_empty() {
+        let admin = Admin::new(Replicas::Hosted(host.clone()), options);
+        let answers = match other_urls(&admin).is_empty() {
             true => Answers::NobodyToAsk,
             false => Answers::Awaited,
         };
         let now = Instant::now();
         Arc::new(Self {
-            endpoint: Arc::new(endpoint),
-            recent: RecentEvents::of_host(&host),
-            backups: watch::Sender::new(BackupMeter::of(&options.backups)),
-            recoveries: Arc::default(),
-            last_backups: watch::Sender::new(BackupRound {
-                ended: now,
-                failed: 0,
-            }),
+            admin,
             // Only the start waits for the disk here, so that the first report has it.
             unnamed_loss: watch::Sender::new(host.unnamed_loss()),
             readiness: Mutex::new(HostProbe::new(answers, now)),
@@ -82,10 +60,8 @@ impl HostShared {
 
     /// The API of a running replica, for one request or one job. The error says why the replica does not run.
     pub(super) async fn replica(&self, group: GroupId) -> Result<Api, Problem> {
-        if let Some(node) = self.host.node(group) {
-            let (host, endpoint) = (self.host.clone(), Arc::clone(&self.endpoint));
-            let recovery = self.recoveries.of(group).unwrap_or_default();
-            return Ok(Api::of_replica(node, host, endpoint, recovery));
+        if let Some(replica) = Api::of_group(&self.admin, group) {
+            return Ok(replica);
         }
         let summary = self.host.group(group).await?;
         let summary = summary.filter(|it| it.state != GroupState::Deleting);
@@ -122,7 +98,7 @@ impl HostShared {
     /// The one verdict that the probe, the reports and the metrics show.
     pub(super) fn verdict(&self, status: &HostStatus) -> HostVerdict {
         let mut verdict = HostVerdict::of(status);
-        verdict.without_backup = self.without_backup(status.groups.leader);
+        verdict.without_backup = self.backups.borrow().without_backup(status.groups.leader);
         verdict.unnamed_loss = self
             .unnamed_loss
             .borrow()
@@ -153,25 +129,6 @@ impl HostShared {
         self.readiness
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// How many of the `led` groups lack a recent backup. `None` without a schedule.
-    fn without_backup(&self, led: usize) -> Option<usize> {
-        let every = self.backups.borrow().every?;
-        let round = self.last_backups.borrow();
-        let limit = every.saturating_add(every / 2).max(BACKUPS_OVERDUE_MIN);
-        Some(match round.ended.elapsed() > limit {
-            true => led,
-            false => round.failed.min(led),
-        })
-    }
-
-    /// Waits for `work`, unless the host stops first. A task that waits holds a handle of the host.
-    pub(super) async fn while_running<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            done = work => Some(done),
-            _ = self.host.stopped() => None,
-        }
     }
 }
 

@@ -43,6 +43,7 @@ mod options;
 mod recoveries;
 mod replica;
 mod routes;
+mod state;
 mod survey;
 mod tasks;
 mod urls;
@@ -62,12 +63,15 @@ pub use host_admin::HostAdmin;
 pub use options::AdminOptions;
 pub use routes::OPENAPI;
 
+use std::sync::Arc;
+
 use axum::Router;
 use raft_core::host::Host;
 use raft_core::node::Node;
 
+use crate::replicas::Replicas;
 use replica::Api;
-use tasks::{announce, autopilot, backup, join};
+use state::Admin;
 
 /// The admin API of `node`. Nest it at a path of your choice, for example `/raft`. Call this within a Tokio
 /// runtime.
@@ -96,27 +100,18 @@ pub fn router(node: Node, options: impl Into<AdminOptions>) -> Router {
 
 /// Not generic, so that the tasks are compiled here, and not in each program.
 fn start(node: Node, options: AdminOptions) -> Router {
-    let access = options.access.clone();
-    let pilot = options.autopilot.clone();
-    #[cfg(feature = "metrics")]
-    let publish_every = options.publish_every;
-    let joins_at = options.joins_at.clone();
-    let backups = options.backups.clone();
-    let api = Api::new(node, options);
-    tokio::spawn(announce::run(api.downgrade()));
-    tokio::spawn(replica::record_history(api.downgrade()));
-    tokio::spawn(autopilot::run(api.downgrade(), pilot));
-    if !backups.is_default() {
-        tokio::spawn(backup::run(api.downgrade(), backups));
-    }
-    if let Some(address) = joins_at {
-        tokio::spawn(join::run(api.downgrade(), address));
+    let group = node.identity().group;
+    let admin = Admin::new(Replicas::Lone(node.clone()), &options);
+    tasks::start(&admin, &options);
+    if let Some(address) = options.joins_at {
+        tokio::spawn(tasks::join::run(Arc::downgrade(&admin), group, address));
     }
     #[cfg(feature = "metrics")]
-    if let Some(every) = publish_every {
-        tokio::spawn(metrics::facade::publish(api.downgrade(), every));
+    if let Some(every) = options.publish_every {
+        let source = metrics::facade::Measured::Lone(Arc::downgrade(&admin), group);
+        tokio::spawn(metrics::facade::publish(admin.id, source, every));
     }
-    routes::of_node(api, &access)
+    routes::of_node(Api::new(&admin, node), &options.access)
 }
 
 /// The admin API of `host`, with the same access control and options as that of a [node](router). Nest it at a path of your

@@ -1,9 +1,10 @@
-//! The groups of a host that were recovered, with it or without it. Other groups need no memory here.
+//! The groups of this process that were recovered, with it or without it. Other groups need no memory here.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::id::GroupId;
+use tokio::sync::Notify;
 
 use super::epochs::Epochs;
 use super::fence::Fence;
@@ -13,18 +14,56 @@ use crate::api::NodeReport;
 pub(super) struct Recoveries {
     heard: Mutex<BTreeMap<GroupId, Recovery>>,
     announced: Mutex<BTreeMap<u64, u64>>,
+    /// The fence that the service of a lone node holds from its start.
+    lone_fence: Option<Fence>,
+    /// Notified when a node begins to announce a later recovery epoch than that of a replica here.
+    pub(super) news: Arc<Notify>,
 }
 
-/// The epochs that one replica has heard, and its fence.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Recovery {
-    pub(super) epochs: Arc<Epochs>,
-    pub(super) fence: Fence,
+/// The epochs that one replica has heard, and what follows from them.
+#[derive(Debug, Default)]
+struct Recovery {
+    epochs: Epochs,
+    fence: Fence,
+    /// Whether the last round has found the replica to be of the newest epoch. `None` before the first round.
+    was_current: Option<bool>,
+}
+
+/// The consequences of an announced epoch.
+pub(super) struct Learnt {
+    /// Whether the group is new here. The caller must then watch it until [`Recoveries::forget_if_over`].
+    pub(super) is_new: bool,
+    /// Whether the URLs in the announcement count. Those of a recovered copy would replace the members' URLs.
+    pub(super) urls_count: bool,
 }
 
 impl Recoveries {
-    pub(super) fn of(&self, group: GroupId) -> Option<Recovery> {
-        self.all().get(&group).cloned()
+    pub(super) fn new(lone_fence: Option<Fence>) -> Self {
+        Self {
+            lone_fence,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn fence(&self, group: GroupId) -> Fence {
+        self.all()
+            .get(&group)
+            .map(|it| it.fence.clone())
+            .unwrap_or_default()
+    }
+
+    /// The newest recovery epoch that the replica with the report `own` has heard of, unless it is that of a copy.
+    pub(super) fn newest_epoch(&self, own: &NodeReport) -> u64 {
+        self.all()
+            .get(&GroupId::new(own.group))
+            .map_or(0, |it| it.epochs.newest(own))
+    }
+
+    /// Whether a later epoch was announced, and no round has shown it to be that of a copy. This precedes the fence.
+    pub(super) fn seems_given_up(&self, group: GroupId) -> bool {
+        self.all()
+            .get(&group)
+            .is_some_and(|it| it.was_current != Some(true))
     }
 
     /// The groups whose replica on this host was given up.
@@ -34,18 +73,31 @@ impl Recoveries {
         fenced.map(|(group, _)| *group).collect()
     }
 
-    /// Records the epoch that `node` has announced to the replica with the report `own`. Returns whether the group is new
-    /// here. The caller must then watch it until [`Self::forget_if_over`].
-    pub(super) fn learn(&self, node: u64, epoch: u64, own: &NodeReport) -> bool {
-        let (mut all, group) = (self.all(), GroupId::new(own.group));
+    /// Records the epoch that `node` has announced to the replica with the report `own`.
+    pub(super) fn learn(&self, node: u64, epoch: u64, own: &NodeReport) -> Learnt {
+        let mut all = self.all();
+        let group = GroupId::new(own.group);
         let is_new = epoch > own.recovery_epoch && !all.contains_key(&group);
         if is_new {
-            all.insert(group, Recovery::default());
+            all.entry(group).or_default().fence = self.lone_fence.clone().unwrap_or_default();
+            self.news.notify_one();
         }
-        if let Some(recovery) = all.get(&group) {
-            recovery.epochs.learn(node, epoch, own);
+        let urls_count = all
+            .get(&group)
+            .is_none_or(|it| it.epochs.learn(node, epoch, own));
+        Learnt { is_new, urls_count }
+    }
+
+    /// Sets the fence of the replica with the report `own`, after all members were asked for their epochs.
+    pub(super) fn end_round(&self, own: &NodeReport) {
+        if let Some(recovery) = self.all().get_mut(&GroupId::new(own.group)) {
+            let is_current = recovery.epochs.newest(own) <= own.recovery_epoch;
+            let was_current = recovery.was_current.replace(is_current);
+            // Only a whole round after the news tells a recovery from a recovered copy.
+            recovery
+                .fence
+                .set(!is_current && was_current == Some(false));
         }
-        is_new
     }
 
     /// Forgets the group, unless a later epoch than `own` was announced recently. Returns whether it has.
@@ -79,13 +131,16 @@ mod tests {
     async fn a_group_is_remembered_only_while_a_later_epoch_is_announced() {
         let (recoveries, own) = (Recoveries::default(), leader([0, 0]));
         let group = GroupId::new(own.group);
-        assert!(!recoveries.learn(3, 0, &own) && recoveries.of(group).is_none());
-        assert!(recoveries.learn(3, 7, &own) && !recoveries.learn(2, 7, &own));
-        let fence = recoveries.of(group).unwrap().fence;
-        fence.set(true);
+        assert!(!recoveries.learn(3, 0, &own).is_new && recoveries.all().is_empty());
+        assert!(recoveries.learn(3, 7, &own).is_new && !recoveries.learn(2, 7, &own).is_new);
+        let fence = recoveries.fence(group);
+        recoveries.end_round(&own);
+        assert!(recoveries.seems_given_up(group) && fence.check().is_ok());
+        recoveries.end_round(&own);
+        assert!(fence.check().is_err());
         assert!(!recoveries.forget_if_over(group, 0));
         tokio::time::advance(Duration::from_secs(90)).await;
         assert!(recoveries.forget_if_over(group, 0));
-        assert!(recoveries.of(group).is_none() && fence.check().is_ok());
+        assert!(recoveries.all().is_empty() && fence.check().is_ok());
     }
 }

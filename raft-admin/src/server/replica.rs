@@ -1,79 +1,36 @@
-//! The state that the handlers of the admin API share.
+//! The admin API of one replica.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use raft_core::host::Host;
+use raft_core::id::GroupId;
 use raft_core::node::{Node, Status, StopReason};
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
 
-use super::endpoint::{BackupMeter, Endpoint};
-use super::epochs::Epochs;
-use super::events::RecentEvents;
-use super::fence::Fence;
-use super::history::{self, History};
-use super::options::AdminOptions;
-use super::recoveries::Recovery;
+use super::state::{Admin, Surveys};
 use super::urls::Location;
 use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
 
-/// The admin API of one replica. Clones are handles to it. A lone node has one while it is served; a host makes one for each
-/// request to a group.
+/// The admin API as it applies to one replica, for a request or a job.
 #[derive(Clone)]
-pub(crate) struct Api(Arc<Shared>);
-
-pub(crate) struct Shared {
+pub(crate) struct Api {
     pub(super) node: Node,
-    pub(super) endpoint: Arc<Endpoint>,
-    /// `None` for a lone node.
-    pub(super) host: Option<Host>,
-    /// The last known description of each other node.
-    abouts: watch::Sender<BTreeMap<u64, About>>,
-    /// The views of the other nodes in the last survey, and its time.
-    pub(super) last_survey: watch::Sender<Option<(Instant, Vec<NodeView>)>>,
-    pub(super) history: History,
-    pub(super) recent: Arc<RecentEvents>,
-    pub(super) backups: watch::Sender<BackupMeter>,
-    /// Whether the node asks to be added to the group.
-    pub(super) joins: bool,
-    pub(super) epochs: Arc<Epochs>,
-    pub(super) fence: Fence,
+    pub(super) admin: Arc<Admin>,
+    pub(super) surveys: Arc<Surveys>,
 }
 
 /// The extension that tells the routes which replica a request is for. Only a handler rejects the request with the error, so
 /// a client without permission does not learn it.
 pub(super) type Addressed = Result<Api, Problem>;
 
-/// Samples the node's counters until the API is dropped or the node stops.
-pub(super) async fn record_history(api: Weak<Shared>) {
-    while let Some(api) = api.upgrade() {
-        let Ok(status) = api.node.status().await else {
-            return;
-        };
-        api.history.record(&status);
-        drop(api);
-        sleep(history::INTERVAL).await;
-    }
-}
-
 impl std::ops::Deref for Api {
-    type Target = Shared;
+    type Target = Admin;
 
-    fn deref(&self) -> &Shared {
-        &self.0
-    }
-}
-
-impl std::ops::Deref for Shared {
-    type Target = Endpoint;
-
-    fn deref(&self) -> &Endpoint {
-        &self.endpoint
+    fn deref(&self) -> &Admin {
+        &self.admin
     }
 }
 
@@ -89,63 +46,28 @@ impl<S: Sync> FromRequestParts<S> for Api {
 }
 
 impl Api {
-    pub(super) fn new(node: Node, options: AdminOptions) -> Self {
-        let identity = node.identity();
-        let endpoint = Endpoint::new(identity.node, identity.cluster, &options);
-        Self(Arc::new(Shared {
-            recent: RecentEvents::of(&node),
-            backups: watch::Sender::new(BackupMeter::of(&options.backups)),
-            joins: options.joins_at.is_some(),
-            fence: options.fence,
-            ..Shared::new(node, Arc::new(endpoint))
-        }))
-    }
-
-    /// The API of a replica on a host. It has no task, and remembers nothing beyond its last handle.
-    pub(super) fn of_replica(
-        node: Node,
-        host: Host,
-        endpoint: Arc<Endpoint>,
-        recovery: Recovery,
-    ) -> Self {
-        Self(Arc::new(Shared {
-            host: Some(host),
-            epochs: recovery.epochs,
-            fence: recovery.fence,
-            ..Shared::new(node, endpoint)
-        }))
-    }
-
-    pub(super) fn downgrade(&self) -> Weak<Shared> {
-        Arc::downgrade(&self.0)
-    }
-}
-
-impl Shared {
-    fn new(node: Node, endpoint: Arc<Endpoint>) -> Self {
+    pub(super) fn new(admin: &Arc<Admin>, node: Node) -> Self {
         Self {
-            host: None,
             node,
-            endpoint,
-            abouts: watch::Sender::default(),
-            last_survey: watch::Sender::default(),
-            history: History::default(),
-            recent: Arc::default(),
-            backups: watch::Sender::default(),
-            joins: false,
-            epochs: Arc::default(),
-            fence: Fence::default(),
+            admin: Arc::clone(admin),
+            surveys: admin.surveys.clone().unwrap_or_default(),
         }
+    }
+
+    /// `None` unless this process runs a replica of the group.
+    pub(super) fn of_group(admin: &Arc<Admin>, group: GroupId) -> Option<Self> {
+        Some(Self::new(admin, admin.replicas.node(group)?))
+    }
+
+    /// The state of the process, if its events, history and backups are those of this replica alone.
+    pub(super) fn lone(&self) -> Option<&Admin> {
+        self.replicas.is_lone().then_some(&self.admin)
     }
 
     /// The URL of this group's API on a node, if it is known.
     pub(super) fn url(&self, node: u64) -> Option<String> {
-        match self.host {
-            Some(_) => self
-                .urls
-                .url_of_group(node, self.node.identity().group.get()),
-            None => self.urls.url(node),
-        }
+        self.urls
+            .url_of_group(node, self.node.identity().group.get())
     }
 
     /// The report of this node, with what only its API knows.
@@ -164,7 +86,7 @@ impl Shared {
 
     /// The last known description of each node, including this one.
     pub(super) async fn abouts(&self) -> BTreeMap<u64, About> {
-        let mut abouts = self.abouts.borrow().clone();
+        let mut abouts = self.surveys.abouts.borrow().clone();
         abouts.insert(self.node.id().get(), self.about_replica().await);
         abouts
     }
@@ -187,13 +109,14 @@ impl Shared {
                 clock_ahead,
                 ..more.base
             };
-            self.abouts.send_modify(|all| drop(all.insert(id, about)));
+            self.surveys
+                .abouts
+                .send_modify(|all| drop(all.insert(id, about)));
         }
         Ok(base)
     }
 
-    /// Waits for `work`, unless the node stops first. A task that waits holds a handle of the node, and that keeps the
-    /// node's directory locked against the next start.
+    /// As [`Admin::while_running`], but also ends if only this replica stops.
     pub(super) async fn while_running<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             done = work => Some(done),

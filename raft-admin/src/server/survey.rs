@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
-use super::replica::Shared;
+use super::replica::Api;
 use super::urls::Location;
 use crate::api::NodeView;
 use crate::health::ClusterReport;
@@ -16,13 +16,13 @@ pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 /// The age up to which a survey counts as recent.
 const RECENT: Duration = Duration::from_secs(30);
 
-pub(super) async fn own_view(api: &Shared) -> NodeView {
+pub(super) async fn own_view(api: &Api) -> NodeView {
     let id = api.node.id().get();
     let (report, error) = match api.report().await {
         Ok(report) => (Some(report), None),
         Err(reason) => (None, Some(format!("the node has stopped: {reason}"))),
     };
-    let mut events = api.recent.all();
+    let mut events = api.lone().map(|it| it.recent.all()).unwrap_or_default();
     if let Some(rejection) = api.tls_rejection() {
         let earlier = events.partition_point(|event| event.at <= rejection.at);
         events.insert(earlier, rejection);
@@ -40,29 +40,29 @@ pub(super) async fn own_view(api: &Shared) -> NodeView {
 /// Asks all nodes at the same time.
 ///
 /// The future is boxed, because the compiler would prove again for each route and task that all of it is `Send`.
-pub(super) fn survey(api: &Shared) -> BoxFuture<'_, ClusterReport> {
+pub(super) fn survey(api: &Api) -> BoxFuture<'_, ClusterReport> {
     Box::pin(ask_all(api))
 }
 
-async fn ask_all(api: &Shared) -> ClusterReport {
+async fn ask_all(api: &Api) -> ClusterReport {
     let own = own_view(api).await;
     let members = own.report.iter().flat_map(|report| &report.members);
     let mut ids: BTreeSet<u64> = members.map(|member| member.id).collect();
-    // The other nodes of a lone node's directory wait to be added. Most hosts have nothing to do with this group.
-    if api.host.is_none() {
+    // The other nodes that a lone node knows wait to be added. Most hosts have nothing to do with this group.
+    if api.replicas.is_lone() {
         ids.extend(api.urls.nodes());
     }
     ids.remove(&own.id);
     let others = join_all(ids.into_iter().map(|id| view_of(api, id))).await;
     let last = Some((Instant::now(), others.clone()));
-    api.last_survey.send_replace(last);
+    api.surveys.last.send_replace(last);
     ClusterReport::new(others.into_iter().chain([own]).collect())
 }
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
 /// current, so a leader still notices a silent follower at once.
-pub(super) async fn recent_survey(api: &Shared) -> ClusterReport {
-    let last = api.last_survey.borrow().clone();
+pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
+    let last = api.surveys.last.borrow().clone();
     match last.filter(|(at, _)| at.elapsed() < RECENT) {
         Some((_, others)) => {
             ClusterReport::new(others.into_iter().chain([own_view(api).await]).collect())
@@ -71,7 +71,7 @@ pub(super) async fn recent_survey(api: &Shared) -> ClusterReport {
     }
 }
 
-async fn view_of(api: &Shared, id: u64) -> NodeView {
+async fn view_of(api: &Api, id: u64) -> NodeView {
     let url = api.url(id);
     let asked = match &url {
         Some(url) => {
@@ -99,16 +99,19 @@ mod tests {
     use raft_core::node::Node;
 
     use super::*;
+    use crate::replicas::Replicas;
     use crate::server::access::Access;
-    use crate::server::replica::Api;
-    use crate::server::tasks::autopilot::tests::Nothing;
+    use crate::server::state::Admin;
+    use crate::server::tasks::membership::tests::Nothing;
 
     #[tokio::test(start_paused = true)]
     async fn a_survey_is_reused_while_it_is_recent() {
         let (stores, network) = (MemoryStores::new().open(), Network::new());
         let node = Node::builder(1, stores, network.transport(1), Nothing).start();
-        let api = Api::new(node.await.unwrap(), Access::Loopback.into());
-        let surveyed_at = || api.last_survey.borrow().as_ref().unwrap().0;
+        let node = node.await.unwrap();
+        let admin = Admin::new(Replicas::Lone(node.clone()), &Access::Loopback.into());
+        let api = Api::new(&admin, node);
+        let surveyed_at = || api.surveys.last.borrow().as_ref().unwrap().0;
         survey(&api).await;
         for (passes, is_reused) in [(RECENT / 2, true), (RECENT / 2, false), (RECENT / 2, true)] {
             let before = surveyed_at();

@@ -194,7 +194,9 @@ async fn a_fenced_replica_takes_no_scheduled_backup() {
         it.contains("a recovery has given this replica up")
     })
     .await;
-    assert!(admin.fence(GROUP).check().is_err());
+    until(async || admin.fence(GROUP).check(), Result::is_err)
+        .await
+        .unwrap_err();
     assert!(admin.fence(GroupId::new(8)).check().is_ok());
 }
 

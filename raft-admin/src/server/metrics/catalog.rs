@@ -7,8 +7,9 @@ use raft_core::node::{Histogram, Latencies, Status, StopReason};
 
 use crate::api::{NodeReport, ProgressReport};
 use crate::health::{ClusterReport, Fault, Verdict, days_of_old_certificate};
-use crate::server::endpoint::{BackupMeter, Endpoint};
-use crate::server::replica::Shared;
+use crate::server::endpoint::Endpoint;
+use crate::server::replica::Api;
+use crate::server::state::BackupMeter;
 use crate::server::survey::recent_survey;
 
 /// A metric of a node.
@@ -32,7 +33,7 @@ pub(super) enum Value {
 }
 
 /// The current metrics of a node.
-pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
+pub(super) async fn measure(api: &Api) -> Result<Vec<Metric>, StopReason> {
     let status = api.node.status().await?;
     let report = api.report_of(&status);
     // Only the other nodes know whether their disks are full or stalled.
@@ -62,7 +63,11 @@ pub(super) async fn measure(api: &Shared) -> Result<Vec<Metric>, StopReason> {
         of_latencies(&status.latencies),
         of_members(&report),
         group.as_ref().map(of_verdict).unwrap_or_default(),
-        of_backups(&api.backups.borrow()),
+        of_backups(
+            &api.lone()
+                .map(|it| *it.backups.borrow())
+                .unwrap_or_default(),
+        ),
     ];
     Ok(all.concat())
 }

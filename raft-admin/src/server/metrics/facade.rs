@@ -7,13 +7,15 @@ use std::time::Duration;
 use metrics::{
     Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
+use raft_core::id::{GroupId, NodeId};
 use raft_core::node::Histogram;
 use tokio::time::sleep;
 
 use super::catalog::{Labels, Metric, Value, measure};
 use super::host;
 use crate::server::host_state::HostShared;
-use crate::server::replica::Shared;
+use crate::server::replica::Api;
+use crate::server::state::Admin;
 
 /// A metric with the labels of one sample.
 type Name = (&'static str, Labels);
@@ -27,38 +29,35 @@ struct Published {
     histograms: BTreeMap<Name, Histogram>,
 }
 
-/// Publishes until the API is dropped or the node has stopped.
-pub(crate) async fn publish(api: Weak<Shared>, every: Duration) {
-    let mut published = None;
-    while let Some(api) = api.upgrade() {
-        let Ok(metrics) = measure(&api).await else {
-            return;
-        };
-        let identity = api.node.identity();
-        drop(api);
-        let published = published.get_or_insert_with(|| Published {
-            labels: vec![
-                Label::new("node", identity.node.to_string()),
-                Label::new("group", identity.group.to_string()),
-            ],
-            ..Published::default()
-        });
+/// The source of the metrics.
+pub(crate) enum Measured {
+    Lone(Weak<Admin>, GroupId),
+    Host(Weak<HostShared>),
+}
+
+/// Publishes until the API is dropped, or the lone node or the host has stopped.
+pub(crate) async fn publish(node: NodeId, source: Measured, every: Duration) {
+    let mut published = Published::default();
+    published.labels.push(Label::new("node", node.to_string()));
+    if let Measured::Lone(_, group) = &source {
+        published
+            .labels
+            .push(Label::new("group", group.to_string()));
+    }
+    while let Some(metrics) = source.measure().await {
         published.update(metrics);
         sleep(every).await;
     }
 }
 
-/// As [`publish`], for a host.
-pub(crate) async fn publish_host(api: Weak<HostShared>, every: Duration) {
-    let mut published = Published::default();
-    while let Some(api) = api.upgrade() {
-        let Ok(metrics) = host::measure(&api).await else {
-            return;
-        };
-        published.labels = vec![Label::new("node", api.id.to_string())];
-        drop(api);
-        published.update(metrics);
-        sleep(every).await;
+impl Measured {
+    async fn measure(&self) -> Option<Vec<Metric>> {
+        match self {
+            Self::Lone(admin, group) => measure(&Api::of_group(&admin.upgrade()?, *group)?)
+                .await
+                .ok(),
+            Self::Host(api) => host::measure(&*api.upgrade()?).await.ok(),
+        }
     }
 }
 

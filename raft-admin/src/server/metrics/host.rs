@@ -194,7 +194,7 @@ fn of_peers(peers: &[PeerHost]) -> Vec<Metric> {
         ),
         each(
             "raft_host_peer_leaders",
-            "Shared groups that a peer leads.",
+            "Api groups that a peer leads.",
             |peer| Some(count(peer.leaders)),
         ),
     ]

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use futures_util::stream::poll_fn;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use raft_core::id::NodeId;
-use raft_core::node::{BackupDescription, BackupRejection, RestoreError};
+use raft_core::node::{BackupDescription, BackupRejection, ReadMode, RestoreError};
 use raft_core::units::ByteSize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -20,11 +20,11 @@ use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::api::{NodeReport, Problem, SettingsReport};
+use crate::backup::archive::Source;
 use crate::backup::file::Header;
 use crate::backup::stream::BackupStream;
 use crate::server::replica::Api;
 use crate::server::survey::ANSWER_WITHIN;
-use crate::server::tasks::backup::take;
 use crate::server::urls::Location;
 
 pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
@@ -37,7 +37,8 @@ pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
 
 /// Sends the state with every write that was answered before the request.
 pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
-    let source = take(&api).await?;
+    api.node.read_barrier(ReadMode::Linearizable).await?;
+    let source = Source::of(&api.node, api.replicas.host(), api.cluster_name.clone()).await?;
     let file = BackupStream::new(&source.header, source.hosted.as_ref(), source.state)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
     let headers = [

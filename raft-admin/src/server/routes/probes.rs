@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::api::{NodeReport, Problem};
 use crate::health::{Fault, has_vote, readiness};
-use crate::server::replica::{Addressed, Shared};
+use crate::server::replica::{Addressed, Api};
 
 pub(super) type Answer = (StatusCode, String);
 
@@ -49,14 +49,14 @@ fn without_reason(mut problem: Problem) -> Problem {
     problem
 }
 
-async fn check(api: &Shared) -> Result<(), String> {
+async fn check(api: &Api) -> Result<(), String> {
     let status = api.node.status().await;
     let status = status.map_err(|_| HAS_STOPPED)?;
     if status.diverged.contains(&api.node.id()) {
         return Err(format!("this node {}", Fault::Diverged));
     }
     let report = NodeReport::of(&status);
-    let epoch = api.epochs.newest(&report);
+    let epoch = api.recoveries.newest_epoch(&report);
     readiness(&report, has_vote(&status.raft), epoch)
 }
 

@@ -17,7 +17,7 @@ use crate::health::StopVerdict;
 use crate::health::overview::Overview;
 use crate::http::Streams;
 use crate::server::events::RecentEvents;
-use crate::server::history::HistoryReport;
+use crate::server::history::{History, HistoryReport};
 use crate::server::replica::Api;
 use crate::server::survey::{own_view, survey};
 
@@ -29,7 +29,8 @@ pub(super) async fn status(api: Api) -> Result<Json<Extended<NodeReport>>, Probl
 }
 
 pub(super) async fn history(api: Api) -> Json<HistoryReport> {
-    Json(api.history.report())
+    let none = History::default();
+    Json(api.lone().map_or(&none, |it| &it.history).report())
 }
 
 pub(super) async fn settings(api: Api) -> Json<SettingsReport> {
@@ -50,9 +51,9 @@ pub(super) async fn settings(api: Api) -> Json<SettingsReport> {
 pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoResponse, Problem> {
     let stream = streams.begin();
     let stream = stream.map_err(|error| Problem::unavailable(&error))?;
-    let recent = match api.host {
-        Some(_) => RecentEvents::of(&api.node),
-        None => Arc::clone(&api.recent),
+    let recent = match api.lone() {
+        Some(admin) => Arc::clone(&admin.recent),
+        None => RecentEvents::of(&api.node),
     };
     let mut lines = recent.follow(stream);
     let lines = poll_fn(move |context| lines.poll_recv(context));

@@ -10,16 +10,17 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
 use futures_util::future::{join, join_all};
-use raft_core::host::{GroupQuery, LinkState, PeerHost};
+use raft_core::host::{GroupQuery, Host, LinkState, PeerHost};
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::recovered::{self, set_fence};
+use super::recovered;
 use crate::api::Problem;
-use crate::server::endpoint::Endpoint;
-use crate::server::host_state::{HostApi, HostShared};
-use crate::server::replica::{Api, Shared};
+use crate::replicas::Replicas;
+use crate::server::host_state::HostApi;
+use crate::server::replica::Api;
+use crate::server::state::Admin;
 use crate::server::urls::{Entry, Location};
 
 /// The message with which nodes tell each other what they know.
@@ -47,116 +48,98 @@ const SEARCH_EVERY: Duration = Duration::from_secs(1);
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// A lone node or a host.
-pub(super) trait Announcer: Deref<Target = Endpoint> + Sync {
-    fn announcement(&self) -> impl Future<Output = Announcement> + Send;
-    fn record(&self, news: Announcement) -> impl Future<Output = ()> + Send;
+/// The role in which this process announces itself.
+#[derive(Clone, Copy)]
+pub(super) enum Announcer<'a> {
+    /// A lone node, or a host towards lone nodes, which understand only their own group.
+    Replica(&'a Api),
+    /// A host towards other hosts.
+    Host(&'a Arc<Admin>),
 }
 
-impl Announcer for Shared {
-    async fn announcement(&self) -> Announcement {
-        let identity = self.node.identity();
-        let mut known = self.urls.known().clone();
-        // While this node asks to join, a member may have its id. The URL of that member counts.
-        if self.joins && self.is_new().await {
-            known.remove(&self.id.get());
-        }
-        Announcement {
-            from: self.id.get(),
-            cluster: identity.cluster.to_string(),
-            group: Some(identity.group.get()),
-            known,
-            recovery_epoch: Some(identity.epoch.get()).filter(|epoch| *epoch > 0),
-            recovered: BTreeMap::new(),
-        }
-    }
-
-    async fn record(&self, news: Announcement) {
-        let Ok(own) = self.report().await else {
-            return;
-        };
-        let epoch = news.recovery_epoch.unwrap_or(0);
-        if self.epochs.learn(news.from, epoch, &own) {
-            self.urls.learn(news.known);
-        }
-    }
+/// The result of a round of announcements.
+struct Round {
+    /// The reasons why some nodes have not answered.
+    errors: Vec<String>,
+    /// Whether there is nothing left to find out.
+    is_complete: bool,
 }
 
-/// A host towards other hosts.
-pub(super) struct AsHost<'a>(pub(super) &'a HostApi);
-
-impl Deref for AsHost<'_> {
-    type Target = Endpoint;
-
-    fn deref(&self) -> &Endpoint {
-        self.0
-    }
-}
-
-impl Announcer for AsHost<'_> {
-    async fn announcement(&self) -> Announcement {
-        Announcement {
+impl Announcer<'_> {
+    async fn announcement(self) -> Announcement {
+        let mut own = Announcement {
             from: self.id.get(),
             cluster: self.cluster.to_string(),
             group: None,
             known: self.urls.known().clone(),
             recovery_epoch: None,
-            recovered: self.0.recoveries.announced().clone(),
-        }
-    }
-
-    async fn record(&self, mut news: Announcement) {
-        if recovered::hear(self.0, news.from, news.recovered).await {
-            // The sender may be a recovered copy, whose URL would replace that of a member.
-            news.known.retain(|node, _| self.urls.url(*node).is_none());
-        }
-        self.urls.learn(news.known);
-    }
-}
-
-/// A host in the role of its replica of one group, which is all that a lone node understands.
-struct AsReplica {
-    host: HostApi,
-    api: Api,
-    group: u64,
-}
-
-impl AsReplica {
-    async fn of(host: HostApi, group: GroupId) -> Result<Self, Problem> {
-        let (api, group) = (host.replica(group).await?, group.get());
-        Ok(Self { host, api, group })
-    }
-}
-
-impl Deref for AsReplica {
-    type Target = Endpoint;
-
-    fn deref(&self) -> &Endpoint {
-        &self.host
-    }
-}
-
-impl Announcer for AsReplica {
-    async fn announcement(&self) -> Announcement {
-        let mut own = self.api.announcement().await;
+            recovered: BTreeMap::new(),
+        };
+        let Self::Replica(api) = self else {
+            own.recovered.clone_from(&self.recoveries.announced());
+            return own;
+        };
+        let identity = api.node.identity();
+        own.group = Some(identity.group.get());
+        own.recovery_epoch = Some(identity.epoch.get()).filter(|epoch| *epoch > 0);
         for entry in own.known.values_mut() {
-            *entry = entry.for_group(self.group);
+            *entry = entry.for_group(identity.group.get());
+        }
+        // While this node asks to join, a member may have its id. The URL of that member counts.
+        if api.joins && api.is_new().await {
+            own.known.remove(&own.from);
         }
         own
     }
 
-    async fn record(&self, news: Announcement) {
-        let Ok(own) = self.api.report().await else {
-            return;
-        };
-        let epoch = news.recovery_epoch.unwrap_or(0);
-        // The URLs of a recovered copy would replace those of the members.
-        if epoch == own.recovery_epoch {
-            let known = news.known.into_iter();
-            let known = known.map(|(node, entry)| (node, entry.for_host(self.group)));
-            self.urls.learn(known.collect());
+    async fn record(self, mut news: Announcement) {
+        match self {
+            Self::Replica(api) => record_of_group(api, news).await,
+            Self::Host(admin) => {
+                if recovered::hear(admin, news.from, news.recovered).await {
+                    // The sender may be a recovered copy, whose URL would replace that of a member.
+                    news.known.retain(|node, _| admin.urls.url(*node).is_none());
+                }
+                admin.urls.learn(news.known);
+            }
         }
-        recovered::learn(&self.host, news.from, epoch, own);
+    }
+
+    async fn answer(self, news: Announcement) -> Result<Json<Announcement>, Problem> {
+        self.announcement().await.check(&news)?;
+        self.record(news).await;
+        Ok(Json(self.announcement().await))
+    }
+}
+
+impl Deref for Announcer<'_> {
+    type Target = Admin;
+
+    fn deref(&self) -> &Admin {
+        match self {
+            Self::Replica(api) => api,
+            Self::Host(admin) => admin,
+        }
+    }
+}
+
+async fn record_of_group(api: &Api, news: Announcement) {
+    let Ok(own) = api.report().await else {
+        return;
+    };
+    let group = own.group;
+    let epoch = news.recovery_epoch.unwrap_or(0);
+    let is_own_epoch = epoch == own.recovery_epoch;
+    let urls_count = recovered::learn(&api.admin, news.from, epoch, own);
+    match api.replicas {
+        Replicas::Lone(_) if urls_count => api.urls.learn(news.known),
+        // All groups of a host share the URLs, so the recovery of one group must not replace them.
+        Replicas::Hosted(_) if is_own_epoch => {
+            let known = news.known.into_iter();
+            let known = known.map(|(node, entry)| (node, entry.for_host(group)));
+            api.urls.learn(known.collect());
+        }
+        Replicas::Lone(_) | Replicas::Hosted(_) => {}
     }
 }
 
@@ -180,9 +163,7 @@ pub(crate) async fn answer(
     api: Api,
     Json(news): Json<Announcement>,
 ) -> Result<Json<Announcement>, Problem> {
-    api.announcement().await.check(&news)?;
-    api.record(news).await;
-    Ok(Json(api.announcement().await))
+    Announcer::Replica(&api).answer(news).await
 }
 
 /// As [`answer`]. To a lone node, as during a rolling upgrade, the host answers as its replica of that node's group.
@@ -191,101 +172,95 @@ pub(crate) async fn answer_as_host(
     Json(news): Json<Announcement>,
 ) -> Result<Json<Announcement>, Problem> {
     let Some(group) = news.group else {
-        let api = AsHost(&api);
-        api.announcement().await.check(&news)?;
-        api.record(news).await;
-        return Ok(Json(api.announcement().await));
+        return Announcer::Host(&api.admin).answer(news).await;
     };
-    let replica = AsReplica::of(api, GroupId::new(group)).await?;
-    replica.announcement().await.check(&news)?;
-    replica.record(news).await;
-    Ok(Json(replica.announcement().await))
+    let replica = api.replica(GroupId::new(group)).await?;
+    Announcer::Replica(&replica).answer(news).await
 }
 
 /// Announces the host to the lone nodes among its `peers`. They would notice a new host only in their own next round.
-async fn announce_to_lone_nodes(api: &HostApi, peers: &[PeerHost]) {
+async fn announce_to_lone_nodes(admin: &Arc<Admin>, host: &Host, peers: &[PeerHost]) {
     let mut groups = BTreeSet::new();
     for peer in peers.iter().filter(|peer| peer.link == LinkState::Lone) {
         let mut query = GroupQuery::default();
         (query.member, query.limit) = (Some(peer.id), 1);
-        let page = api.host.groups(query).await.unwrap_or_default();
+        let page = host.groups(query).await.unwrap_or_default();
         groups.extend(page.groups.first().map(|group| group.info.id));
     }
     for group in groups {
-        if let Ok(replica) = AsReplica::of(Arc::clone(api), group).await {
+        if let Some(replica) = Api::of_group(admin, group) {
             // Hosts without this group reject it, so errors are normal.
-            replica.api.while_running(announce_once(&replica)).await;
+            replica
+                .while_running(announce_once(Announcer::Replica(&replica)))
+                .await;
         }
     }
 }
 
-/// As [`run`], once for all groups of a host.
-pub(crate) async fn run_on_host(api: Weak<HostShared>) {
-    let mut last = String::new();
-    while let Some(api) = api.upgrade() {
-        let before = api.urls.nodes();
-        let Ok(status) = api.host.status().await else {
+/// Tells the other nodes the URL of this one, and learns theirs.
+pub(super) async fn run(admin: Weak<Admin>) {
+    let mut last_error = String::new();
+    while let Some(admin) = admin.upgrade() {
+        let before = admin.urls.nodes();
+        let round = async {
+            match &admin.replicas {
+                Replicas::Lone(node) => round_of_lone_node(&Api::new(&admin, node.clone())).await,
+                Replicas::Hosted(host) => round_of_host(&admin, host).await,
+            }
+        };
+        let Some(Some(round)) = admin.while_running(Box::pin(round)).await else {
             return;
         };
-        recovered::find_own(&api).await;
-        announce_to_lone_nodes(&api, &status.peers).await;
-        let Some((_, errors)) = api.while_running(announce_once(&AsHost(&api))).await else {
-            return;
-        };
-        warn_once(&api, &errors, &mut last);
-        let has_url = |peer: &PeerHost| api.urls.url(peer.id.get()).is_some();
-        // Without a group, no peer shows that a configured host is still missing.
-        let is_complete =
-            status.peers.iter().all(has_url) && (errors.is_empty() || !status.peers.is_empty());
-        // A replica that is starting may turn out to be recovered.
-        let is_complete = is_complete && status.groups.starting == 0;
-        let is_settled = is_complete && api.urls.nodes() == before;
-        drop(api);
-        sleep(if is_settled {
-            ANNOUNCE_EVERY
-        } else {
-            SEARCH_EVERY
-        })
-        .await;
-    }
-}
-
-/// Logs the errors of a round, unless they are the `last` ones.
-fn warn_once(api: &Endpoint, errors: &[String], last: &mut String) {
-    let error = errors.join("; ");
-    if !error.is_empty() && error != *last {
-        tracing::warn!(node = %api.id, %error, "some admin APIs do not answer");
-    }
-    *last = error;
-}
-
-/// Tells the other nodes the URL of this one, and learns theirs, until the API is dropped.
-pub(crate) async fn run(api: Weak<Shared>) {
-    let (mut last, mut was_current) = (String::new(), true);
-    while let Some(api) = api.upgrade() {
-        let (before, was_new) = (api.urls.nodes(), api.is_new().await);
-        let Some((_, errors)) = api.while_running(announce_once(&*api)).await else {
-            return;
-        };
-        warn_once(&api, &errors, &mut last);
-        let Ok(own) = api.report().await else {
-            return;
-        };
-        let mut members = own.members.iter();
-        let is_complete = members.all(|member| api.urls.url(member.id).is_some());
-        let is_current = set_fence(&api, &own, &mut was_current);
-        let is_settled = is_complete && is_current && !was_new && api.urls.nodes() == before;
-        let epochs = Arc::clone(&api.epochs);
-        drop(api);
+        let error = round.errors.join("; ");
+        if !error.is_empty() && error != last_error {
+            tracing::warn!(node = %admin.id, %error, "some admin APIs do not answer");
+        }
+        last_error = error;
+        let is_settled = round.is_complete && admin.urls.nodes() == before;
+        let news = Arc::clone(&admin.recoveries.news);
+        drop(admin);
         tokio::select! {
             () = sleep(if is_settled { ANNOUNCE_EVERY } else { SEARCH_EVERY }) => {}
-            () = epochs.newer.notified() => {}
+            () = news.notified() => {}
         }
     }
+}
+
+/// `None` if the node has stopped.
+async fn round_of_lone_node(api: &Api) -> Option<Round> {
+    let was_new = api.is_new().await;
+    let (_, errors) = announce_once(Announcer::Replica(api)).await;
+    let own = api.report().await.ok()?;
+    let has_urls = own
+        .members
+        .iter()
+        .all(|member| api.urls.url(member.id).is_some());
+    let is_current = api.recoveries.newest_epoch(&own) <= own.recovery_epoch;
+    Some(Round {
+        errors,
+        is_complete: has_urls && is_current && !was_new,
+    })
+}
+
+/// `None` if the host has stopped.
+async fn round_of_host(admin: &Arc<Admin>, host: &Host) -> Option<Round> {
+    let status = host.status().await.ok()?;
+    recovered::find_own(admin, host).await;
+    announce_to_lone_nodes(admin, host, &status.peers).await;
+    let (_, errors) = announce_once(Announcer::Host(admin)).await;
+    let has_url = |peer: &PeerHost| admin.urls.url(peer.id.get()).is_some();
+    // Without a group, no peer shows that a configured host is still missing.
+    let has_urls =
+        status.peers.iter().all(has_url) && (errors.is_empty() || !status.peers.is_empty());
+    Some(Round {
+        errors,
+        // A replica that is starting may turn out to be recovered.
+        is_complete: has_urls && status.groups.starting == 0,
+    })
 }
 
 /// Announces this node once. Returns the other nodes that have answered, and the reasons why some have not.
-pub(super) async fn announce_once(api: &impl Announcer) -> (Vec<Location>, Vec<String>) {
+pub(super) async fn announce_once(api: Announcer<'_>) -> (Vec<Location>, Vec<String>) {
     let own = &api.announcement().await;
     // A lone node does not understand a host's announcement. See `announce_to_lone_nodes`.
     let known = (own.known.iter())
@@ -308,7 +283,7 @@ pub(super) async fn announce_once(api: &impl Announcer) -> (Vec<Location>, Vec<S
 
 /// Returns the node that has answered. `None` if that is this one.
 async fn tell(
-    api: &impl Announcer,
+    api: Announcer<'_>,
     own: &Announcement,
     node: Location,
 ) -> Result<Option<Location>, String> {
@@ -322,7 +297,7 @@ async fn tell(
 
 /// Tells all nodes behind a configured URL. Fails if none of them answers.
 async fn tell_all_at(
-    api: &impl Announcer,
+    api: Announcer<'_>,
     own: &Announcement,
     url: &str,
 ) -> Result<Vec<Location>, String> {

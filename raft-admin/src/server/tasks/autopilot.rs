@@ -1,120 +1,85 @@
-//! Shows the group to the autopilot, and carries its decisions out.
+//! Shows the groups that this process leads to the autopilot, and carries its decisions out.
+//!
+//! The decisions are the same for a lone node and a host. The evidence differs: a lone leader watches its followers, and a
+//! host asks the other hosts.
 
 use std::sync::Weak;
-use std::time::Duration;
 
-use raft_core::change::MembershipChange;
-use raft_core::id::LogId;
-use raft_core::node::Node;
-use tokio::time::{sleep, timeout};
+use axum::http::Method;
+use futures_util::future::join_all;
+use raft_core::host::Host;
+use raft_core::node::StopReason;
+use tokio::time::sleep;
 
-use crate::api::NodeReport;
-use crate::autopilot::{Autopilot, CHANGE_WITHIN, LOOK_EVERY, Mode, Pilot};
-use crate::server::replica::Shared;
-use crate::server::survey::survey;
+use super::host::sweep::Sweep;
+use super::membership::carry_out;
+use crate::api::{HostReport, NodeReport};
+use crate::autopilot::dead_hosts::HostObservation;
+use crate::autopilot::{Autopilot, CHANGE_WITHIN, LOOK_EVERY, Pilot};
+use crate::replicas::Replicas;
+use crate::server::replica::Api;
+use crate::server::state::Admin;
+use crate::server::survey::{ANSWER_WITHIN, survey};
+use crate::server::urls::Location;
 
-/// Runs until the API is dropped or the node has stopped.
-pub(crate) async fn run(api: Weak<Shared>, settings: Autopilot) {
-    if settings.mode == Mode::Off {
-        return;
-    }
-    let mut pilot = Pilot::new(settings);
-    while let Some(api) = api.upgrade() {
-        let Ok(status) = api.node.status().await else {
+pub(super) async fn run(admin: Weak<Admin>, settings: Autopilot) {
+    let mut pilot = Pilot::new(settings.clone());
+    let mut sweep = Sweep::new(settings);
+    while let Some(admin) = admin.upgrade() {
+        let look = async {
+            match &admin.replicas {
+                Replicas::Lone(node) => {
+                    look_at_members(&Api::new(&admin, node.clone()), &mut pilot).await
+                }
+                Replicas::Hosted(host) => look_at_hosts(&admin, host, &mut sweep).await,
+            }
+        };
+        let Some(Ok(())) = admin.while_running(Box::pin(look)).await else {
             return;
         };
-        let joining = status.raft.membership.joining();
-        if let Some(look) = pilot.look(NodeReport::of(&status), &joining) {
-            let action = pilot.decide(&look, &survey(&api).await.nodes);
-            tell(&api, action.news);
-            if let Some(change) = action.change {
-                let done = carry_out(&api.node, change.change(), CHANGE_WITHIN).await;
-                let outcome = action.dead.and_then(|dead| pilot.told.outcome(dead, done));
-                tell(&api, outcome);
-            }
-        }
-        drop(api);
+        drop(admin);
         sleep(LOOK_EVERY).await;
     }
 }
 
-/// Makes a change, and aborts it if it takes too long, because it blocks every other change.
-pub(crate) async fn carry_out(
-    node: &Node,
-    change: MembershipChange,
-    within: Duration,
-) -> Result<LogId, String> {
-    if let Ok(done) = timeout(within, node.change_membership(change)).await {
-        return done.map_err(|error| error.to_string());
-    }
-    let abort = node.change_membership(MembershipChange::abort());
-    let end = match timeout(CHANGE_WITHIN, abort).await {
-        Ok(Ok(_)) => "was aborted".to_owned(),
-        Ok(Err(error)) => format!("cannot be aborted: {error}"),
-        Err(_) => "is being aborted".to_owned(),
+async fn look_at_members(api: &Api, pilot: &mut Pilot) -> Result<(), StopReason> {
+    let status = api.node.status().await?;
+    let joining = status.raft.membership.joining();
+    let Some(look) = pilot.look(NodeReport::of(&status), &joining) else {
+        return Ok(());
     };
-    Err(format!("the change took more than {within:?}, and {end}"))
-}
-
-fn tell(api: &Shared, text: Option<String>) {
-    let Some(text) = text else {
-        return;
-    };
-    tracing::warn!(node = %api.node.id(), "autopilot: {text}");
-    api.recent.add(api.node.id().get(), "autopilot", text);
-}
-
-#[cfg(test)]
-pub(crate) mod tests {
-    use bytes::Bytes;
-    use raft_core::membership::Membership;
-    use raft_core::memory::{MemoryStores, Network};
-    use raft_core::snapshot::SnapshotMeta;
-    use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
-
-    use super::*;
-
-    pub(crate) struct Nothing;
-
-    impl StateMachine for Nothing {
-        fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-            Ok(vec![Bytes::new(); batch.len()])
-        }
-
-        fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-            Ok(SnapshotView::of_bytes(Vec::new()))
-        }
-
-        fn restore(
-            &mut self,
-            _: &SnapshotMeta,
-            _: &mut dyn std::io::Read,
-        ) -> Result<(), StateMachineError> {
-            Ok(())
-        }
-    }
-
-    #[tokio::test]
-    async fn a_change_that_waits_for_a_dead_node_is_aborted() {
-        let (stores, network) = (MemoryStores::new().open(), Network::new());
-        let builder = Node::builder(1, stores, network.transport(1), Nothing);
-        let alone = Membership::of_voters([(1, "a:1")]).unwrap();
-        let node = builder.initial_membership(alone).start().await.unwrap();
-        node.found().await.unwrap();
-        node.propose("the leader is ready").await.unwrap();
-        let change = MembershipChange::new().add_voter(9, "i:1");
-        let failure = carry_out(&node, change, Duration::from_secs(3))
-            .await
-            .unwrap_err();
-        assert!(failure.ends_with("was aborted"), "{failure}");
-        assert!(
-            node.status()
-                .await
-                .unwrap()
-                .raft
-                .membership
-                .goal()
-                .is_none()
+    let action = pilot.decide(&look, &survey(api).await.nodes);
+    tell(api, action.news);
+    if let Some(change) = action.change {
+        let done = carry_out(&api.node, change.change(), CHANGE_WITHIN).await;
+        tell(
+            api,
+            action.dead.and_then(|dead| pilot.told.outcome(dead, done)),
         );
+    }
+    Ok(())
+}
+
+async fn look_at_hosts(api: &Admin, host: &Host, sweep: &mut Sweep) -> Result<(), StopReason> {
+    let report = HostReport::of(&host.status().await?);
+    let own = HostObservation::of(&report);
+    let ask = async |id: u64| {
+        let host = Location::from(api.urls.url(id)?);
+        let answer = api.ask::<HostReport>(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN);
+        let answer = answer.await.ok()?;
+        // A different program may have taken over the URL.
+        ((answer.id, &answer.cluster) == (id, &report.cluster))
+            .then(|| HostObservation::of(&answer))
+    };
+    let others = join_all(own.witnesses().into_iter().map(ask)).await;
+    let others: Vec<HostObservation> = others.into_iter().flatten().collect();
+    tell(api, sweep.look(host, &own, &others).await?);
+    Ok(())
+}
+
+fn tell(admin: &Admin, news: impl IntoIterator<Item = String>) {
+    for text in news {
+        tracing::warn!(node = %admin.id, "autopilot: {text}");
+        admin.recent.add(admin.id.get(), "autopilot", text);
     }
 }

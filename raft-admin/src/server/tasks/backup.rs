@@ -1,17 +1,16 @@
-//! Takes scheduled backups while this node leads. [`Archive`] has the rules.
+//! Runs the [`Schedule`] of backups, and reports its results.
 
 use std::io;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use raft_core::consensus::Leadership;
-use raft_core::node::ReadMode;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use crate::api::{Problem, now};
-use crate::backup::archive::{Archive, Author, Source};
-use crate::backup::{BackupConfig, destination};
-use crate::server::replica::Shared;
+use crate::api::now;
+use crate::backup::BackupConfig;
+use crate::backup::schedule::{Round, Schedule};
+use crate::replicas::Replicas;
+use crate::server::state::Admin;
 
 /// The longest pause between two looks at the wall clock, which may be stepped.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -19,73 +18,97 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// Runs the schedule until the API is dropped or its node stops.
-pub(crate) async fn run(api: Weak<Shared>, config: BackupConfig) {
-    let Some((id, mut leadership)) = api.upgrade().map(|api| (api.node.id(), api.node.watch()))
-    else {
-        return;
-    };
-    let leads = |now: &Leadership| now.leader == Some(id);
-    let (mut archive, mut failures) = (None, 0);
-    while leadership.wait_for(leads).await.is_ok() {
-        let Some(api) = api.upgrade() else { return };
+pub(super) async fn run(admin: Weak<Admin>, config: BackupConfig) {
+    let mut schedule = None;
+    let mut failures = 0_u32;
+    while let Some(admin) = when_it_may_lead(&admin).await {
         let began = now();
-        let round = Box::pin(round(&api, &config, &mut archive, began / 1000));
-        let Some(outcome) = api.while_running(round).await else {
+        let round = Box::pin(round(&admin, &config, &mut schedule));
+        let Some(round) = admin.while_running(round).await else {
             return;
         };
-        let newest = archive.as_ref().and_then(Archive::newest);
-        api.backups.send_modify(|meter| meter.newest = newest);
-        match outcome {
-            Ok(()) => failures = 0,
+        failures = match report(&admin, round, began / 1000) {
+            Ok(()) => 0,
             Err(error) => {
-                failures += 1;
-                tracing::warn!(node = %id, %error, "a scheduled backup failed, and will be retried");
-                api.recent.add(id.get(), "backup_failed", error.to_string());
-                api.backups.send_modify(|meter| meter.failures += 1);
+                tracing::warn!(node = %admin.id, %error, "a scheduled backup failed, and will be retried");
+                admin.recent.add(admin.id.get(), "backup_failed", error);
+                admin.backups.send_modify(|meter| meter.failures += 1);
+                failures.saturating_add(1)
             }
-        }
-        drop(api);
+        };
+        drop(admin);
         sleep(pause(config.every.0, began, now(), failures)).await;
     }
 }
 
-async fn round(
-    api: &Shared,
-    config: &BackupConfig,
-    archive: &mut Option<Archive>,
-    now: u64,
-) -> io::Result<()> {
-    let identity = api.node.identity();
-    let status = api.node.status().await.map_err(io::Error::other)?;
-    let own = api.report_of(&status);
-    if api.epochs.newest(&own) > own.recovery_epoch {
-        return Err(io::Error::other(
-            "a recovery has given this node up, so its state is not the group's: stop the node",
-        ));
-    }
-    let author = Author::of(identity, &status.raft.membership, api.cluster_name.clone());
-    archive.take_if(|archive| !archive.is_of(&author));
-    let archive = match archive {
-        Some(archive) => archive,
-        None => archive.insert(Archive::new(destination::open(config)?, config, author)),
+/// A lone node begins a round as soon as it leads. `None` if it has stopped, or the API is dropped.
+async fn when_it_may_lead(admin: &Weak<Admin>) -> Option<Arc<Admin>> {
+    let id = admin.upgrade()?.id;
+    let mut leadership = match &admin.upgrade()?.replicas {
+        Replicas::Lone(node) => node.watch(),
+        Replicas::Hosted(_) => return admin.upgrade(),
     };
-    let source = async { (take(api).await).map_err(|problem| io::Error::other(problem.message)) };
-    if let Some(location) = archive.back_up(now, source).await? {
-        tracing::info!(node = %identity.node, %location, "wrote and verified a scheduled backup");
-        api.recent.add(own.id, "backup_written", location);
-    }
-    archive.prune().await
+    leadership
+        .wait_for(|now| now.leader == Some(id))
+        .await
+        .ok()?;
+    admin.upgrade()
 }
 
-/// Opens the state with every write that was answered before the call.
-pub(crate) async fn take(api: &Shared) -> Result<Source, Problem> {
-    api.node.read_barrier(ReadMode::Linearizable).await?;
-    Ok(Source::of(&api.node, api.host.as_ref(), api.cluster_name.clone()).await?)
+async fn round(
+    admin: &Admin,
+    config: &BackupConfig,
+    schedule: &mut Option<Schedule>,
+) -> io::Result<Round> {
+    let schedule = match schedule {
+        Some(schedule) => schedule,
+        None => {
+            let mut new = Schedule::new(config, admin.cluster_name.clone())?;
+            let recoveries = Arc::clone(&admin.recoveries);
+            new.is_given_up = Box::new(move |group| recoveries.seems_given_up(group));
+            schedule.insert(new)
+        }
+    };
+    schedule.round(&admin.replicas, || now() / 1000).await
+}
+
+/// Records a round that `began` at this time, in seconds since 1970. The error describes its failures.
+fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), String> {
+    admin.backups.send_modify(|meter| {
+        meter.round_ended = Some(Instant::now());
+        // Without a destination, no group has a backup.
+        meter.groups_failed = round.as_ref().map_or(usize::MAX, |round| round.failed);
+    });
+    let round = round.map_err(|error| error.to_string())?;
+    let is_lone = admin.replicas.is_lone();
+    if let Some(location) = round.location {
+        tracing::info!(node = %admin.id, groups = round.written, %location, "wrote and verified a scheduled backup");
+        let text = match is_lone {
+            true => location,
+            false => format!("groups backed up and verified: {}", round.written),
+        };
+        admin.recent.add(admin.id.get(), "backup_written", text);
+    }
+    let newest = match is_lone {
+        true => round.newest,
+        // The backup of an idle group is current, however old it is.
+        false => (round.failed == 0).then_some(began),
+    };
+    admin
+        .backups
+        .send_modify(|meter| meter.newest = newest.or(meter.newest));
+    let failure = round.failure.map(|first| match is_lone {
+        true => first,
+        false => format!(
+            "backups that failed, and will be retried: {}, such as {first}",
+            round.failed
+        ),
+    });
+    failure.or(round.retention_failure).map_or(Ok(()), Err)
 }
 
 /// The time until the next round, after one from `began` to `now` in milliseconds since 1970.
-pub(crate) fn pause(every: Duration, began: u64, now: u64, failures: u32) -> Duration {
+fn pause(every: Duration, began: u64, now: u64, failures: u32) -> Duration {
     let every = every.as_secs().max(1).saturating_mul(1000);
     let next = (began - began % every).saturating_add(every);
     match failures.checked_sub(1) {

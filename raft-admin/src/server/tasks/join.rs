@@ -8,14 +8,16 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use axum::http::Method;
+use raft_core::id::GroupId;
 use raft_core::node::ReadMode;
 use tokio::time::{sleep, timeout};
 
-use super::announce::announce_once;
+use super::announce::{Announcer, announce_once};
 use crate::api::{Changed, NodeReport};
 use crate::health::ClusterReport;
 use crate::join::{Step, next_step, request};
-use crate::server::replica::Shared;
+use crate::server::replica::Api;
+use crate::server::state::Admin;
 use crate::server::urls::Location;
 
 /// The pause between two attempts.
@@ -26,9 +28,9 @@ const LOOK_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
 /// Asks until the node has joined, or the API is dropped.
-pub(crate) async fn run(api: Weak<Shared>, address: String) {
+pub(crate) async fn run(admin: Weak<Admin>, group: GroupId, address: String) {
     let mut last = String::new();
-    while let Some(api) = api.upgrade() {
+    while let Some(api) = admin.upgrade().and_then(|it| Api::of_group(&it, group)) {
         match api.while_running(attempt(&api, &address)).await {
             None | Some(Ok(true)) => return,
             Some(Err(error)) if error != last => {
@@ -43,7 +45,7 @@ pub(crate) async fn run(api: Weak<Shared>, address: String) {
 }
 
 /// Returns whether there is nothing more to do. The error is a text for people.
-async fn attempt(api: &Shared, address: &str) -> Result<bool, String> {
+async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
     let mut has_read = false;
     while let Ok(own) = api.report().await {
         match next_step(&own, has_read) {
@@ -63,9 +65,9 @@ async fn attempt(api: &Shared, address: &str) -> Result<bool, String> {
 }
 
 /// Asks one node after the other.
-async fn ask(api: &Shared, own: &NodeReport, address: &str) -> Result<(), String> {
+async fn ask(api: &Api, own: &NodeReport, address: &str) -> Result<(), String> {
     // Only nodes of this group answer an announcement.
-    let (nodes, mut errors) = announce_once(api).await;
+    let (nodes, mut errors) = announce_once(Announcer::Replica(api)).await;
     for node in nodes {
         match ask_at(api, &node, own, address).await {
             Ok(()) => return Ok(()),
@@ -78,12 +80,7 @@ async fn ask(api: &Shared, own: &NodeReport, address: &str) -> Result<(), String
     })
 }
 
-async fn ask_at(
-    api: &Shared,
-    node: &Location,
-    own: &NodeReport,
-    address: &str,
-) -> Result<(), String> {
+async fn ask_at(api: &Api, node: &Location, own: &NodeReport, address: &str) -> Result<(), String> {
     let look = (Method::GET, "/cluster");
     let group: ClusterReport = api.ask(node, look, &(), LOOK_WITHIN).await?;
     let request = request(own, address, &group.nodes);

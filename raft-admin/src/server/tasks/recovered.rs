@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use axum::http::Method;
 use futures_util::future::join_all;
-use raft_core::host::GroupQuery;
+use raft_core::host::{GroupQuery, Host};
 use raft_core::id::GroupId;
 use tokio::time::sleep;
 
 use crate::api::NodeReport;
-use crate::server::host_state::{HostApi, HostShared};
-use crate::server::replica::Shared;
+use crate::server::replica::Api;
+use crate::server::state::Admin;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
 
@@ -21,14 +21,14 @@ const ANNOUNCED_MAX: usize = 1000;
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Notes the recovered groups of this host for its announcements.
-pub(super) async fn find_own(api: &HostShared) {
+pub(super) async fn find_own(api: &Admin, host: &Host) {
     let (mut query, mut epochs) = (GroupQuery::default(), BTreeMap::new());
     query.is_recovered = true;
     while epochs.len() < ANNOUNCED_MAX {
         query.limit = ANNOUNCED_MAX - epochs.len();
-        let page = api.host.groups(query.clone()).await.unwrap_or_default();
+        let page = host.groups(query.clone()).await.unwrap_or_default();
         for group in page.groups.iter().map(|it| it.info.id) {
-            let node = api.host.node(group);
+            let node = host.node(group);
             epochs.extend(node.map(|it| (group.get(), it.identity().epoch.get())));
         }
         query.after = page.next;
@@ -40,10 +40,10 @@ pub(super) async fn find_own(api: &HostShared) {
 }
 
 /// Records the epochs that the host `node` has announced. Returns whether one is later than that of a replica here.
-pub(super) async fn hear(api: &HostApi, node: u64, epochs: BTreeMap<u64, u64>) -> bool {
+pub(super) async fn hear(api: &Arc<Admin>, node: u64, epochs: BTreeMap<u64, u64>) -> bool {
     let mut has_later = false;
     for (group, epoch) in epochs.into_iter().take(ANNOUNCED_MAX) {
-        if let Ok(replica) = api.replica(GroupId::new(group)).await
+        if let Some(replica) = Api::of_group(api, GroupId::new(group))
             && epoch > replica.node.identity().epoch.get()
             && let Ok(own) = replica.report().await
         {
@@ -54,24 +54,27 @@ pub(super) async fn hear(api: &HostApi, node: u64, epochs: BTreeMap<u64, u64>) -
     has_later
 }
 
-/// Records the epoch that `node` has announced to the replica with the report `own`.
-pub(super) fn learn(api: &HostApi, node: u64, epoch: u64, own: NodeReport) {
-    if api.recoveries.learn(node, epoch, &own) {
+/// Records the epoch that `node` has announced to the replica with the report `own`. Returns whether the URLs in that
+/// announcement count.
+pub(super) fn learn(api: &Arc<Admin>, node: u64, epoch: u64, own: NodeReport) -> bool {
+    let learnt = api.recoveries.learn(node, epoch, &own);
+    if learnt.is_new {
         tokio::spawn(watch_recovery(Arc::downgrade(api), own));
     }
+    learnt.urls_count
 }
 
 /// Keeps the fence of the replica with the report `own` up to date, while a node announces a later recovery epoch.
-async fn watch_recovery(api: Weak<HostShared>, mut own: NodeReport) {
-    let (group, mut was_current) = (GroupId::new(own.group), true);
+async fn watch_recovery(api: Weak<Admin>, mut own: NodeReport) {
+    let group = GroupId::new(own.group);
     while let Some(api) = api.upgrade() {
         // A replica that restarts must stay fenced.
-        if let Ok(replica) = api.replica(group).await
+        if let Some(replica) = Api::of_group(&api, group)
             && let Ok(report) = replica.report().await
         {
             own = report;
             replica.while_running(ask_for_epochs(&replica, &own)).await;
-            set_fence(&replica, &own, &mut was_current);
+            api.recoveries.end_round(&own);
         }
         if api.recoveries.forget_if_over(group, own.recovery_epoch) {
             return;
@@ -81,8 +84,8 @@ async fn watch_recovery(api: Weak<HostShared>, mut own: NodeReport) {
     }
 }
 
-/// Hosts announce only recovered groups, so the members are asked whether they still run the old epoch.
-async fn ask_for_epochs(api: &Shared, own: &NodeReport) {
+/// Asks the members whether they still run the old epoch, which a host does not announce.
+async fn ask_for_epochs(api: &Api, own: &NodeReport) {
     let others = own.members.iter().filter(|member| member.id != own.id);
     let asked = others.map(async |member| {
         let (node, request) = (
@@ -92,16 +95,7 @@ async fn ask_for_epochs(api: &Shared, own: &NodeReport) {
         let report: NodeReport = api.ask(&node, request, &(), ANSWER_WITHIN).await.ok()?;
         let is_member =
             (report.id, report.group, &report.cluster) == (member.id, own.group, &own.cluster);
-        is_member.then(|| api.epochs.learn(report.id, report.recovery_epoch, own))
+        is_member.then(|| api.recoveries.learn(report.id, report.recovery_epoch, own))
     });
     join_all(asked).await;
-}
-
-/// Ends a round of announcements. Returns whether the node is of the newest recovery epoch.
-pub(super) fn set_fence(api: &Shared, own: &NodeReport, was_current: &mut bool) -> bool {
-    let is_current = api.epochs.newest(own) <= own.recovery_epoch;
-    // Only a whole round after the news tells a recovery from a recovered copy.
-    api.fence.set(!is_current && !*was_current);
-    *was_current = is_current;
-    is_current
 }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::api::NodeReport;
 use crate::autopilot::dead_hosts::{DeadHosts, HostObservation};
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, hosted};
-use crate::server::tasks::autopilot::carry_out;
+use crate::server::tasks::membership::carry_out;
 
 /// The number of groups of one look.
 const PAGE: usize = 1_024;
@@ -26,7 +26,7 @@ const CHANGES_MAX: usize = 64;
 const FINDINGS_LAST: Duration = Duration::from_secs(10);
 
 /// The autopilot of a host.
-pub(super) struct Sweep {
+pub(crate) struct Sweep {
     settings: Autopilot,
     hosts: DeadHosts,
     /// The last group that the current sweep has passed.
@@ -47,7 +47,7 @@ enum Outcome {
 }
 
 impl Sweep {
-    pub(super) fn new(settings: Autopilot) -> Self {
+    pub(crate) fn new(settings: Autopilot) -> Self {
         Self {
             hosts: DeadHosts::new(&settings),
             settings,
@@ -58,7 +58,7 @@ impl Sweep {
     }
 
     /// Takes one look at the hosts, and handles the next page of groups. Returns the news for operators.
-    pub(super) async fn look(
+    pub(crate) async fn look(
         &mut self,
         host: &Host,
         own: &HostObservation,

@@ -2,7 +2,7 @@
 //! time, in which no stall of the machine changes a leader or ends a link.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Read};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use futures_util::future::try_join_all;
@@ -19,9 +19,16 @@ use tempfile::{TempDir, tempdir};
 use tokio::runtime::Handle;
 use tokio::time::{interval, timeout};
 
+use super::sweep::Sweep;
 use super::*;
+use crate::api::HostReport;
+use crate::autopilot::dead_hosts::HostObservation;
+use crate::autopilot::{Autopilot, Mode};
+use crate::backup::BackupConfig;
 use crate::backup::file::Header;
+use crate::backup::schedule::Schedule;
 use crate::health::SILENT_MILLIS;
+use crate::replicas::Replicas;
 use crate::server::{Access, AdminOptions, host_router};
 
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -254,7 +261,11 @@ fn schedule(place: &TempDir) -> Schedule {
 
 /// The number of backups that a round in this interval writes.
 async fn written(schedule: &mut Schedule, host: &Host, interval: u64) -> usize {
-    let round = schedule.round(host, || interval * EVERY).await.unwrap();
+    let replicas = Replicas::Hosted(host.clone());
+    let round = schedule
+        .round(&replicas, || interval * EVERY)
+        .await
+        .unwrap();
     assert_eq!(round.failure, None);
     round.written
 }
@@ -339,10 +350,11 @@ async fn groups_whose_backups_keep_failing_starve_no_others() {
         fs::write(blocked(group), "not a directory").unwrap();
     }
     let mut schedule = schedule(&place);
-    let first = schedule.round(&hosts[0], || EVERY).await.unwrap();
+    let replicas = Replicas::Hosted(Host::clone(&hosts[0]));
+    let first = schedule.round(&replicas, || EVERY).await.unwrap();
     assert_eq!((first.written, first.failed), (0, 256));
     assert!(first.failure.unwrap().contains(": cannot write "));
     fs::remove_file(blocked(7)).unwrap();
-    let second = schedule.round(&hosts[0], || EVERY).await.unwrap();
+    let second = schedule.round(&replicas, || EVERY).await.unwrap();
     assert_eq!((second.written, second.failed), (5, 255));
 }

@@ -1,0 +1,118 @@
+//! The state that the handlers and tasks of the admin API share. It keeps nothing for an ordinary group of a host.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::endpoint::Endpoint;
+use super::events::RecentEvents;
+use super::history::History;
+use super::options::AdminOptions;
+use super::recoveries::Recoveries;
+use crate::api::{About, NodeView};
+use crate::replicas::Replicas;
+
+/// The admin API of this process.
+pub(crate) struct Admin {
+    pub(super) replicas: Replicas,
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) recent: Arc<RecentEvents>,
+    pub(super) history: History,
+    pub(super) backups: watch::Sender<BackupMeter>,
+    pub(super) recoveries: Arc<Recoveries>,
+    /// Those of a lone node. A host remembers none beyond a request.
+    pub(super) surveys: Option<Arc<Surveys>>,
+    /// Whether this is a lone node that asks to be added to its group.
+    pub(super) joins: bool,
+}
+
+/// The last answers of the other nodes of one group.
+#[derive(Default)]
+pub(super) struct Surveys {
+    /// The last known description of each node.
+    pub(super) abouts: watch::Sender<BTreeMap<u64, About>>,
+    /// The time of the last survey, and its views.
+    pub(super) last: watch::Sender<Option<(Instant, Vec<NodeView>)>>,
+}
+
+/// The state of the backup schedule, for the verdict and the metrics.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BackupMeter {
+    /// The interval between backups. `None` if there is no schedule.
+    pub(super) every: Option<Duration>,
+    /// The time of the newest known backup, in seconds since 1970.
+    pub(super) newest: Option<u64>,
+    /// The number of rounds that have failed.
+    pub(super) failures: u64,
+    /// The end of the last round, or the start of the API before the first one.
+    pub(super) round_ended: Option<Instant>,
+    /// The number of groups whose backup has failed in that round.
+    pub(super) groups_failed: usize,
+}
+
+impl Admin {
+    pub(super) fn new(replicas: Replicas, options: &AdminOptions) -> Arc<Self> {
+        let is_lone = replicas.is_lone();
+        let endpoint = match &replicas {
+            Replicas::Lone(node) => Endpoint::new(node.id(), node.identity().cluster, options),
+            Replicas::Hosted(host) => Endpoint::new(host.id(), host.identity().cluster, options),
+        };
+        if !is_lone {
+            endpoint.urls.mark_as_host();
+        }
+        let recent = match &replicas {
+            Replicas::Lone(node) => RecentEvents::of(node),
+            Replicas::Hosted(host) => RecentEvents::of_host(host),
+        };
+        let backups = BackupMeter {
+            every: (!options.backups.is_default()).then_some(options.backups.every.0),
+            round_ended: Some(Instant::now()),
+            ..BackupMeter::default()
+        };
+        Arc::new(Self {
+            replicas,
+            endpoint: Arc::new(endpoint),
+            recent,
+            history: History::default(),
+            backups: watch::Sender::new(backups),
+            recoveries: Arc::new(Recoveries::new(is_lone.then(|| options.fence.clone()))),
+            surveys: is_lone.then(Arc::default),
+            joins: is_lone && options.joins_at.is_some(),
+        })
+    }
+
+    /// Waits for `work`, unless the lone node or the host stops first. A task that waits holds a handle of it, and that
+    /// keeps its data directory locked against the next start.
+    pub(super) async fn while_running<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            done = work => Some(done),
+            _ = self.replicas.stopped() => None,
+        }
+    }
+}
+
+impl std::ops::Deref for Admin {
+    type Target = Endpoint;
+
+    fn deref(&self) -> &Endpoint {
+        &self.endpoint
+    }
+}
+
+impl BackupMeter {
+    /// How many of the `led` groups lack a recent backup. `None` without a schedule.
+    pub(super) fn without_backup(&self, led: usize) -> Option<usize> {
+        let every = self.every?;
+        let limit = every.saturating_add(every / 2).max(BACKUPS_OVERDUE_MIN);
+        Some(match self.round_ended?.elapsed() > limit {
+            true => led,
+            false => self.groups_failed.min(led),
+        })
+    }
+}
+
+/// A round of backups is overdue after 1.5 intervals, but not before this time.
+const BACKUPS_OVERDUE_MIN: Duration = Duration::from_secs(60);
