@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::consensus::VerificationEntry;
 use crate::entry::Entry;
 use crate::host::link::notice::HostHeartbeat;
-use crate::id::LogIndex;
+use crate::id::{LogId, LogIndex};
 use crate::node::restore::InitialState;
 use crate::node::startup::stores::{self, Process};
 use crate::node::workers::log_reader::{self, ReadJob};
@@ -32,6 +32,7 @@ pub use crate::host::recovered_record::recovered_record;
 pub use crate::host::snapshot_gate::SnapshotGate;
 pub use crate::host::work::{LifecycleJob, LogJob, Opening, Report};
 pub use crate::machine_error::corrupt_paths;
+pub use crate::migrate::replica::copy_replica;
 pub use crate::node::replica::Replica;
 pub use crate::node::replica::output::Output;
 pub use crate::node::replica::published::ReadView;
@@ -64,7 +65,9 @@ pub use crate::store::rebuild::{
 };
 pub use crate::store::salvage::{Salvage, note_unnamed_loss, unless_corrupt, unnamed_loss};
 pub use crate::store::support::directory::{lock_host_directory, share_host_directory};
-pub use crate::store::support::directory_format::{host_format_files, record_format};
+pub use crate::store::support::directory_format::{
+    MIGRATED_FILE, UNFINISHED_FILE, host_format_files, record_format,
+};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 
 /// Recovers stores as the start of a node does.
@@ -98,6 +101,11 @@ pub fn recover_with_state(
 /// Whether the entry belongs to a verification of the state, although it is stored as a part of a restore.
 pub fn is_of_verification(entry: &Entry) -> bool {
     VerificationEntry::of(entry).is_some()
+}
+
+/// Whether a log that ends with `last` is at least as up-to-date as one that ends with `other`, as a voter judges it.
+pub fn is_as_recent(last: LogId, other: LogId) -> bool {
+    last.covers(other)
 }
 
 /// Whether the view is a [placeholder](SnapshotView::placeholder).

@@ -38,6 +38,7 @@ mod contents;
 mod copy;
 mod error;
 mod progress;
+pub(crate) mod replica;
 
 pub use crate::deprecated::migrate::*;
 pub use error::MigrateError;

@@ -6,6 +6,8 @@
 //! anything else must make its own file durable first.
 //!
 //! Format 3 is the write-ahead log of a host. Only its own store opens it.
+//!
+//! The migration of a host marks its two directories with names of the same form, so that earlier builds reject them too.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -17,6 +19,11 @@ const PREFIX: &str = "raft-format-";
 const VERSION: &str = "2";
 const HOST_VERSION: &str = "3";
 
+/// Marks the directory that a host has left. The file contains the path of the new one.
+pub const MIGRATED_FILE: &str = "raft-format-migrated";
+/// Marks a directory into which a host is being copied. The file contains the path of the original.
+pub const UNFINISHED_FILE: &str = "raft-format-unfinished";
+
 /// Rejects a directory whose format this build does not know, and that of a host unless `is_host`. Writes nothing.
 pub(crate) fn check(directory: &Path, is_host: bool) -> Result<(), StoreError> {
     let place = directory.display().to_string();
@@ -26,6 +33,16 @@ pub(crate) fn check(directory: &Path, is_host: bool) -> Result<(), StoreError> {
     };
     for item in listed {
         let name = item.map_err(StoreError::io(&place, "list"))?.file_name();
+        let other_directory =
+            || fs::read_to_string(directory.join(&name)).map_err(StoreError::io(&place, "read"));
+        if name == MIGRATED_FILE {
+            let to = other_directory()?;
+            return Err(StoreError::Moved { to });
+        }
+        if name == UNFINISHED_FILE {
+            let from = other_directory()?;
+            return Err(StoreError::Unfinished { from });
+        }
         if let Some(found) = name.to_string_lossy().strip_prefix(PREFIX)
             && found != VERSION
             && !(is_host && found == HOST_VERSION)
