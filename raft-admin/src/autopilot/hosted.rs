@@ -10,7 +10,7 @@ use super::Autopilot;
 use super::dead_hosts::HostObservation;
 use super::pilot::{Action, Pilot};
 use crate::api::NodeReport;
-use crate::health::SILENT_MILLIS;
+use crate::health::{SILENT_MILLIS, Verdict};
 
 /// Those of the groups that this host leads, and that have a member on a `dead` host.
 pub(crate) fn affected(groups: &[GroupSummary], dead: &BTreeMap<u64, Duration>) -> Vec<GroupId> {
@@ -42,5 +42,13 @@ pub(crate) fn decide(
     joining.retain(|id| dead.contains_key(&id.get()));
     let mut pilot = Pilot::new(settings);
     let look = pilot.judge(report, &joining)?;
-    Some(pilot.decide_among_hosts(&look, others))
+    // A host that cannot store entries is neither a spare nor part of the tolerance.
+    let mut verdict = Verdict::new(&look.report, &[]);
+    for host in others {
+        if let Some(evidence) = verdict.evidence_mut(host.id) {
+            evidence.disk_is_full = host.disk_is_full;
+            evidence.disk_is_stalled = host.disk_is_stalled;
+        }
+    }
+    Some(pilot.act(&look, &verdict))
 }

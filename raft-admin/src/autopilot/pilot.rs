@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use raft_core::id::{LogId, NodeId};
 
-use super::dead_hosts::HostObservation;
 use super::{Autopilot, Decision, Mode};
 use crate::api::{ChangeRequest, NodeReport, NodeView};
 use crate::health::{Fault, SILENT_MILLIS, Verdict};
@@ -28,7 +27,7 @@ pub(crate) struct Pilot {
 /// A look at the group that has found a dead member.
 pub(crate) struct Look {
     /// The leader's report, with the silence that was observed.
-    report: NodeReport,
+    pub(super) report: NodeReport,
     /// The dead node for which the membership change in progress waits.
     awaited: Option<u64>,
 }
@@ -86,20 +85,8 @@ impl Pilot {
         self.act(look, &Verdict::new(&look.report, nodes))
     }
 
-    /// Decides by a look, and by the disks of the other hosts. One that cannot store entries is neither a spare nor part of
-    /// the tolerance.
-    pub(crate) fn decide_among_hosts(&mut self, look: &Look, hosts: &[HostObservation]) -> Action {
-        let mut verdict = Verdict::new(&look.report, &[]);
-        for host in hosts {
-            if let Some(evidence) = verdict.evidence_mut(host.id) {
-                evidence.disk_is_full = host.disk_is_full;
-                evidence.disk_is_stalled = host.disk_is_stalled;
-            }
-        }
-        self.act(look, &verdict)
-    }
-
-    fn act(&mut self, look: &Look, verdict: &Verdict<'_>) -> Action {
+    /// Decides by a look, and by a verdict on its report.
+    pub(super) fn act(&mut self, look: &Look, verdict: &Verdict<'_>) -> Action {
         let decision = self.settings.decide_by(verdict);
         let is_news = self.told.is_new_decision(decision.as_ref());
         let Some(decision) = decision else {
