@@ -164,7 +164,8 @@ impl Endpoint {
         })?
     }
 
-    fn in_own_name(&self, mut request: Request) -> Request {
+    /// Replaces the credentials of a client with those of this node.
+    pub(super) fn in_own_name(&self, mut request: Request) -> Request {
         // This node has checked the rights of the client, and answers for it.
         request.headers_mut().remove(AUTHORIZATION);
         request.headers_mut().remove(ORIGIN);
@@ -193,17 +194,31 @@ impl Endpoint {
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         node: &Location,
-        (method, path): (Method, &str),
+        route: (Method, &str),
         body: &impl Serialize,
         within: Duration,
     ) -> Result<T, String> {
+        let answer = self.request(node, route, body, within).await;
+        answer.map_err(|problem| problem.message)
+    }
+
+    /// As [`Self::ask`]. If the node has answered with an error, the problem has its code.
+    pub(super) async fn request<T: DeserializeOwned>(
+        &self,
+        node: &Location,
+        (method, path): (Method, &str),
+        body: &impl Serialize,
+        within: Duration,
+    ) -> Result<T, Problem> {
         let url = format!("{node}{path}");
-        let body = serde_json::to_vec(body).map_err(|error| error.to_string())?;
+        let body = serde_json::to_vec(body).map_err(|error| unanswered(&error))?;
         let exchange = self.exchange(method, &url, node.address, body);
         let Ok(answer) = timeout(within, exchange).await else {
-            return Err(format!("{url} has not answered within {within:?}"));
+            return Err(unanswered(&format!(
+                "{url} has not answered within {within:?}"
+            )));
         };
-        serde_json::from_slice(&answer?).map_err(|error| format!("{url}: {error}"))
+        serde_json::from_slice(&answer?).map_err(|error| unanswered(&format!("{url}: {error}")))
     }
 
     /// Sends a JSON body, and returns the body of a successful answer.
@@ -215,30 +230,33 @@ impl Endpoint {
         url: &'a str,
         address: Option<SocketAddr>,
         body: Vec<u8>,
-    ) -> BoxFuture<'a, Result<Bytes, String>> {
+    ) -> BoxFuture<'a, Result<Bytes, Problem>> {
         Box::pin(async move {
             let request = Request::builder().method(method).uri(url);
             let request = request.header(CONTENT_TYPE, "application/json");
             let request = request.body(Body::from(body));
-            let mut request = request.map_err(|error| format!("{url}: {error}"))?;
+            let mut request = request.map_err(|error| unanswered(&format!("{url}: {error}")))?;
             if let Some(address) = address {
                 request.extensions_mut().insert(ConnectTo(address));
             }
-            let answer = self
-                .send(self.in_own_name(request))
-                .await
-                .map_err(|problem| problem.message)?;
-            let is_good = answer.status().is_success();
+            let answer = self.send(self.in_own_name(request)).await?;
+            let status = answer.status();
             let body = to_bytes(answer.into_body(), ANSWER_BYTES_MAX).await;
-            let body = body.map_err(|error| format!("{url}: {error}"))?;
-            if !is_good {
+            let body = body.map_err(|error| unanswered(&format!("{url}: {error}")))?;
+            if !status.is_success() {
                 let problem = serde_json::from_slice::<Problem>(&body);
                 return Err(match problem {
-                    Ok(problem) => format!("{url}: {problem}"),
-                    Err(_) => format!("{url} is not an admin API"),
+                    Ok(problem) => {
+                        Problem::new(status, &problem.code, &format!("{url}: {problem}"))
+                    }
+                    Err(_) => unanswered(&format!("{url} is not an admin API")),
                 });
             }
             Ok(body)
         })
     }
+}
+
+fn unanswered(reason: &dyn std::fmt::Display) -> Problem {
+    Problem::new(StatusCode::BAD_GATEWAY, "unknown", reason)
 }

@@ -7,15 +7,18 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
+use futures_util::FutureExt as _;
 use raft_core::host::Host;
 use raft_core::id::GroupId;
 
-use super::access::Access;
+use super::access::{Access, Right};
 use super::fence::Fence;
 use super::host_state::{HostApi, HostShared};
+use super::locate;
 use super::options::AdminOptions;
 use super::routes::{self, ReplicaFinder};
 use super::tasks;
+use crate::api::Problem;
 
 /// The admin API of a host, for a service that also needs its fences and its request forwarding. A clone is a handle to the
 /// same API. Its background tasks end with the host, or with the last handle and router.
@@ -64,14 +67,37 @@ impl HostAdmin {
     }
 
     /// For a middleware: runs `next`, unless the replica of `group` runs only on different hosts. Then one of those gets the
-    /// request, at the same path of the server that has its admin API. The request is sent once. If that host cannot be
-    /// reached, the response is a [`Problem`](super::Problem) with the code `unavailable`, or `unknown` if the request may
-    /// have arrived.
+    /// request, at the same path of the server that has its admin API. If that host cannot be reached, the next one is tried.
+    /// The request arrives at most once: if it fails, the response is a [`Problem`] with the code `unavailable`, or `unknown`
+    /// if the request may have arrived. If no replica is found, `next` runs, and should fail with [`Self::absence`].
     ///
     /// **Check the client's permission first.** The other host sees the client's token, but the address and the certificate
     /// of this host.
     pub async fn forward(&self, group: GroupId, request: Request, next: Next) -> Response {
         self.finder.forward(&self.api, group, request, next).await
+    }
+
+    /// The error for a request to a group of which this host runs no replica. Its status is 404 if the group is known not to
+    /// exist. It is 503 if the group runs elsewhere, or if that cannot be told because hosts do not answer.
+    pub fn absence(&self, group: GroupId) -> impl Future<Output = Problem> + Send + '_ {
+        locate::absence(&self.api, group).boxed()
+    }
+
+    /// Sends a request with this host's credentials to a different host that runs a replica of `group`. The request's path
+    /// is relative to that host's admin API. The errors are those of [`Self::forward`] and [`Self::absence`].
+    #[doc(hidden)]
+    pub async fn send_to_replica(
+        &self,
+        group: GroupId,
+        request: Request,
+    ) -> Result<Response, Problem> {
+        self.finder.send(&self.api, group, request).await
+    }
+
+    /// Guards further routes by the admin API's access rule.
+    #[doc(hidden)]
+    pub fn guard(&self, routes: Router, right: Right) -> Router {
+        self.access.guard(routes, right)
     }
 }
 

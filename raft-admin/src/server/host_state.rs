@@ -81,6 +81,18 @@ impl HostShared {
         })
     }
 
+    /// The ids of the other known hosts.
+    pub(super) fn other_hosts(&self) -> BTreeSet<u64> {
+        let mut hosts = BTreeSet::from_iter(self.urls.hosts());
+        hosts.remove(&self.id.get());
+        hosts
+    }
+
+    /// The URL of a host's admin API, if it is known.
+    pub(super) fn url_of_host(&self, host: u64) -> Option<String> {
+        self.urls.url(host)
+    }
+
     /// The report of this host, with what only its API knows.
     pub(super) async fn report(&self) -> Result<HostReport, StopReason> {
         let status = self.host.status().await?;

@@ -38,6 +38,7 @@ mod fence;
 mod history;
 mod host_admin;
 mod host_state;
+mod locate;
 mod metrics;
 mod options;
 mod recoveries;

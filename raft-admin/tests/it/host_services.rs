@@ -102,6 +102,51 @@ async fn requests_follow_a_group_to_a_host_that_still_runs_it() {
 }
 
 #[cluster_test(host = "only a host has many groups")]
+async fn a_request_that_cannot_reach_its_replica_goes_to_the_next_one_with_its_body() {
+    let hosts = Hosts::with_access(3, &Access::Loopback).await;
+    let (urls, mut servers) = echo_servers(&hosts).await;
+    hosts.create([7], 2).await;
+    let knows_all = async || {
+        let request = Request::get(format!("{}/raft/hosts", urls[2]))
+            .header("authorization", "Bearer secret of the hosts");
+        let answer = HttpClient::new()
+            .send(request.body(Body::empty()).unwrap())
+            .await;
+        text_of(answer.unwrap()).await
+    };
+    until(knows_all, |it| it.contains("healthy: 3 of 3")).await;
+    let host = async || echo(&urls[2], &[]).await["host"].as_u64();
+    let first = until(host, |id| matches!(id, Some(1 | 2))).await.unwrap();
+    drop(servers.remove(usize::try_from(first).unwrap() - 1));
+    // The request may meet a connection that is just closing, and then its outcome is unknown.
+    let has_left = |it: &Value| it["host"] != first && it["code"] != "unknown";
+    let answer = until(async || echo(&urls[2], &[]).await, has_left).await;
+    assert_eq!(answer["host"], 3 - first, "{answer}");
+    assert_eq!(answer["body"], "value");
+}
+
+#[cluster_test(host = "only a host has many groups")]
+async fn without_a_directory_a_group_is_missing_only_if_every_host_says_so() {
+    let mut hosts = Hosts::start(2).await;
+    hosts.create([7], 1).await;
+    let options = AdminOptions::new(Access::Loopback).others(&hosts.urls[..1]);
+    let admin = HostAdmin::new(hosts.host(2).clone(), options);
+    assert_eq!(admin.absence(GROUP).await.status(), 503);
+    until(
+        async || admin.absence(GroupId::new(8)).await,
+        |it| it.status() == 404,
+    )
+    .await;
+    until(
+        async || admin.absence(GROUP).await,
+        |it| it.message.ends_with("ask host 1"),
+    )
+    .await;
+    hosts.stop(1).await;
+    assert_eq!(admin.absence(GROUP).await.code, "unavailable");
+}
+
+#[cluster_test(host = "only a host has many groups")]
 async fn a_host_announces_itself_to_a_lone_node_that_knows_no_url() {
     let hosts = Hosts::start(1).await;
     hosts.create([7], 1).await;

@@ -6,6 +6,7 @@ mod copies;
 mod forward;
 mod groups;
 mod host;
+mod lent_body;
 mod loss;
 mod openapi;
 mod page;

@@ -1,129 +1,228 @@
 //! Passes a request to a service's own routes on to a host that runs a replica of its group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::extract::{OriginalUri, Request};
 use axum::http::header::{ORIGIN, REFERER};
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::BoxFuture;
 use raft_core::id::GroupId;
 use tokio::time::Instant;
 
 use super::forward::{HEADER, Hops};
-use crate::api::{NodeReport, Problem};
+use super::lent_body::Loan;
+use crate::api::Problem;
 use crate::server::access::is_of_another_site;
 use crate::server::host_state::HostShared;
-use crate::server::survey::ANSWER_WITHIN;
-use crate::server::urls::Location;
+use crate::server::locate::{Whereabouts, absence, search};
 
-/// The URL of the admin API at which each group was last found, and the time.
+/// The last experience with each group, and its time.
 #[derive(Debug, Default)]
-pub(crate) struct ReplicaFinder(Mutex<BTreeMap<GroupId, (String, Instant)>>);
+pub(crate) struct ReplicaFinder(Mutex<BTreeMap<GroupId, (Hint, Instant)>>);
 
-const FOUND_MAX: usize = 4096;
+#[derive(Clone, Copy, Debug)]
+enum Hint {
+    /// A search has found a replica on this host.
+    Found(u64),
+    /// A request has failed, so the next one searches for a host that works.
+    Failed,
+}
+
+/// The place on the other host to which a request's path is relative.
+#[derive(Clone, Copy)]
+enum Base {
+    Server,
+    AdminApi,
+}
+
+const HINTS_MAX: usize = 4096;
 /// If the replica moves meanwhile, its former host passes the requests on.
-const FOUND_LASTS: Duration = Duration::from_secs(10);
+const HINT_LASTS: Duration = Duration::from_secs(10);
 
 impl ReplicaFinder {
     pub(crate) async fn forward(
         &self,
         api: &HostShared,
         group: GroupId,
-        mut request: Request,
+        request: Request,
         next: Next,
     ) -> Response {
+        if api.host.node(group).is_some() || !Hops::of(request.headers()).may_pass() {
+            return next.run(request).await;
+        }
+        self.forward_elsewhere(api, group, request, next).await
+    }
+
+    /// Boxed, so that a request to a local replica has a small future.
+    fn forward_elsewhere<'a>(
+        &'a self,
+        api: &'a HostShared,
+        group: GroupId,
+        request: Request,
+        next: Next,
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let hops = Hops::of(request.headers());
+            match self.find(api, group, hops, &BTreeSet::new()).await {
+                Some(host) => self
+                    .deliver(api, group, host, as_of_client(request), Base::Server)
+                    .await
+                    .into_response(),
+                // The route may create the group.
+                None => next.run(request).await,
+            }
+        })
+    }
+
+    /// Sends a request of this host to a path below the admin API of a different one.
+    pub(crate) fn send<'a>(
+        &'a self,
+        api: &'a HostShared,
+        group: GroupId,
+        request: Request,
+    ) -> BoxFuture<'a, Result<Response, Problem>> {
+        Box::pin(async move {
+            let hops = Hops::of(request.headers());
+            match self.find(api, group, hops, &BTreeSet::new()).await {
+                Some(host) => {
+                    self.deliver(api, group, host, api.in_own_name(request), Base::AdminApi)
+                        .await
+                }
+                None => Err(absence(api, group).await),
+            }
+        })
+    }
+
+    /// Tries `host` and then the other replicas, for as long as the request has certainly reached none.
+    async fn deliver(
+        &self,
+        api: &HostShared,
+        group: GroupId,
+        mut host: u64,
+        request: Request,
+        base: Base,
+    ) -> Result<Response, Problem> {
         let hops = Hops::of(request.headers());
-        if api.host.node(group).is_some() || !hops.may_pass() {
-            return next.run(request).await;
+        let (mut head, mut body) = request.into_parts();
+        head.headers.insert(HEADER, hops.next());
+        let mut failed = BTreeSet::new();
+        loop {
+            let loan = Loan::of(&mut body);
+            let answer = attempt(api, host, Request::from_parts(head.clone(), body), base).await;
+            if !answer
+                .as_ref()
+                .is_ok_and(|it| it.status() != StatusCode::SERVICE_UNAVAILABLE)
+            {
+                self.note(group, Hint::Failed);
+            }
+            let reason = match answer {
+                Err(problem) if problem.code == UNSENT => problem.message,
+                answer => return answer,
+            };
+            let unreachable = || {
+                Problem::unavailable(&format!(
+                    "the host of group {group} cannot be reached ({reason}): try again"
+                ))
+            };
+            failed.insert(host);
+            body = loan.take().ok_or_else(unreachable)?;
+            host = self
+                .find(api, group, hops, &failed)
+                .await
+                .ok_or_else(unreachable)?;
         }
-        let Some(url) = self.find(api, group, hops).await else {
-            return next.run(request).await;
-        };
-        let answer = match redirect(&mut request, &url, hops) {
-            Some(()) => api.relay(&url, request).await,
-            None => Err(Problem::unavailable(&format!(
-                "{url} is not the URL of an admin API"
-            ))),
-        };
-        // The next request may find a host that works.
-        if !(answer.as_ref()).is_ok_and(|it| it.status() != StatusCode::SERVICE_UNAVAILABLE) {
-            self.found().remove(&group);
-        }
-        let answer = answer.map_err(|problem| match problem.code.as_str() {
-            "not_leader" => Problem::unavailable(&format!(
-                "the host of group {group} cannot be reached ({}): try again",
-                problem.message
-            )),
-            _ => problem,
-        });
-        answer.into_response()
     }
 
-    async fn find(&self, api: &HostShared, group: GroupId, hops: Hops) -> Option<String> {
-        // A request that was passed on has followed outdated knowledge once already.
-        let known = self.found().get(&group).cloned();
-        if let Some((url, _)) =
-            known.filter(|(_, at)| hops.is_direct() && at.elapsed() < FOUND_LASTS)
+    async fn find(
+        &self,
+        api: &HostShared,
+        group: GroupId,
+        hops: Hops,
+        failed: &BTreeSet<u64>,
+    ) -> Option<u64> {
+        // Otherwise the request has followed outdated knowledge once already.
+        if hops.is_direct()
+            && failed.is_empty()
+            && let Some(host) = self.guess(group)
         {
-            return Some(url);
+            return Some(host);
         }
-        let url = search(api, group).await?;
-        let mut found = self.found();
-        if found.len() >= FOUND_MAX {
-            found.clear();
-        }
-        found.insert(group, (url.clone(), Instant::now()));
-        Some(url)
+        let Whereabouts::Found(host) = search(api, group, failed).await else {
+            return None;
+        };
+        self.note(group, Hint::Found(host));
+        Some(host)
     }
 
-    fn found(&self) -> MutexGuard<'_, BTreeMap<GroupId, (String, Instant)>> {
+    /// A host that probably runs a replica. It asks nobody.
+    fn guess(&self, group: GroupId) -> Option<u64> {
+        let hint = self.hints().get(&group).copied();
+        match hint.filter(|(_, at)| at.elapsed() < HINT_LASTS)? {
+            (Hint::Found(host), _) => Some(host),
+            (Hint::Failed, _) => None,
+        }
+    }
+
+    fn note(&self, group: GroupId, hint: Hint) {
+        let mut hints = self.hints();
+        if hints.len() >= HINTS_MAX {
+            hints.clear();
+        }
+        hints.insert(group, (hint, Instant::now()));
+    }
+
+    fn hints(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Hint, Instant)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Asks all other hosts at the same time. The first one whose replica knows a leader wins.
-async fn search(api: &HostShared, group: GroupId) -> Option<String> {
-    let (path, cluster) = (&format!("/groups/{group}/status"), &api.cluster.to_string());
-    let mut others = api.urls.hosts();
-    others.retain(|id| *id != api.id.get());
-    let asked = others.into_iter().map(|id| async move {
-        let host = Location::from(api.urls.url(id)?);
-        let report = api.ask::<NodeReport>(&host, (Method::GET, path), &(), ANSWER_WITHIN);
-        let report = report.await.ok()?;
-        // A different program may have taken over the URL.
-        ((report.id, &report.cluster) == (id, cluster)).then_some((host.url, report.leader))
-    });
-    let (mut answers, mut leaderless) = (FuturesUnordered::from_iter(asked), None);
-    while let Some(answer) = answers.next().await {
-        match answer {
-            Some((url, Some(_))) => return Some(url),
-            Some((url, None)) => leaderless = Some(url),
-            None => {}
-        }
-    }
-    leaderless
+async fn attempt(
+    api: &HostShared,
+    host: u64,
+    mut request: Request,
+    base: Base,
+) -> Result<Response, Problem> {
+    let url = api.url_of_host(host).unwrap_or_default();
+    let Some(target) = base.resolve(&url, request.uri()) else {
+        let text = format!("{url:?} is not the URL of an admin API");
+        return Err(Problem::new(StatusCode::BAD_GATEWAY, UNSENT, &text));
+    };
+    *request.uri_mut() = target;
+    api.relay(&url, request).await
 }
 
-/// Addresses the request to the server of the admin API at `url`. It keeps the client's token, and never gets that of this
-/// host, because a handler could show it.
-fn redirect(request: &mut Request, url: &str, hops: Hops) -> Option<()> {
-    let original = request.extensions().get::<OriginalUri>();
-    let path = original
-        .map_or(request.uri(), |uri| &uri.0)
-        .path_and_query();
-    let mut parts = url.parse::<Uri>().ok()?.into_parts();
-    parts.path_and_query = path.cloned();
-    *request.uri_mut() = Uri::from_parts(parts).ok()?;
+impl Base {
+    /// The URL of `path` on the host whose admin API is at `url`.
+    fn resolve(self, url: &str, path: &Uri) -> Option<Uri> {
+        let path = path.path_and_query()?;
+        match self {
+            Self::AdminApi => format!("{url}{path}").parse().ok(),
+            Self::Server => {
+                let mut parts = url.parse::<Uri>().ok()?.into_parts();
+                parts.path_and_query = Some(path.clone());
+                Uri::from_parts(parts).ok()
+            }
+        }
+    }
+}
+
+/// The request as its client has sent it. It keeps the client's token, and never gets that of this host, because a handler
+/// could show it.
+fn as_of_client(mut request: Request) -> Request {
+    if let Some(OriginalUri(original)) = request.extensions_mut().remove() {
+        *request.uri_mut() = original;
+    }
     // The other host would take this one for a different site.
-    if !is_of_another_site(request) {
+    if !is_of_another_site(&request) {
         request.headers_mut().remove(ORIGIN);
         request.headers_mut().remove(REFERER);
     }
-    request.headers_mut().insert(HEADER, hops.next());
-    Some(())
+    request
 }
+
+/// The code with which a relay fails if it has sent nothing.
+const UNSENT: &str = "not_leader";
