@@ -180,6 +180,9 @@ pub struct GroupSummary {
     pub committed: LogIndex,
     /// The index through which its state machine has applied the log. Zero unless it runs.
     pub applied: LogIndex,
+    /// The size of its newest snapshot and of the entries that it has applied since, in bytes. That is about what a new
+    /// replica must receive, except that a placeholder does not count the state. Zero unless it runs.
+    pub size_bytes: u64,
     /// On a leader: the members that do not answer, or that are catching up from the disk or by a snapshot.
     pub behind: Vec<NodeId>,
     /// Its health verdict.

@@ -244,6 +244,12 @@ impl Raft {
         self.state.log.evict_through(LogIndex::new(u64::MAX));
     }
 
+    /// The size of the newest snapshot and of the entries that were applied since, in bytes.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        let snapshot_bytes = self.state.compaction.snapshot_bytes;
+        snapshot_bytes.saturating_add(self.state.apply.bytes_since_snapshot)
+    }
+
     /// The size of all entries in the log, in bytes.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.state.log.bytes()

@@ -12,6 +12,7 @@ use crate::consensus::health::verdict::{Evidence, SILENT_MILLIS, commits, spare_
 use crate::host::health::{Finding, HealthSums};
 use crate::host::link::notice::HostCondition;
 use crate::host::status::LinkState;
+use crate::host::work::LogJob;
 use crate::id::{GroupId, NodeId};
 use crate::membership::Membership;
 
@@ -178,9 +179,30 @@ impl<D: Driver> Groups<D> {
         let counts = &self.slots.counts;
         let running = counts.leader + counts.follower + counts.leaderless;
         HealthSums {
-            disk_waits: self.disk_waits(),
+            disk_waits: self.disk_waits().max(self.awaited_job_waits()),
             declined: self.agenda.declined.clone(),
             ..self.verdicts.sums(running)
+        }
+    }
+
+    /// Queues a job for a replica that does not run. If none runs, only such a job can show that the disk has stalled.
+    pub(super) fn log_awaited(&mut self, job: LogJob) {
+        if self.disk.awaited_jobs == 0 {
+            self.disk.jobs_progressed = self.now;
+        }
+        self.disk.awaited_jobs += 1;
+        self.driver.log(job);
+    }
+
+    pub(super) fn on_awaited_job(&mut self) {
+        self.disk.awaited_jobs = self.disk.awaited_jobs.saturating_sub(1);
+        self.disk.jobs_progressed = self.now;
+    }
+
+    fn awaited_job_waits(&self) -> Duration {
+        match self.disk.awaited_jobs {
+            0 => Duration::ZERO,
+            _ => self.now.since(self.disk.jobs_progressed),
         }
     }
 

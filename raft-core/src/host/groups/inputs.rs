@@ -127,12 +127,21 @@ impl<D: Driver> Groups<D> {
             Report::NeedsCompaction(oldest) => self.on_space_checked(&oldest),
             Report::DiskSpaceChanged { is_full, free } => self.on_disk_space(is_full, free),
             Report::MachineOpened(key, opened) => self.on_machine_opened(key, opened),
-            Report::StoresOpened(key, opened) => self.on_stores_opened(key, opened),
+            Report::StoresOpened(key, opened) => {
+                self.on_awaited_job();
+                self.on_stores_opened(key, opened);
+            }
             Report::Recovered(key, recovered) => self.on_recovered(key, recovered),
             Report::Released(key) => self.on_released(key),
-            Report::Recorded(key) => self.on_recorded(key),
+            Report::Recorded(key) => {
+                self.on_awaited_job();
+                self.on_recorded(key);
+            }
             Report::MachineDeleted(key, deleted) => self.on_machine_deleted(key, deleted),
-            Report::StoresLent(key, stores) => self.on_stores_lent(key, stores),
+            Report::StoresLent(key, stores) => {
+                self.on_awaited_job();
+                self.on_stores_lent(key, stores);
+            }
             Report::Copied(key, done) => self.on_copy_done(key, *done),
             Report::Failed(reason) => self.stop_all(&reason),
         }

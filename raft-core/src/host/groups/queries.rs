@@ -174,6 +174,7 @@ fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
         membership: raft.map(Raft::membership),
         committed: raft.map_or(LogIndex::ZERO, |raft| raft.term_and_commit().1),
         applied: replica.map_or(LogIndex::ZERO, Replica::applied),
+        size_bytes: raft.map_or(0, Raft::size_bytes),
         health: verdicts.of_group(slot.info.id, judged.unwrap_or_default()),
         behind: raft.iter().flat_map(|raft| raft.members_behind()).collect(),
     }

@@ -160,6 +160,10 @@ pub(super) struct Disk {
     pub(super) is_stalled: bool,
     /// The time of the last commit, or since which a write waits.
     pub(super) progressed: Timestamp,
+    /// The number of jobs that wait for the disk on behalf of replicas that start or are deleted.
+    pub(super) awaited_jobs: usize,
+    /// The time at which the last of those jobs was done, or since which one waits.
+    pub(super) jobs_progressed: Timestamp,
 }
 
 /// The checks of the space that the logs take.

@@ -176,7 +176,7 @@ impl<D: Driver> Groups<D> {
                     true => Bytes::from_static(LOST_RECORD),
                     false => Entry::Replica(origin).encode(group, self.settings.identity),
                 };
-                self.driver.log(LogJob::Record {
+                self.log_awaited(LogJob::Record {
                     key,
                     group,
                     record,

@@ -111,7 +111,7 @@ impl<D: Driver> Groups<D> {
 
     fn borrow_stores(&mut self, key: ReplicaKey, group: GroupId) {
         self.slots.set_stage(key, Stage::Copying);
-        self.driver.log(LogJob::Lend(key, group));
+        self.log_awaited(LogJob::Lend(key, group));
     }
 
     pub(super) fn save(&mut self, key: ReplicaKey, stores: Result<Stores, StoreError>) {
@@ -202,7 +202,7 @@ impl<D: Driver> Groups<D> {
         let Some(group) = self.slots.get(key).map(|slot| slot.info.id) else {
             return;
         };
-        self.driver.log(LogJob::Record {
+        self.log_awaited(LogJob::Record {
             key,
             group,
             record: entry.encode(group, self.settings.identity),

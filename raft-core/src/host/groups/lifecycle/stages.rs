@@ -117,7 +117,7 @@ impl<D: Driver> Groups<D> {
             incarnation: Incarnation::new(self.rng.next_u64().max(1)),
             record,
         };
-        self.driver.log(LogJob::Open(key, Box::new(opening)));
+        self.log_awaited(LogJob::Open(key, Box::new(opening)));
     }
 
     pub(in crate::host::groups) fn on_stores_opened(
