@@ -11,6 +11,7 @@
 //! A node runs each of them as a [`StateMachine`], so the rules of that trait hold for all.
 
 mod digest;
+pub(crate) mod meter;
 mod replay;
 mod view;
 
@@ -217,6 +218,8 @@ pub struct RestoreCheck {
     pub(crate) is_on_disk: bool,
     /// Set if the machine has sessions. It travels here because every wrapper passes this check on.
     pub(crate) replay: Option<BeginReplay>,
+    /// Set if the machine has sessions.
+    pub(crate) session_meter: Option<meter::SessionMeter>,
     /// The machine's [`StateMachine::upgrade_first_format`], for a wrapper that is older than that method.
     pub(crate) upgrade_first_format: fn(Bytes) -> Bytes,
 }
@@ -262,6 +265,7 @@ impl RestoreCheck {
             rewrite_head: |_| Ok(Vec::new()),
             is_on_disk: false,
             replay: None,
+            session_meter: None,
             upgrade_first_format: |command| command,
         }
     }

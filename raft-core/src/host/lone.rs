@@ -169,7 +169,7 @@ impl<H> NodeBuilder<H> {
     }
 
     /// Shows the size of the machine's session tables in the node's [status](crate::node::Status::sessions), and so
-    /// in its metrics. Default: the status does not have it.
+    /// in its metrics. Needed only for a wrapper of `Sessions` that does not pass `restore_check` on.
     pub fn session_meter(mut self, meter: SessionMeter) -> Self {
         self.parts.session_meter = Some(meter);
         self

@@ -35,6 +35,7 @@ pub(crate) mod watched;
 pub(crate) mod workers;
 
 pub use crate::host::lone::NodeBuilder;
+pub use crate::state_machine::meter::{SessionMeter, SessionUsage};
 pub use backup::{BackupDescription, BackupMeta, BackupRejection, ForeignBackup};
 pub use check_config::SetConfigError;
 pub use error::{
@@ -47,6 +48,6 @@ pub use latency::{Histogram, Latencies};
 pub use propose::ProposeOptions;
 pub use requests::restore_order::Restored;
 pub use results::{Applied, ReadMode, ReadPoint};
-pub use status::{Counters, RestorePhase, RestoreStatus, SessionMeter, SessionUsage, Status};
+pub use status::{Counters, RestorePhase, RestoreStatus, Status};
 pub use subscription::Subscription;
 pub use verification::report::{Agreement, Verification, VerifiedMember};

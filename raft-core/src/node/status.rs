@@ -1,6 +1,5 @@
 //! The status of a node, with its counters.
 
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,6 +8,7 @@ use super::latency::Latencies;
 use crate::consensus::RaftStatus;
 use crate::hard_state::Identity;
 use crate::id::NodeId;
+use crate::state_machine::meter::SessionUsage;
 
 /// One consistent view of a node, taken between two steps.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub struct Status {
     pub snapshot_age: Option<Duration>,
     /// The number of open connections with other nodes, in both directions, if the transport has connections.
     pub peer_connections: Option<u64>,
-    /// The size of the session tables. `None` without a [meter](super::NodeBuilder::session_meter).
+    /// The size of the session tables. `None` if the machine has no [sessions](crate::sessions).
     pub sessions: Option<SessionUsage>,
     /// The members that have [diverged](super::Agreement::Diverged), as far as this node knows. A member leaves the list
     /// when its data is replaced, or when it agrees in a later [verification](super::Node::verify).
@@ -113,35 +113,4 @@ pub struct Counters {
     pub snapshots_failed: u64,
     /// How often a [duplicate of a member](super::NodeEvent::DuplicateNode) was reported.
     pub duplicate_nodes: u64,
-}
-
-/// The size of the tables of [`Sessions`](crate::sessions::Sessions) after the last applied command. Entries
-/// expire only when a command is applied, so the numbers do not fall while the group is idle.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SessionUsage {
-    /// The number of open sessions.
-    pub sessions: u64,
-    /// The number of named requests that are remembered.
-    pub named_requests: u64,
-    /// The size of these named requests and their responses, in bytes, as
-    /// [`NamedLimits::table_bytes_max`](crate::sessions::NamedLimits::table_bytes_max) counts it.
-    pub named_bytes: u64,
-}
-
-/// Reads the [`SessionUsage`] of a machine that a node owns. Get it from
-/// [`Sessions::meter`](crate::sessions::Sessions::meter), and pass it to
-/// [`NodeBuilder::session_meter`](super::NodeBuilder::session_meter). Clones read the same machine.
-#[derive(Clone, Debug, Default)]
-pub struct SessionMeter(Arc<Mutex<SessionUsage>>);
-
-impl SessionMeter {
-    /// The size of the tables now.
-    pub fn usage(&self) -> SessionUsage {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn set(&self, usage: SessionUsage) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = usage;
-    }
 }

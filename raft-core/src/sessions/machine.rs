@@ -73,8 +73,7 @@ impl<M: StateMachine> Sessions<M> {
         self.table.len()
     }
 
-    /// Reads the size of the tables after a node has taken this machine. Pass it to
-    /// [`NodeBuilder::session_meter`](crate::node::NodeBuilder::session_meter) to get it in the metrics.
+    /// Reads the size of the tables after a node has taken this machine.
     pub fn meter(&self) -> SessionMeter {
         self.meter.clone()
     }
@@ -182,6 +181,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         });
         check.is_on_disk = self.keeping.is_on_disk;
         check.replay = Some(super::replay::begin);
+        check.session_meter = Some(self.meter());
         check.upgrade_first_format = upgrade_first_format;
         Some(check.rewriting_head(saved::without_client_sessions))
     }

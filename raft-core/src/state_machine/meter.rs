@@ -1,0 +1,34 @@
+//! The size of a machine's session tables, for the node's status.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The size of the tables of [`Sessions`](crate::sessions::Sessions) after the last applied command. Entries
+/// expire only when a command is applied, so the numbers do not fall while the group is idle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SessionUsage {
+    /// The number of open sessions.
+    pub sessions: u64,
+    /// The number of named requests that are remembered.
+    pub named_requests: u64,
+    /// The size of these named requests and their responses, in bytes, as
+    /// [`NamedLimits::table_bytes_max`](crate::sessions::NamedLimits::table_bytes_max) counts it.
+    pub named_bytes: u64,
+}
+
+/// Reads the [`SessionUsage`] of a machine that a node owns. Get it from
+/// [`Sessions::meter`](crate::sessions::Sessions::meter), and pass it to
+/// [`NodeBuilder::session_meter`](crate::node::NodeBuilder::session_meter). Clones read the same machine.
+#[derive(Clone, Debug, Default)]
+pub struct SessionMeter(Arc<Mutex<SessionUsage>>);
+
+impl SessionMeter {
+    /// The size of the tables now.
+    pub fn usage(&self) -> SessionUsage {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set(&self, usage: SessionUsage) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = usage;
+    }
+}
