@@ -24,9 +24,13 @@ pub use crate::consensus::health::verdict::{
     Evidence, Fault, LAG_MAX, SILENT_MILLIS, SLOW_MACHINE_MILLIS, commits, spare_voters,
 };
 pub use crate::consensus::hosted::Contact;
+pub use crate::host::builder::{start_without_threads, with_internal_machines};
 pub use crate::host::catalog::{Catalog, LOST_RECORD};
 pub use crate::host::groups::{Awaited, Driver, Groups, HostAnswer, HostCallers, Parts, Settings};
+pub use crate::host::groups::{Holding, ReplicaView, Survey};
+pub use crate::host::layer::HostLayer;
 pub use crate::host::log::HostLog;
+pub use crate::host::machines::INTERNAL_LABEL;
 pub use crate::host::manual::ManualNode;
 pub use crate::host::recovered_record::recovered_record;
 pub use crate::host::snapshot_gate::SnapshotGate;

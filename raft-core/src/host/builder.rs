@@ -4,14 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
 
 use super::catalog::Catalog;
 use super::handle::Host;
 use super::limits::HostLimits;
-use super::machines::StateMachines;
+use super::machines::{AllMachines, StateMachines};
 use super::set_aside::listing::StoredCopies;
 use super::shell::executor::Executor;
-use super::shell::start::{Contents, Launch, start};
+use super::shell::start::{Contents, Launch, start, start_in_place};
 use crate::config::Config;
 use crate::id::{ClusterId, NodeId};
 use crate::node::StartError;
@@ -27,7 +28,7 @@ pub struct HostBuilder<H = Host> {
     identity: HostIdentity,
     store: Box<dyn HostStore>,
     transport: Arc<dyn Transport>,
-    machines: Arc<dyn StateMachines>,
+    machines: AllMachines,
     config: Config,
     limits: HostLimits,
     runtime: Option<Handle>,
@@ -69,7 +70,10 @@ impl<H> HostBuilder<H> {
             identity: HostIdentity::new(ClusterId::from_name("default"), id),
             store,
             transport: transport.into(),
-            machines: machines.into(),
+            machines: AllMachines {
+                of_user: machines,
+                internal: None,
+            },
             config: Config::default(),
             limits: HostLimits::default(),
             runtime: None,
@@ -124,6 +128,22 @@ impl<H> HostBuilder<H> {
         self.config.validate()?;
         self.limits.validate()?;
         check_transport(self.transport.as_ref(), &self.config)?;
+        let node = self.identity.node;
+        let runtime = self.runtime.clone();
+        let waits = self.waits_for_slow_replicas;
+        let handle = self.handle;
+        let load = self.loader();
+        let host = Host::new(start(node, runtime, |_: &Executor| load()).await?);
+        let opened = host.until(move |groups| match waits {
+            true => (!groups.is_opening()).then_some(()),
+            false => groups.is_serving().then_some(()),
+        });
+        opened.await.map_err(StartError::Stopped)?;
+        Ok(handle(host))
+    }
+
+    /// The function that reads the store. It may block.
+    fn loader(self) -> Box<dyn FnOnce() -> Result<Launch, StartError> + Send> {
         let Self {
             identity,
             mut store,
@@ -133,13 +153,13 @@ impl<H> HostBuilder<H> {
             limits,
             ..
         } = self;
-        let load = move |_: &Executor| {
+        Box::new(move || {
             let catalog = Catalog::load(store.as_mut(), identity)?;
             let contents = Contents::Host {
                 copies: Box::new(StoredCopies::load(store.directory(), &catalog)?),
                 catalog,
                 store,
-                machines,
+                machines: Arc::new(machines),
                 limits,
             };
             Ok(Launch {
@@ -149,16 +169,31 @@ impl<H> HostBuilder<H> {
                 inbox: None,
                 contents,
             })
-        };
-        let host = Host::new(start(identity.node, self.runtime, load).await?);
-        let waits = self.waits_for_slow_replicas;
-        let opened = host.until(move |groups| match waits {
-            true => (!groups.is_opening()).then_some(()),
-            false => groups.is_serving().then_some(()),
-        });
-        opened.await.map_err(StartError::Stopped)?;
-        Ok((self.handle)(host))
+        })
     }
+}
+
+/// Sets the machines of the groups with the internal label.
+pub fn with_internal_machines<H>(
+    mut builder: HostBuilder<H>,
+    machines: Box<dyn StateMachines>,
+) -> HostBuilder<H> {
+    builder.machines.internal = Some(machines);
+    builder
+}
+
+/// Starts a host as one task of the current runtime, for a store and machines that never block. On a runtime with one thread
+/// and a paused clock, `seed` determines all that the host does. Aborting the task is a crash.
+///
+/// # Errors
+/// As [`HostBuilder::start`].
+pub fn start_without_threads(
+    builder: HostBuilder,
+    seed: u64,
+) -> Result<(Host, AbortHandle), StartError> {
+    builder.config.validate()?;
+    let (started, task) = start_in_place(builder.loader()()?, seed)?;
+    Ok((Host::new(started), task))
 }
 
 impl<H> fmt::Debug for HostBuilder<H> {

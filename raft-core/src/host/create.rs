@@ -108,6 +108,9 @@ impl<H: 'static> IntoFuture for Create<H> {
     fn into_future(self) -> Self::IntoFuture {
         let (group, awaited) = (self.info.id, Awaited::Created(self.within));
         Box::pin(async move {
+            if self.info.is_internal() {
+                return Err(GroupError::InvalidLabel);
+            }
             let info = self.info.clone();
             let membership = self.membership;
             let created = self.host.change(group, awaited, move |groups| {

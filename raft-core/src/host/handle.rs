@@ -80,6 +80,11 @@ impl Host {
     /// The replica of a group, if it runs here. Does not involve the event loop. The handle belongs to this start of the
     /// replica, so get a new one when it has [stopped](Node::stopped).
     pub fn node(&self, group: GroupId) -> Option<Node> {
+        // A program may take the id from a client, whose commands must not reach the cluster's directory.
+        self.any_node(group).filter(|it| !it.shared.is_internal)
+    }
+
+    pub(super) fn any_node(&self, group: GroupId) -> Option<Node> {
         let shared = self.common.replica(group)?;
         let requests = self.requests.clone();
         Some(Node { shared, requests })
@@ -90,7 +95,8 @@ impl Host {
     /// # Errors
     /// The reason why the host stopped, if it has.
     pub async fn group(&self, group: GroupId) -> Result<Option<GroupSummary>, StopReason> {
-        self.ask(move |groups| groups.summary(group)).await
+        let summary = self.ask(move |groups| groups.summary(group)).await?;
+        Ok(summary.filter(|it| !it.info.is_internal()))
     }
 
     /// Lists replicas in the order of their ids, one page at a time. A search looks at 2,048 groups in one turn of the event

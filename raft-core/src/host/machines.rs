@@ -56,7 +56,45 @@ pub struct GroupInfo {
 /// The largest size of a group's label, in bytes.
 pub const LABEL_BYTES_MAX: usize = 256;
 
+/// The label of a cluster's directory. No caller can choose it, because it has a control character. Such a group reaches
+/// neither the user's [`StateMachines`], nor the host's lists, sums and events.
+pub const INTERNAL_LABEL: &str = "\u{1}directory";
+
+/// Opens each group with the machines that its label selects.
+pub(super) struct AllMachines {
+    pub(super) of_user: Box<dyn StateMachines>,
+    pub(super) internal: Option<Box<dyn StateMachines>>,
+}
+
+impl StateMachines for AllMachines {
+    fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
+        match &self.internal {
+            _ if !group.is_internal() => self.of_user.open(group),
+            Some(internal) => internal.open(group),
+            None => Err(StateMachineError::new(
+                "this group is the cluster's directory, and the program keeps none: start the host with DirectoryOptions",
+            )),
+        }
+    }
+
+    fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
+        match &self.internal {
+            _ if !group.is_internal() => self.of_user.delete(group),
+            Some(internal) => internal.delete(group),
+            None => Ok(()),
+        }
+    }
+
+    fn may_block(&self) -> bool {
+        self.of_user.may_block()
+    }
+}
+
 impl GroupInfo {
+    pub(super) fn is_internal(&self) -> bool {
+        &*self.label == INTERNAL_LABEL
+    }
+
     /// A group with this label.
     pub fn new(id: GroupId, label: &str) -> Self {
         let label = label.into();
@@ -64,9 +102,9 @@ impl GroupInfo {
     }
 }
 
-/// Whether a label is short enough, and safe to show in a terminal.
+/// Whether a label is short enough, and safe to show in a terminal. The internal one is never shown.
 pub(super) fn is_valid_label(label: &str) -> bool {
-    label.len() <= LABEL_BYTES_MAX && !label.contains(char::is_control)
+    label == INTERNAL_LABEL || (label.len() <= LABEL_BYTES_MAX && !label.contains(char::is_control))
 }
 
 impl<F, M> StateMachines for F

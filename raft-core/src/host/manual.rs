@@ -104,6 +104,7 @@ pub(super) fn shared_of(
     Shared {
         key,
         identity: parts.identity,
+        is_internal: false,
         host,
         leadership: Arc::clone(&replica.leadership),
         config: Mutex::new(Arc::clone(config)),

@@ -67,7 +67,7 @@
 //! [`blocking_sync_timeout`](crate::config::Config::blocking_sync_timeout), the log thread also runs the event loop as long as
 //! the disk is fast.
 
-mod builder;
+pub(crate) mod builder;
 pub(crate) mod catalog;
 mod copies;
 mod create;
@@ -75,11 +75,12 @@ mod error;
 pub(crate) mod groups;
 mod handle;
 mod health;
+pub(crate) mod layer;
 mod limits;
 pub(crate) mod link;
 pub(crate) mod log;
 pub(crate) mod lone;
-mod machines;
+pub(crate) mod machines;
 pub(crate) mod manual;
 pub(crate) mod recovered_record;
 mod set_aside;

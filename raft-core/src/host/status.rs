@@ -263,6 +263,21 @@ pub enum HostEvent {
     },
 }
 
+impl HostEvent {
+    /// The group that the event concerns. `None` for that of a link.
+    pub(super) fn group(&self) -> Option<GroupId> {
+        match self {
+            Self::Started(group)
+            | Self::Created(group)
+            | Self::LeadershipChanged { group, .. }
+            | Self::Stopped { group, .. }
+            | Self::Failed { group, .. }
+            | Self::Deleted(group) => Some(*group),
+            Self::LinkChanged { .. } => None,
+        }
+    }
+}
+
 impl GroupCounts {
     /// The number of replicas, in any state.
     pub fn total(&self) -> usize {

@@ -64,6 +64,8 @@ pub(crate) struct Surroundings {
 pub(crate) struct Shared {
     pub(crate) key: ReplicaKey,
     pub(crate) identity: Identity,
+    /// Whether this is a replica of a cluster's directory, which its host hides from users.
+    pub(crate) is_internal: bool,
     pub(crate) host: Arc<Surroundings>,
     pub(crate) leadership: Arc<Watched<Leadership>>,
     /// The present settings. Only the event loop changes them.

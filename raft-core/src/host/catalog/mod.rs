@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{self};
 use crate::hard_state::Identity;
+use crate::host::machines::INTERNAL_LABEL;
 use crate::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch};
 use crate::node::StartError;
 use crate::store::{HostStore, StableRecord, StoreError};
@@ -140,7 +141,9 @@ impl Entry {
     /// The earliest version that can hold the entry.
     fn version(&self) -> u8 {
         let is_extended = match self {
-            Self::Replica(origin) => Origin::decode(origin).is_some_and(|it| it.flags() != 0),
+            // A build of the first version would give the directory to the user's state machines.
+            Self::Replica(origin) => Origin::decode(origin)
+                .is_some_and(|it| it.flags() != 0 || it.label == INTERNAL_LABEL),
             Self::Deleting { tombstone, .. } | Self::Deleted(tombstone) => matches!(
                 tombstone.cause,
                 Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. }

@@ -1,8 +1,10 @@
 //! The starts, repairs and destructions that a host has not finished. This file decides nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use crate::id::GroupId;
+use crate::membership::Membership;
 use crate::node::requests::request::ReplicaKey;
 use crate::time::Timestamp;
 
@@ -21,6 +23,8 @@ pub(super) struct Agenda {
     pub(super) corrupt: BTreeMap<GroupId, Corrupt>,
     /// The last group for which the host has failed to create a replica, with the reason, until it has created that.
     pub(super) declined: Option<(GroupId, String)>,
+    /// The last memberships of the groups that this host was most recently removed from, the oldest first.
+    pub(super) left: VecDeque<(GroupId, Arc<Membership>)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

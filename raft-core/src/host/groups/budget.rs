@@ -94,16 +94,24 @@ impl<D: Driver> Groups<D> {
             former.hands_over,
             now.hands_over,
         );
+        if hosted.is_internal {
+            if former.judged != now.judged || former.leader != now.leader {
+                self.note_change(None);
+            }
+            return;
+        }
         change(
             &mut self.slots.counts.behind,
             former.is_behind,
             now.is_behind,
         );
         if former.judged != now.judged {
+            self.note_change(Some(hosted.group));
             self.verdicts
                 .replace(hosted.group, former.judged, now.judged);
         }
         if former.leader != now.leader {
+            self.note_change(Some(hosted.group));
             if let Some(leader) = former.leader
                 && let Some(count) = self.leaders.get_mut(&leader)
             {

@@ -129,6 +129,7 @@ impl<D: Driver> Groups<D> {
         if !std::mem::take(&mut hosted.has_new_members) {
             return;
         }
+        self.note_change(Some(hosted.group));
         let (at, membership) = hosted.replica.raft().membership_in_force();
         hosted.is_member = membership.contains(self.id());
         // A replica that catches up passes through memberships whose members and addresses may be long gone.
@@ -143,6 +144,7 @@ impl<D: Driver> Groups<D> {
             |peer_state: &mut PeerState| members.iter().all(|member| member.id != peer_state.peer);
         for peer_state in hosted.peer_states.extract_if(.., has_left) {
             hosted.replica.set_contact(peer_state.peer, Contact::Plain);
+            self.neighbor(peer_state.peer).internal_groups -= usize::from(hosted.is_internal);
             self.remove_peer(hosted.group, peer_state);
         }
         hosted
@@ -152,6 +154,7 @@ impl<D: Driver> Groups<D> {
             self.has_new_addresses |= self.neighbor(id).learn_address(&address);
             if hosted.peer_state(id).is_none() {
                 self.neighbor(id).groups += 1;
+                self.neighbor(id).internal_groups += usize::from(hosted.is_internal);
                 hosted.peer_states.push(PeerState {
                     peer: id,
                     delegation: Delegation::None,

@@ -97,7 +97,9 @@ impl<D: Driver> Groups<D> {
             let faults = faulty
                 .iter()
                 .filter_map(|(id, it)| Some((*id, it.fault()?)));
-            self.verdicts.set_faults(hosted.group, faults.collect());
+            if !hosted.is_internal {
+                self.verdicts.set_faults(hosted.group, faults.collect());
+            }
             spare_voters(voter_sets(membership), |id| evidence(id).fault().is_none())
         };
         let tolerance = tolerance.unwrap_or(0);
@@ -176,7 +178,7 @@ impl<D: Driver> Groups<D> {
     }
 
     pub(super) fn health_sums(&self) -> HealthSums {
-        let counts = &self.slots.counts;
+        let counts = self.counts();
         let running = counts.leader + counts.follower + counts.leaderless;
         HealthSums {
             disk_waits: self.disk_waits().max(self.awaited_job_waits()),

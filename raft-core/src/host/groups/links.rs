@@ -24,7 +24,7 @@ const IDLE_AFTER_TIMEOUTS: u32 = 10;
 /// pauses are shorter than an election timeout.
 const IDLE_PAUSE_PERCENT: u32 = 250;
 /// A host that shares no group with this one gets no link if there are this many.
-const NEIGHBORS_MAX: usize = 1_024;
+pub(super) const NEIGHBORS_MAX: usize = 1_024;
 /// The notices that may wait for one link, for each group that a host may have.
 const BACKLOG_PER_GROUP: usize = 8;
 
@@ -174,6 +174,7 @@ impl<D: Driver> Groups<D> {
                 membership,
                 holds,
             } => self.on_removed_after(group, removal, membership, holds),
+            Notice::AskThese(members) => self.on_referral(from, group, members),
             Notice::Destroy(request) => self.on_destroy(from, group, request),
             Notice::Tombstone(tombstone) => self.on_tombstone(from, group, tombstone),
             Notice::Corrupt { serial } => self.on_corrupt(from, group, serial),
@@ -258,6 +259,7 @@ impl<D: Driver> Groups<D> {
         self.next_heartbeat = (self.next_heartbeat).min(self.now + self.heartbeat_pause());
         let changed = (self.announce(), self.now);
         self.neighbor(peer).changed = changed;
+        self.note_change(None);
         self.driver.publish(HostEvent::LinkChanged { peer, link });
     }
 
@@ -282,6 +284,7 @@ impl<D: Driver> Groups<D> {
             }
             neighbor.link.expire(now);
             if is_due {
+                neighbor.asked_until.take_if(|until| *until <= now);
                 neighbor.link.tick(now);
                 self.has_new_addresses |= neighbor.try_next_address(now, tried);
             }
@@ -332,8 +335,10 @@ impl<D: Driver> Groups<D> {
                     &mut heartbeat,
                 );
                 heartbeat.is_draining = self.is_draining;
-                heartbeat.condition =
-                    Some(self.verdicts.condition(neighbor.groups, self.disk.is_full));
+                heartbeat.condition = Some(
+                    self.verdicts
+                        .condition(neighbor.shared_groups(), self.disk.is_full),
+                );
                 self.counters.host_heartbeats_sent += 1;
                 (self.driver).send(&neighbor.peer, Envelope::Host(heartbeat.encode()));
             }

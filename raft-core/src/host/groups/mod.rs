@@ -25,6 +25,7 @@
 //! | `overload` | how a host waits longer and begins less while messages queue up |
 //! | `handover` | which host should lead a group |
 //! | `health` | the health verdict of each replica |
+//! | `layer` | what a cluster's directory learns about the replicas |
 //! | `budget` | each group's share of memory and bandwidth |
 //! | `space` | when logs are purged and disk space is reclaimed |
 
@@ -37,6 +38,7 @@ mod driver;
 mod handover;
 mod health;
 mod inputs;
+mod layer;
 mod lifecycle;
 mod links;
 mod neighbor;
@@ -52,6 +54,7 @@ mod turn;
 mod verdicts;
 
 pub use driver::{Driver, Parts};
+pub use layer::{Holding, ReplicaView, Survey};
 pub use lifecycle::callers::{Awaited, HostAnswer, HostCallers};
 pub(super) use state::MEMBERS_MAX;
 pub use state::{Groups, Settings};

@@ -39,6 +39,10 @@ pub(super) struct Neighbor {
     pub(super) revision: u8,
     /// The number of replicas that have it as a peer.
     pub(super) groups: usize,
+    /// The number of those that have the internal label.
+    pub(super) internal_groups: usize,
+    /// The time until which the link stays for a replica that asks about its removal.
+    pub(super) asked_until: Option<Timestamp>,
     pub(super) in_flight_bytes: usize,
     pub(super) fetches: Throttle,
     pub(super) snapshots: Throttle,
@@ -75,6 +79,8 @@ impl Neighbor {
             is_draining: false,
             revision: 0,
             groups: 0,
+            internal_groups: 0,
+            asked_until: None,
             in_flight_bytes: 0,
             fetches: Throttle::default(),
             snapshots: Throttle::default(),
@@ -139,9 +145,15 @@ impl Neighbor {
         true
     }
 
+    /// The number of the user's groups that it shares with this host.
+    pub(super) fn shared_groups(&self) -> usize {
+        self.groups - self.internal_groups
+    }
+
     /// Whether this host has any use for the link.
     pub(super) fn is_needed(&self) -> bool {
         self.groups > 0
+            || self.asked_until.is_some()
             || self.link.backlog() > 0
             || !self.fetches.held.is_empty()
             || !self.snapshots.held.is_empty()

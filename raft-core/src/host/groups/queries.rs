@@ -28,7 +28,7 @@ impl<D: Driver> Groups<D> {
             address: neighbor.peer.address.clone(),
             link: neighbor.state(),
             last_contact: neighbor.last_contact.map(|at| self.now.since(at)),
-            groups: neighbor.groups,
+            groups: neighbor.shared_groups(),
             leaders: self.leaders.get(id).copied().unwrap_or(0),
             is_draining: neighbor.is_draining,
         });
@@ -60,10 +60,12 @@ impl<D: Driver> Groups<D> {
 
     /// The number of replicas in each state.
     pub fn counts(&self) -> GroupCounts {
-        GroupCounts {
-            deleted: self.tombstones.len(),
-            ..self.slots.counts
+        let mut counts = self.slots.counts;
+        counts.deleted = self.tombstones.len();
+        for slot in self.slots.internal() {
+            *counts.of(slot.state) -= 1;
         }
+        counts
     }
 
     /// The number of messages that the groups have sent.
@@ -114,7 +116,8 @@ impl<D: Driver> Groups<D> {
             return;
         }
         let (former, _) = std::mem::replace(&mut self.logged, (self.counters, self.now));
-        let (now, groups) = (&self.counters, &self.slots.counts);
+        let now = &self.counters;
+        let groups = self.counts();
         tracing::info!(
             leader_changes = now.leader_changes - former.leader_changes,
             created = now.groups_created - former.groups_created,
@@ -149,7 +152,8 @@ fn meets<W>(slot: &Slot<W>, query: &GroupQuery) -> bool {
         |node| hosted.is_some_and(|it| it.replica.raft().membership_in_force().1.contains(node));
     let has_leader = |node| hosted.is_some_and(|it| it.counted.leader == Some(node));
     let has_finding = |finding| hosted.is_some_and(|it| it.counted.judged.has(finding));
-    query.state.is_none_or(|state| state == slot.state)
+    !slot.info.is_internal()
+        && query.state.is_none_or(|state| state == slot.state)
         && (query.label.as_deref()).is_none_or(|text| slot.info.label.contains(text))
         && (!query.is_behind || hosted.is_some_and(|it| it.counted.is_behind))
         && (!query.is_recovered || hosted.is_some_and(|it| it.epoch.get() > 0))

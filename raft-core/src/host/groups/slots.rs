@@ -1,6 +1,6 @@
 //! The replicas of a host, each in a numbered slot, and the host's data about each. This file decides nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub(super) struct Slots<W> {
     slots: Vec<Option<Slot<W>>>,
     free: Vec<ReplicaKey>,
     by_group: BTreeMap<GroupId, ReplicaKey>,
+    /// The groups that have the internal label.
+    internal: BTreeSet<GroupId>,
     /// The serial number of the last start.
     serial: u32,
     pub(super) counts: GroupCounts,
@@ -86,6 +88,8 @@ pub(super) enum Stage<W> {
 pub(super) struct Hosted<W> {
     pub(super) key: ReplicaKey,
     pub(super) group: GroupId,
+    /// Whether the group has the internal label, and so no share in the sums that users see.
+    pub(super) is_internal: bool,
     pub(super) epoch: RecoveryEpoch,
     pub(super) replica: Replica,
     pub(super) workers: W,
@@ -220,6 +224,7 @@ impl<W> Slots<W> {
             slots: Vec::new(),
             free: Vec::new(),
             by_group: BTreeMap::new(),
+            internal: BTreeSet::new(),
             serial: 0,
             counts: GroupCounts::default(),
         }
@@ -228,6 +233,13 @@ impl<W> Slots<W> {
     /// The number of groups.
     pub(super) fn len(&self) -> usize {
         self.by_group.len()
+    }
+
+    /// The slots of the groups with the internal label.
+    pub(super) fn internal(&self) -> impl Iterator<Item = &Slot<W>> {
+        self.internal
+            .iter()
+            .filter_map(|id| self.get(self.key_of(*id)?))
     }
 
     /// The number of slots, including the free ones.
@@ -243,6 +255,7 @@ impl<W> Slots<W> {
         self.slots
             .resize_with(self.slots.len().max(key.index() + 1), || None);
         self.counts.starting += 1;
+        self.internal.extend(info.is_internal().then_some(info.id));
         let place = self.slots.get_mut(key.index()).expect("it was just made");
         place.insert(Slot {
             key,
@@ -265,7 +278,12 @@ impl<W> Slots<W> {
 
     /// Gives the slot a new key, so that nothing of its earlier replica reaches the next one.
     pub(super) fn renew(&mut self, key: ReplicaKey) -> Option<&mut Slot<W>> {
-        let group = self.get(key)?.info.id;
+        let info = &self.get(key)?.info;
+        let group = info.id;
+        // The replica may have learnt its label since it was inserted.
+        if info.is_internal() {
+            self.internal.insert(group);
+        }
         let next = self.next_key(key, group);
         let slot = self.get_mut(key)?;
         slot.key = next;
@@ -282,6 +300,7 @@ impl<W> Slots<W> {
     pub(super) fn remove(&mut self, key: ReplicaKey) -> Option<Slot<W>> {
         let slot = (self.slots.get_mut(key.index())?).take_if(|slot| slot.key == key)?;
         self.by_group.remove(&slot.info.id);
+        self.internal.remove(&slot.info.id);
         self.free.push(key);
         *self.counts.of(slot.state) -= 1;
         Some(slot)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64Mcg;
+use tokio::sync::Notify;
 
 use super::agenda::Agenda;
 use super::copy_index::CopyIndex;
@@ -79,6 +80,8 @@ pub struct Groups<D: Driver> {
     pub(super) space: Space,
     pub(super) sums: Sums,
     pub(super) verdicts: Verdicts,
+    /// `None` unless a layer above the host follows its changes.
+    pub(super) changes: Option<Changes>,
     /// The number of groups that each node leads, as far as the replicas know.
     pub(super) leaders: BTreeMap<NodeId, usize>,
     pub(super) is_draining: bool,
@@ -112,6 +115,13 @@ pub struct Settings {
     pub notices_max: usize,
     /// The largest number of slots that one turn visits for a sweep, and for deadlines.
     pub slice: usize,
+}
+
+/// The changes since the last survey.
+#[derive(Debug)]
+pub(super) struct Changes {
+    pub(super) signal: Arc<Notify>,
+    pub(super) groups: BTreeSet<GroupId>,
 }
 
 /// A walk over all slots, in slices.
@@ -261,6 +271,7 @@ impl<D: Driver> Groups<D> {
             },
             sums: Sums::default(),
             verdicts: Verdicts::default(),
+            changes: None,
             leaders: BTreeMap::new(),
             is_draining: false,
             handover_change: 0,

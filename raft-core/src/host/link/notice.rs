@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec;
 use crate::host::catalog::Tombstone;
 use crate::id::{
-    ChainLink, FoundingId, GroupId, Incarnation, LogId, LogIndex, RecoveryEpoch, Term,
+    ChainLink, FoundingId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
 };
 use crate::message::Acknowledged;
 
@@ -103,6 +103,8 @@ pub(crate) enum Notice {
     },
     /// A heartbeat of the sender's replica that tells a commit, and needs no reply.
     Committed(Box<RelayedHeartbeat>),
+    /// Answers `AskAfter`: the sender has left the group too, which had these members and addresses then.
+    AskThese(Vec<(NodeId, String)>),
 }
 
 /// The fields of a leader's heartbeat that the link does not know.
@@ -169,7 +171,8 @@ impl Notice {
             | Self::Tombstone(_)
             | Self::Corrupt { .. }
             | Self::Replaceable { .. }
-            | Self::Committed(_) => 1,
+            | Self::Committed(_)
+            | Self::AskThese(_) => 1,
         }
     }
 
@@ -184,6 +187,10 @@ impl Notice {
             | Self::Destroy(_)
             | Self::Tombstone(_) => 2 * FIXED,
             Self::Committed(_) => 3 * FIXED,
+            Self::AskThese(members) => {
+                let sizes = members.iter().map(|(_, address)| FIXED + address.len());
+                FIXED + sizes.sum::<usize>()
+            }
             _ => FIXED,
         }
     }

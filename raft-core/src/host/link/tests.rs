@@ -464,6 +464,7 @@ fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
                 through: LogIndex::new(16),
             }),
         })),
+        Notice::AskThese(vec![(17.into(), "a".to_owned())]),
     ];
     let encoded = notices.map(|notice| {
         let bytes = crate::codec::encode("notice", &notice).unwrap();
@@ -486,6 +487,7 @@ fn the_bytes_of_the_later_notices_are_those_of_revision_1() {
         "100000000e0000000101000000000000000200000000000000",
         "11000000020000000000000001010000000000000006000000000000000f00000000000000030000\
          00000000000400000000000000050000000106000000000000001000000000000000",
+        "1200000001000000000000001100000000000000010000000000000061",
     ];
     assert_eq!(encoded, expected);
 }

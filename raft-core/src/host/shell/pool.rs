@@ -92,7 +92,9 @@ impl Pool {
             state: Mutex::default(),
             changed: Condvar::new(),
         });
-        shared.start_thread(&mut shared.state())?;
+        if !threads.are_simulated {
+            shared.start_thread(&mut shared.state())?;
+        }
         let collected = Vec::new();
         Ok(Self { shared, collected })
     }
@@ -104,7 +106,14 @@ impl Pool {
 
     /// Gives the tasks of a turn to the threads, with one wake-up.
     pub(super) fn hand_off(&mut self) {
-        if !self.collected.is_empty() {
+        if self.collected.is_empty() {
+            return;
+        }
+        if self.shared.threads.are_simulated {
+            for task in self.collected.drain(..) {
+                while task.run() {}
+            }
+        } else {
             let mut state = self.shared.state();
             state.queue.extend(self.collected.drain(..));
             self.shared.summon(state);

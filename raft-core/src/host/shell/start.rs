@@ -11,6 +11,7 @@ use std::{io, thread};
 
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
 use tracing::Instrument;
 
 use super::blocking_sync::{RuntimeLoan, SharedRuntime};
@@ -119,6 +120,26 @@ pub(in crate::host) async fn start(
     outcome.await.unwrap_or(Err(StartError::Panicked))
 }
 
+/// Starts a host whose event loop also does the work of the pools, for a simulation.
+pub(in crate::host) fn start_in_place(
+    launch: Launch,
+    seed: u64,
+) -> Result<(Started, AbortHandle), StartError> {
+    let node = launch.identity.node;
+    let span = tracing::info_span!("raft", %node);
+    let (mut threads, reports) = Threads::new(node, span.clone());
+    threads.are_simulated = true;
+    let (started, event_loop) =
+        assemble(launch, None, Timer::of_runtime(), &threads, reports, seed)?;
+    let notifier = StopNotifier(Arc::clone(&started.common));
+    let task = tokio::spawn(async move {
+        let reason = event_loop.run().instrument(span).await;
+        notifier.0.announce_end(&reason);
+        drop(notifier);
+    });
+    Ok((started, task.abort_handle()))
+}
+
 /// Runs the host to its end. Blocks.
 fn run(
     runtime: Option<Handle>,
@@ -174,7 +195,7 @@ async fn serve(
         Contents::Host { .. } => tracing::info_span!("raft", %node),
     };
     let (threads, reports) = Threads::new(node, span.clone());
-    let assembled = span.in_scope(|| assemble(launch, loan, timer(), &threads, reports));
+    let assembled = span.in_scope(|| assemble(launch, loan, timer(), &threads, reports, entropy()));
     let (started, event_loop) = match assembled {
         Ok(assembled) => assembled,
         Err(error) => {
@@ -211,6 +232,7 @@ fn assemble(
     timer: Timer,
     threads: &Threads,
     reports: mpsc::UnboundedReceiver<Report>,
+    seed: u64,
 ) -> Result<(Started, EventLoop), StartError> {
     let (inbox, inbound) = match launch.inbox.take() {
         Some(started) => started,
@@ -269,8 +291,9 @@ fn assemble(
         done: Vec::new(),
         callers: HostCallers::new(common.settings.limits.call_timeout),
         conditions: Vec::new(),
+        internal: Vec::new(),
     };
-    let mut groups = Groups::new(shell, common.settings.clone(), entropy(), now);
+    let mut groups = Groups::new(shell, common.settings.clone(), seed, now);
     let ((requests, requested), (calls, called)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
     let lone = match stored {

@@ -22,6 +22,8 @@ pub(super) struct Threads {
     span: Span,
     /// Keeps the channel of the reports open, even if no thread uses it.
     pub(super) reports: Reports,
+    /// Whether the pools have no threads, and work on that of the event loop.
+    pub(super) are_simulated: bool,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
 }
 
@@ -33,6 +35,7 @@ impl Threads {
             node,
             span,
             reports,
+            are_simulated: false,
             threads: Arc::default(),
         };
         (threads, reported)

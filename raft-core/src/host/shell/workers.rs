@@ -57,6 +57,8 @@ pub(in crate::host) struct Shell {
     pub(super) callers: HostCallers<Arc<Shared>>,
     /// Each is called after every turn, until it returns true.
     pub(super) conditions: Vec<Condition>,
+    /// The groups with the internal label. Listeners hear nothing of them.
+    pub(super) internal: Vec<GroupId>,
 }
 
 pub(in crate::host) type Answer = HostAnswer<Arc<Shared>>;
@@ -107,6 +109,7 @@ impl Driver for Shell {
         let of_machine = || parts.restore_check.as_ref()?.session_meter.clone();
         let shared = Arc::new(Shared {
             session_meter: self.session_meter.clone().or_else(of_machine),
+            is_internal: self.internal.contains(&identity.group),
             ..shared_of(key, replica, &parts, host, self.clock.clone())
         });
         let hosted = parts.gate.map(|gate| {
@@ -267,6 +270,12 @@ impl Driver for Shell {
         let (config, Some(machines)) = (&self.common.settings.config, &self.machines) else {
             return;
         };
+        if let LifecycleStep::OpenMachine(info) | LifecycleStep::DeleteMachine(info) = &job.kind
+            && info.is_internal()
+            && !self.internal.contains(&info.id)
+        {
+            self.internal.push(info.id);
+        }
         match &mut self.pools.lifecycle {
             None => self.done.push(job.perform(machines.as_ref(), config)),
             Some(pool) => pool.push(Arc::new(LifecycleTask {
@@ -287,7 +296,9 @@ impl Driver for Shell {
         }
         let handle = |group| self.common.replicas().get(&group).cloned();
         self.callers.hear(&event, handle);
-        self.common.signals.publish(event);
+        if event.group().is_none_or(|it| !self.internal.contains(&it)) {
+            self.common.signals.publish(event);
+        }
     }
 }
 

@@ -61,6 +61,22 @@ async fn a_replica_that_is_removed_while_its_host_is_cut_off_finds_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_replica_finds_out_although_all_members_that_it_knows_have_left() {
+    let mut hosts = Hosts::with_groups(5, 1).await;
+    hosts.write(1..=1, 0..3).await;
+    hosts.crash(3).await;
+    hosts.change(1, 1, add_voter(4).remove(3)).await;
+    hosts.change(1, 1, add_voter(5).remove(2)).await;
+    // The leader may step down before it knows the outcome.
+    drop(soon(hosts.node(1, 1).change_membership(remove(1))).await);
+    hosts.reaches(1, 1, None).await;
+    hosts.reaches(2, 1, None).await;
+    hosts.start(3).await;
+    hosts.reaches(3, 1, None).await;
+    hosts.holds(4, 1, 0..3).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_removed_replica_asks_the_hosts_although_a_member_is_a_lone_node() {
     let mut hosts = Hosts::with_groups(4, 1).await;
     hosts.shut_down(4).await;

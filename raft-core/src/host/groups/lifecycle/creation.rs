@@ -15,7 +15,7 @@ use crate::host::groups::driver::Driver;
 use crate::host::groups::slots::{Delegation, Hosted, Slot, Stage};
 use crate::host::groups::state::{Groups, MEMBERS_MAX, Queue};
 use crate::host::link::notice::Notice;
-use crate::host::machines::{GroupInfo, is_valid_label};
+use crate::host::machines::{GroupInfo, INTERNAL_LABEL, is_valid_label};
 use crate::id::{GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
 use crate::node::replica::check_initial_membership;
@@ -50,7 +50,7 @@ impl<D: Driver> Groups<D> {
         } else if self.tombstones.get(&group).is_some_and(blocks) {
             return Err(GroupError::Deleted(group));
         }
-        self.check_room()?;
+        self.check_room_for(&info.label)?;
         let origin = Origin {
             label: info.label.to_string(),
             epoch: RecoveryEpoch::default(),
@@ -110,9 +110,16 @@ impl<D: Driver> Groups<D> {
             .is_some_and(|it| it.replica.raft().leadership().leader.is_some()))
     }
 
+    fn check_room_for(&mut self, label: &str) -> Result<(), GroupError> {
+        match label {
+            INTERNAL_LABEL => Ok(()),
+            _ => self.check_room(),
+        }
+    }
+
     pub(super) fn check_room(&mut self) -> Result<(), GroupError> {
         let groups_max = self.settings.limits.groups_max;
-        if self.slots.len() < groups_max {
+        if self.slots.len() - self.slots.internal().count() < groups_max {
             return Ok(());
         }
         self.counters.groups_declined += 1;
@@ -222,7 +229,7 @@ impl<D: Driver> Groups<D> {
         if self.leaves_at.is_some() {
             return;
         }
-        match self.check_room() {
+        match self.check_room_for(&origin.label) {
             Ok(()) => {
                 let info = GroupInfo::new(group, &origin.label);
                 let key = self.slots.insert(info, encoded).key;

@@ -30,7 +30,8 @@ impl<D: Driver> Groups<D> {
     /// If the host has no replica of it, was removed from it, or cannot know its bootstrap id.
     pub fn destroy(&mut self, group: GroupId) -> Result<(), GroupError> {
         let key = self.slots.key_of(group).ok_or(GroupError::Unknown(group))?;
-        let slot = self.slots.get(key).ok_or(GroupError::Unknown(group))?;
+        let slot = self.slots.get(key).filter(|it| !it.info.is_internal());
+        let slot = slot.ok_or(GroupError::Unknown(group))?;
         if slot
             .tombstone
             .as_ref()

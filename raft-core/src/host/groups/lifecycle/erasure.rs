@@ -225,9 +225,10 @@ impl<D: Driver> Groups<D> {
             },
             (Stage::Completing(stored), Some(tombstone)) if **stored == tombstone => {
                 tracing::debug!(%group, "deleted a replica");
+                self.counters.groups_deleted += u64::from(!slot.info.is_internal());
                 self.slots.remove(key);
                 self.tombstones.insert(group, tombstone);
-                self.counters.groups_deleted += 1;
+                self.note_change(Some(group));
                 let erasure = self.copies.erasures.remove(&group);
                 if let Some(error) = erasure.and_then(|it| it.failed_return) {
                     tracing::error!(%error, "failed to bring back a replica");

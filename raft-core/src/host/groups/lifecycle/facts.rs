@@ -57,7 +57,10 @@ impl<D: Driver> Groups<D> {
         let deletion = decide(facts, evidence)?;
         let group = self.slots.get(key)?.info.id;
         match deletion.tombstone.cause {
-            Cause::Removed(_) => self.fail_destruction(group, GroupError::NotAMember(group)),
+            Cause::Removed(_) => {
+                self.remember_members(group, facts.membership.clone());
+                self.fail_destruction(group, GroupError::NotAMember(group));
+            }
             Cause::Discarded => self.fail_destruction(group, GroupError::Deleted(group)),
             Cause::Destroyed | Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. } => {
                 self.agenda.destroying.remove(&group);
@@ -67,7 +70,7 @@ impl<D: Driver> Groups<D> {
     }
 
     /// The facts about a replica in any stage.
-    pub(super) fn facts_of(&self, key: ReplicaKey) -> Option<ReplicaFacts> {
+    pub(in crate::host::groups) fn facts_of(&self, key: ReplicaKey) -> Option<ReplicaFacts> {
         let slot = self.slots.get(key)?;
         if let Some(hosted) = slot.hosted() {
             return Some(self.facts(hosted));

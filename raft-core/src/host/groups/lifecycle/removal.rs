@@ -3,12 +3,23 @@
 //! A member's word is not enough, because its host may have returned on an old disk and made a history of its own. So the
 //! question names entries of the replica's log, and the member compares them with its own (rule 198).
 
+use std::sync::Arc;
+
 use crate::host::groups::deletion::{Evidence, RemovalSource};
 use crate::host::groups::driver::Driver;
+use crate::host::groups::links::NEIGHBORS_MAX;
 use crate::host::groups::slots::Hosted;
 use crate::host::groups::state::Groups;
 use crate::host::link::notice::{Notice, Removal};
 use crate::id::{ChainLink, GroupId, LogIndex, NodeId};
+use crate::membership::{Membership, Peer};
+
+/// The number of groups whose members a host remembers after its own removal. A cluster's directory knows them all.
+const LEFT_MAX: usize = 1_024;
+/// The number of hosts outside its membership that a replica asks at a time.
+const STRANGERS_MAX: usize = 9;
+/// The link with such a host stays for this many election timeouts.
+const STRANGER_TIMEOUTS: u32 = 20;
 
 impl<D: Driver> Groups<D> {
     /// Asks the members whether this replica is still one of them.
@@ -55,7 +66,69 @@ impl<D: Driver> Groups<D> {
                 holds: (raft.holds(last) == Some(true)).then_some(last),
             })
         });
-        self.answer_question(from, group, removal);
+        let answer = removal.or_else(|| self.referral(from, group));
+        self.answer_question(from, group, answer);
+    }
+
+    pub(super) fn remember_members(&mut self, group: GroupId, last: Option<Arc<Membership>>) {
+        let left = &mut self.agenda.left;
+        if left.len() == LEFT_MAX {
+            left.pop_front();
+        }
+        left.extend(last.map(|membership| (group, membership)));
+    }
+
+    /// The hosts that can answer `asker`, which has left the group before this host did. Only a log proves a removal.
+    fn referral(&self, asker: NodeId, group: GroupId) -> Option<Notice> {
+        self.tombstones
+            .get(&group)
+            .filter(|it| !it.is_destruction())?;
+        let (_, last) = self.agenda.left.iter().rfind(|(id, _)| *id == group)?;
+        let voters = last.voters().iter().filter_map(|id| last.peer(*id));
+        let voters = voters.take(STRANGERS_MAX).map(|it| (it.id, it.address));
+        (!last.contains(asker)).then(|| Notice::AskThese(voters.collect()))
+    }
+
+    /// Only a member's referral is followed, because those of strangers could go round in a circle.
+    pub(in crate::host::groups) fn on_referral(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        members: Vec<(NodeId, String)>,
+    ) {
+        let hosted = self.slots.running(group);
+        if !hosted.is_some_and(|it| it.peer_states.iter().any(|state| state.peer == from)) {
+            return;
+        }
+        let peers = members
+            .into_iter()
+            .map(|(id, address)| Peer { id, address });
+        self.ask_strangers(group, &Vec::from_iter(peers));
+    }
+
+    /// Lets a replica without a leader ask hosts that are not in its own membership.
+    pub(in crate::host) fn ask_strangers(&mut self, group: GroupId, peers: &[Peer]) {
+        let hosted = self.slots.running(group);
+        let Some(key) = hosted
+            .filter(|it| it.counted.leader.is_none())
+            .map(|it| it.key)
+        else {
+            return;
+        };
+        let until = self.now + STRANGER_TIMEOUTS * self.settings.config.election_timeout;
+        self.visit(key, |groups, hosted| {
+            for peer in peers.iter().take(STRANGERS_MAX) {
+                let is_stranger = peer.id != groups.id() && hosted.peer_state(peer.id).is_none();
+                let may_link = groups.neighbors.len() < NEIGHBORS_MAX
+                    && groups.settings.address_form.check(&peer.address).is_ok();
+                if !is_stranger || !may_link {
+                    continue;
+                }
+                groups.has_new_addresses |= groups.neighbor(peer.id).learn_address(&peer.address);
+                groups.neighbor(peer.id).asked_until = Some(until);
+                groups.ask_member(hosted, peer.id);
+            }
+        });
     }
 
     /// Answers a host of the first revision, which erases its replica unless it knows a later membership than the answer

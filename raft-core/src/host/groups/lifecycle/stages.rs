@@ -107,7 +107,7 @@ impl<D: Driver> Groups<D> {
         let is_new = !std::mem::replace(&mut slot.is_stored, true);
         let record = is_new.then(|| Entry::Replica(slot.origin.clone()));
         let record = record.map(|entry| entry.encode(spec.group, self.settings.identity));
-        self.counters.groups_created += u64::from(is_new);
+        self.counters.groups_created += u64::from(is_new && !slot.info.is_internal());
         self.tombstones.remove(&spec.group);
         self.agenda
             .declined
@@ -158,6 +158,7 @@ impl<D: Driver> Groups<D> {
             return;
         };
         let origin = Origin::decode(&slot.origin).unwrap_or_default();
+        let is_internal = slot.info.is_internal();
         slot.facts = None;
         slot.failed_starts = 0;
         let (is_founder, permit) = (slot.is_founder, slot.permit.take());
@@ -201,6 +202,7 @@ impl<D: Driver> Groups<D> {
         let hosted = Hosted {
             key,
             group: identity.group,
+            is_internal,
             epoch: identity.epoch,
             workers: self.driver.attach(key, &replica, parts),
             replica,
@@ -275,6 +277,7 @@ impl<D: Driver> Groups<D> {
             self.agenda.declined = Some((group, problem));
             self.slots.remove(key);
         }
+        self.note_change(Some(group));
         let source = Arc::new(error);
         let error = GroupError::NotStarted { group, source };
         self.driver.publish(HostEvent::Failed { group, error });
@@ -308,6 +311,7 @@ impl<D: Driver> Groups<D> {
             if let Some(notice) = self.destruction_notice(peer_state.peer, hosted.group, None) {
                 self.notify(peer_state.peer, hosted.group, notice);
             }
+            self.neighbor(peer_state.peer).internal_groups -= usize::from(hosted.is_internal);
             self.remove_peer(hosted.group, peer_state);
         }
         self.driver.log(LogJob::Detach(key));

@@ -1,0 +1,171 @@
+//! Tells the layer above the host, which keeps a cluster's directory, about the replicas and the links.
+//!
+//! The layer hears which groups have changed, so it visits none while they are idle.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::driver::Driver;
+use super::slots::Slot;
+use super::state::{Changes, Groups};
+use crate::consensus::Raft;
+use crate::host::catalog::Cause;
+use crate::host::machines::GroupInfo;
+use crate::host::status::{GroupState, LinkState};
+use crate::id::{FoundingId, GroupId, LogId, NodeId, RecoveryEpoch};
+use crate::membership::{Membership, Peer};
+
+/// The state of a host, and its changes since the last survey.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Survey {
+    /// The hosts and lone nodes that share any group with this host.
+    pub links: Vec<(Peer, LinkState)>,
+    /// The replicas with the internal label, in the order of their ids.
+    pub internal: Vec<ReplicaView>,
+    /// The groups whose replica may have a different state, leader, membership or verdict.
+    pub changed: BTreeSet<GroupId>,
+}
+
+/// A host's knowledge of one group.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Holding {
+    /// It has no replica, and knows of no destruction.
+    Nothing,
+    /// It has a replica, in any state.
+    Replica(ReplicaView),
+    /// It has deleted its replica, because the group was destroyed.
+    Destroyed {
+        /// The bootstrap id.
+        bootstrap: Option<FoundingId>,
+        /// The recovery epoch.
+        epoch: RecoveryEpoch,
+        /// The entry of the destruction. `None` if one member has acted alone.
+        at: Option<LogId>,
+    },
+}
+
+/// A replica, as the directory needs it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ReplicaView {
+    /// The group.
+    pub info: GroupInfo,
+    /// Whether the label is known. Corruption may have taken it.
+    pub knows_label: bool,
+    /// The state of the replica.
+    pub state: GroupState,
+    /// The leader that it knows.
+    pub leader: Option<NodeId>,
+    /// Its latest membership.
+    pub membership: Option<Arc<Membership>>,
+    /// The entry of that membership.
+    pub membership_at: LogId,
+    /// Whether it runs, and knows that entry to be committed.
+    pub is_committed: bool,
+    /// The bootstrap id, which need not be committed.
+    pub bootstrap: Option<FoundingId>,
+    /// The recovery epoch.
+    pub epoch: RecoveryEpoch,
+    /// Whether an operator has brought it back.
+    pub is_revived: bool,
+    /// On a leader: the members that the group cannot rely on, or that catch up.
+    pub unreliable: BTreeSet<NodeId>,
+    /// As [`GroupSummary::size_bytes`](crate::host::GroupSummary::size_bytes).
+    pub size_bytes: u64,
+}
+
+impl<D: Driver> Groups<D> {
+    /// From now on, `signal` is notified of each change that a survey shows.
+    pub(in crate::host) fn survey(&mut self, signal: Arc<Notify>) -> Survey {
+        let groups = BTreeSet::new();
+        let former = self.changes.replace(Changes { signal, groups });
+        let linked = self.neighbors.values().filter(|it| it.groups > 0);
+        let internal = self.slots.internal();
+        Survey {
+            links: linked.map(|it| (it.peer.clone(), it.state())).collect(),
+            internal: internal.filter_map(|slot| self.view(slot)).collect(),
+            changed: former.map(|it| it.groups).unwrap_or_default(),
+        }
+    }
+
+    /// Tells the layer, if there is one, of a change of this group, or else of a link.
+    pub(super) fn note_change(&mut self, group: Option<GroupId>) {
+        if let Some(changes) = &mut self.changes {
+            changes.groups.extend(group);
+            changes.signal.notify_one();
+        }
+    }
+
+    /// The first `limit` groups after `after` that have a replica or a tombstone here.
+    pub(in crate::host) fn catalog_page(
+        &self,
+        after: Option<GroupId>,
+        limit: usize,
+    ) -> Vec<GroupId> {
+        let replicas = self.slots.after(after).map(|slot| slot.info.id);
+        let tombstones = self.tombstones.range(after.unwrap_or(GroupId::new(0))..);
+        let tombstones = tombstones.map(|(id, _)| *id).filter(|id| Some(*id) > after);
+        let both = BTreeSet::from_iter(replicas.take(limit).chain(tombstones.take(limit)));
+        both.into_iter().take(limit).collect()
+    }
+
+    pub(in crate::host) fn holding(&self, group: GroupId) -> Holding {
+        if let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) {
+            return self.view(slot).map_or(Holding::Nothing, Holding::Replica);
+        }
+        match self.tombstones.get(&group).filter(|it| it.is_destruction()) {
+            None => Holding::Nothing,
+            Some(tombstone) => Holding::Destroyed {
+                bootstrap: tombstone.founding,
+                epoch: tombstone.epoch,
+                at: match tombstone.cause {
+                    Cause::DestroyedInLog { at, .. } => Some(at),
+                    _ => None,
+                },
+            },
+        }
+    }
+
+    fn view(&self, slot: &Slot<D::Workers>) -> Option<ReplicaView> {
+        let facts = self.facts_of(slot.key)?;
+        let raft = slot.hosted().map(|hosted| hosted.replica.raft());
+        let mut unreliable = BTreeSet::new();
+        if let Some(raft) = raft {
+            unreliable.extend(raft.members_behind());
+            raft.evidence_of_peers(|peer, evidence| {
+                unreliable.extend(evidence.fault().map(|_| peer));
+            });
+        }
+        // Only these have the faults of whole hosts.
+        unreliable.extend(self.verdicts.faults(slot.info.id).iter().map(|(id, _)| *id));
+        Some(ReplicaView {
+            info: slot.info.clone(),
+            knows_label: !slot.has_lost_record(),
+            state: slot.state,
+            leader: facts.leader,
+            membership: facts.membership,
+            membership_at: facts.membership_at,
+            is_committed: raft
+                .is_some_and(|it| facts.membership_at.index <= it.term_and_commit().1),
+            bootstrap: facts.founding,
+            epoch: facts.epoch,
+            is_revived: facts.is_revived,
+            unreliable,
+            size_bytes: raft.map_or(0, Raft::size_bytes),
+        })
+    }
+
+    /// The addresses are tried in turn while the link with their host is down.
+    pub(in crate::host) fn suggest_addresses(&mut self, peers: &[Peer]) {
+        let form = self.settings.address_form;
+        for peer in peers.iter().filter(|it| form.check(&it.address).is_ok()) {
+            if let Some(neighbor) = self.neighbors.get_mut(&peer.id) {
+                self.has_new_addresses |= neighbor.learn_address(&peer.address);
+            }
+        }
+    }
+}
