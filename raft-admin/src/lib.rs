@@ -45,6 +45,10 @@ pub mod autopilot;
 pub mod backup;
 mod cli;
 #[cfg(feature = "server")]
+pub mod cluster;
+#[cfg(feature = "server")]
+mod group_name;
+#[cfg(feature = "server")]
 pub mod health;
 #[cfg(feature = "server")]
 pub mod http;

@@ -2,6 +2,7 @@
 
 mod about;
 mod copies;
+pub(crate) mod directory;
 mod host;
 mod host_health;
 mod members;

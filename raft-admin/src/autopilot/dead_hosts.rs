@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::host::LinkState;
+use serde::{Deserialize, Serialize};
 
 use super::{Autopilot, LOOK_EVERY};
 use crate::api::HostReport;
 use crate::health::SILENT_MILLIS;
 
 /// The state of a host and its links.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct HostObservation {
     pub(crate) id: u64,
     /// The hosts with which it shares a group.

@@ -19,6 +19,7 @@ use super::options::AdminOptions;
 use super::routes::{self, ReplicaFinder};
 use super::tasks;
 use crate::api::Problem;
+use crate::cluster::Directory;
 
 /// The admin API of a host, for a service that also needs its fences and its request forwarding. A clone is a handle to the
 /// same API. Its background tasks end with the host, or with the last handle and router.
@@ -59,6 +60,11 @@ impl HostAdmin {
     /// The routes that [`host_router`](super::host_router) lists.
     pub fn router(&self) -> Router {
         routes::of_host(Arc::clone(&self.api), &self.access)
+    }
+
+    /// The cluster's directory. `None` without [`AdminOptions::directory`].
+    pub fn directory(&self) -> Option<&Directory> {
+        self.api.directory.as_ref()
     }
 
     /// The fence of this host's replica of a group. Get it for each write.

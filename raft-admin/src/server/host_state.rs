@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use axum::http::StatusCode;
 use raft_core::host::{GroupError, GroupState, Host, HostStatus};
 use raft_core::id::GroupId;
+use raft_core::internal::HostLayer;
 use raft_core::node::StopReason;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -62,6 +63,10 @@ impl HostShared {
     pub(super) async fn replica(&self, group: GroupId) -> Result<Api, Problem> {
         if let Some(replica) = Api::of_group(&self.admin, group) {
             return Ok(replica);
+        }
+        // Operators may look at the directory's own group, which the host hides.
+        if let Some(node) = HostLayer::new(self.host.clone()).node(group) {
+            return Ok(Api::new(&self.admin, node));
         }
         let summary = self.host.group(group).await?;
         let summary = summary.filter(|it| it.state != GroupState::Deleting);

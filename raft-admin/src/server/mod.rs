@@ -41,6 +41,7 @@ mod host_state;
 mod locate;
 mod metrics;
 mod options;
+mod outside;
 mod recoveries;
 mod replica;
 mod routes;

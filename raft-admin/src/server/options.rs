@@ -8,6 +8,7 @@ use super::access::Access;
 use super::fence::Fence;
 use crate::autopilot::Autopilot;
 use crate::backup::BackupConfig;
+use crate::cluster::DirectoryOptions;
 
 /// The options of a [`router`](super::router). An [`Access`] alone will do, too.
 ///
@@ -24,6 +25,7 @@ pub struct AdminOptions {
     pub(super) credentials: Option<Arc<Credentials>>,
     pub(super) autopilot: Autopilot,
     pub(super) backups: BackupConfig,
+    pub(super) directory: Option<DirectoryOptions>,
     pub(super) joins_at: Option<String>,
     pub(super) fence: Fence,
     pub(super) rebalance_every: Option<std::time::Duration>,
@@ -43,6 +45,7 @@ impl AdminOptions {
             credentials: None,
             autopilot: Autopilot::default(),
             backups: BackupConfig::default(),
+            directory: None,
             joins_at: None,
             fence: Fence::default(),
             rebalance_every: None,
@@ -106,6 +109,15 @@ impl AdminOptions {
     #[must_use]
     pub fn join(mut self, address: impl Into<String>) -> Self {
         self.joins_at = Some(address.into());
+        self
+    }
+
+    /// Lets a host take part in its [cluster's directory](crate::cluster). The options must have been
+    /// [installed](DirectoryOptions::install) in that host, and the hosts need each other's [URLs](Self::url). A lone node
+    /// ignores this.
+    #[must_use]
+    pub fn directory(mut self, directory: DirectoryOptions) -> Self {
+        self.directory = Some(directory);
         self
     }
 

@@ -11,8 +11,10 @@ use super::endpoint::Endpoint;
 use super::events::RecentEvents;
 use super::history::History;
 use super::options::AdminOptions;
+use super::outside::OverHttp;
 use super::recoveries::Recoveries;
 use crate::api::{About, NodeView};
+use crate::cluster::Directory;
 use crate::replicas::Replicas;
 
 /// The admin API of this process.
@@ -20,6 +22,8 @@ pub(crate) struct Admin {
     pub(super) replicas: Replicas,
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) recent: Arc<RecentEvents>,
+    /// `None` for a lone node, and for a host whose program keeps none.
+    pub(super) directory: Option<Directory>,
     pub(super) history: History,
     pub(super) backups: watch::Sender<BackupMeter>,
     pub(super) recoveries: Arc<Recoveries>,
@@ -72,9 +76,26 @@ impl Admin {
             round_ended: Some(Instant::now()),
             ..BackupMeter::default()
         };
+        let endpoint = Arc::new(endpoint);
+        let directory = match (&replicas, options.directory.clone()) {
+            (Replicas::Hosted(host), Some(directory)) => {
+                let outside = Box::new(OverHttp {
+                    endpoint: Arc::clone(&endpoint),
+                    recent: Arc::clone(&recent),
+                });
+                Some(Directory::start(
+                    host.clone(),
+                    directory,
+                    options.autopilot.clone(),
+                    outside,
+                ))
+            }
+            _ => None,
+        };
         Arc::new(Self {
             replicas,
-            endpoint: Arc::new(endpoint),
+            endpoint,
+            directory,
             recent,
             history: History::default(),
             backups: watch::Sender::new(backups),

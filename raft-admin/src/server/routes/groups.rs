@@ -48,6 +48,9 @@ pub(super) async fn create(
     let membership = Membership::new(pairs(new.voters), pairs(new.learners));
     let membership = membership.map_err(|it| GroupError::InvalidMembership(it.to_string()))?;
     let group = GroupId::new(new.id);
+    if let Some(directory) = &api.directory {
+        directory.check_unused(group).await?;
+    }
     let mut create = api.host.create(group, membership).label(new.label);
     if is_set(&uri, IF_ABSENT)? {
         create = create.if_absent();

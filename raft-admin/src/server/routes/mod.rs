@@ -3,6 +3,7 @@
 mod backup;
 mod changes;
 mod copies;
+mod directory;
 mod forward;
 mod groups;
 mod host;
@@ -50,6 +51,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/groups", get(groups::list))
         .route("/copies", get(copies::list))
         .route_layer(to_named())
+        .merge(directory::read())
         .route("/hosts", get(host::all))
         .route("/metrics", get(prometheus::metrics_of_host));
     let operate = Router::new()
@@ -63,6 +65,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/groups/{group}/bring-back", post(copies::bring_back))
         .route("/groups/{group}/drop-copy", post(copies::drop_copy))
         .route_layer(to_named())
+        .merge(directory::operate())
         .route("/nodes", post(announce::answer_as_host));
     let open = Router::new()
         .route("/openapi.json", get(openapi::of_host))

@@ -31,8 +31,8 @@ enum Body {
 fn taken_by(route: &str) -> Option<(&'static [&'static str], Body)> {
     match route {
         "members" => Some((&[ACCEPT_LOSS], Body::Read)),
-        "restore" => Some((&[], Body::Read)),
-        "found" => Some((&[], Body::Unused)),
+        "restore" | "forget" | "remove" | "placement" => Some((&[], Body::Read)),
+        "found" | "rebuild" => Some((&[], Body::Unused)),
         "destroy" => Some((&[NODE], Body::Unused)),
         "discard" => Some((&[NODE, ACCEPT_LOSS, ERASE], Body::Unused)),
         "bring-back" => Some((&[NODE, COPY], Body::Unused)),

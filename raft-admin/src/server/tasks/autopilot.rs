@@ -73,7 +73,12 @@ async fn look_at_hosts(api: &Admin, host: &Host, sweep: &mut Sweep) -> Result<()
     };
     let others = join_all(own.witnesses().into_iter().map(ask)).await;
     let others: Vec<HostObservation> = others.into_iter().flatten().collect();
-    tell(api, sweep.look(host, &own, &others).await?);
+    tell(
+        api,
+        sweep
+            .look(host, api.directory.as_ref(), &own, &others)
+            .await?,
+    );
     Ok(())
 }
 

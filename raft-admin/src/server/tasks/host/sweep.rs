@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::api::NodeReport;
 use crate::autopilot::dead_hosts::{DeadHosts, HostObservation};
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, hosted};
+use crate::cluster::Directory;
 use crate::server::tasks::membership::carry_out;
 
 /// The number of groups of one look.
@@ -61,6 +62,7 @@ impl Sweep {
     pub(crate) async fn look(
         &mut self,
         host: &Host,
+        directory: Option<&Directory>,
         own: &HostObservation,
         others: &[HostObservation],
     ) -> Result<Vec<String>, StopReason> {
@@ -70,7 +72,7 @@ impl Sweep {
         self.told.0 = findings.doubts;
         self.after = match findings.dead.is_empty() {
             true => None,
-            false => self.page(host, &findings.dead, others).await?,
+            false => self.page(host, directory, &findings.dead, others).await?,
         };
         if self.after.is_none() {
             news.extend(self.summary());
@@ -82,6 +84,7 @@ impl Sweep {
     async fn page(
         &mut self,
         host: &Host,
+        directory: Option<&Directory>,
         dead: &BTreeMap<u64, Duration>,
         others: &[HostObservation],
     ) -> Result<Option<GroupId>, StopReason> {
@@ -89,7 +92,9 @@ impl Sweep {
         let mut query = GroupQuery::default();
         (query.after, query.limit, query.is_behind) = (self.after, PAGE, true);
         let page = host.groups(query).await?;
-        let groups = hosted::affected(&page.groups, dead);
+        let mut groups = hosted::affected(&page.groups, dead);
+        // Placement would undo the change. The directory's leader removes the whole host instead.
+        groups.retain(|group| !directory.is_some_and(|it| it.places(*group)));
         let settings = &self.settings;
         let outcomes = iter(groups.clone())
             .take_while(|_| ready(Instant::now() < deadline))

@@ -150,7 +150,12 @@ async fn looks(hosts: &[Sums], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<Str
         }
         for (own, pilot) in pilots.iter_mut().enumerate() {
             let other = [seen[1 - own].clone()];
-            news.extend(pilot.look(&hosts[own], &seen[own], &other).await.unwrap());
+            news.extend(
+                pilot
+                    .look(&hosts[own], None, &seen[own], &other)
+                    .await
+                    .unwrap(),
+            );
         }
     }
     news
@@ -235,7 +240,7 @@ async fn a_spare_with_a_full_disk_replaces_nobody() {
     };
     let ([mut pilot, _], others) = (pilots(Mode::On), [full]);
     for _ in 0..40 {
-        pilot.look(&hosts[0], &own, &others).await.unwrap();
+        pilot.look(&hosts[0], None, &own, &others).await.unwrap();
     }
     assert_eq!(with_host_3(&hosts[0]).await, 5);
 }

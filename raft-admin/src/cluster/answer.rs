@@ -1,0 +1,134 @@
+//! Answers the requests of other hosts.
+
+use raft_core::id::GroupId;
+use raft_core::internal::Holding;
+
+use super::creation::{bootstrap, has_room};
+use super::local::{Local, SLICE};
+use super::messages::{Answer, Claim, Hello, Question, Request};
+use super::permits::Room;
+use super::report::own_waits;
+use super::state::{Command, GroupChange, HostChange, Profile, lock};
+use crate::api::Problem;
+use crate::autopilot::dead_hosts::HostObservation;
+
+/// No cluster has more hosts.
+const HELLOS_MAX: usize = 1_024;
+
+pub(super) async fn answer(local: &Local, request: Request) -> Answer {
+    // A different program may have taken over the URL.
+    let is_meant = request.cluster == local.host.identity().cluster.to_string()
+        && request.to.is_none_or(|id| id == local.id);
+    if !is_meant {
+        return Answer::Failed(format!(
+            "a request for a different host or cluster has reached host {}: check the URLs",
+            local.id
+        ));
+    }
+    let answered = match request.question {
+        Question::Hello(hello) => Ok(greet(local, hello)),
+        Question::Join(profile) => admit(local, request.from, profile).await,
+        Question::Bootstrap(group) => Ok(bootstrap(local, group).await),
+        Question::Destroy(group) => destroy_here(local, group).await,
+        Question::Find(name) => Ok(Answer::Found(local.find_in_copies(&name))),
+        Question::Room => Ok(has_room(local).await),
+        Question::Permits { running, wanted } => {
+            permit(local, request.from, &running, wanted).await
+        }
+        Question::Waits(groups) => Ok(Answer::Waits(own_waits(local, &groups))),
+        Question::Observation => observe(local).await.map(Answer::Observation),
+    };
+    answered.unwrap_or_else(|problem| Answer::Failed(problem.message))
+}
+
+fn greet(local: &Local, hello: Hello) -> Answer {
+    let own = local.hello();
+    let hellos = &mut lock(&local.contacts).hellos;
+    if hello.id != local.id && hellos.len() < HELLOS_MAX && hellos.get(&hello.id) != Some(&hello) {
+        hellos.insert(hello.id, hello);
+        local.inboxes.formation.wake();
+    }
+    Answer::Hello(own)
+}
+
+async fn admit(local: &Local, host: u64, profile: Profile) -> Result<Answer, Problem> {
+    let current = local.refreshed().await?;
+    let change = HostChange::Register(profile);
+    if let Err(reason) = current.copy.read().revised_host(host, &change) {
+        return Ok(Answer::Rejected(reason));
+    }
+    // A member that is heard registers through its own replica, so this may be a second process with its id.
+    let is_member = current
+        .copy
+        .read()
+        .hosts
+        .get(&host)
+        .is_some_and(|it| it.stated.is_some());
+    if !is_member || !local.view().hears(host) {
+        current.update(vec![Command::Host(host, change)]).await?;
+    }
+    Ok(Answer::Done)
+}
+
+/// Destroys a group of which this host is a member, and tells the directory if the group has committed that.
+pub(super) async fn destroy_here(local: &Local, group: u64) -> Result<Answer, Problem> {
+    let id = GroupId::new(group);
+    if local.host.destroyed(id).await?.is_none() {
+        local.host.destroy(id).await?;
+    }
+    let holdings = local.holdings(&[group]).await?;
+    let report = holdings.iter().filter_map(GroupChange::of_tombstone);
+    let commands = report.map(|it| Command::Group(group, it)).collect();
+    local.current()?.update(commands).await?;
+    Ok(Answer::Done)
+}
+
+pub(super) async fn observe(local: &Local) -> Result<HostObservation, Problem> {
+    let status = local.host.status().await?;
+    Ok(HostObservation {
+        id: local.id,
+        links: local.view().links.clone(),
+        disk_is_full: status.disk_is_full,
+        disk_is_stalled: status.disk_is_stalled,
+    })
+}
+
+async fn permit(
+    local: &Local,
+    leader: u64,
+    running: &[Claim],
+    mut wanted: Vec<Claim>,
+) -> Result<Answer, Problem> {
+    let id = local.id;
+    let status = local.host.status().await?;
+    let mut room = Room::of(&local.host, &status);
+    if !local.current()?.copy.read().is_active(id) {
+        room.closed = Some(format!("host {id} is not active"));
+    }
+    wanted.truncate(SLICE);
+    let claims = Vec::from_iter(running.iter().take(SLICE).chain(&wanted));
+    let groups = Vec::from_iter(claims.iter().map(|it| it.group));
+    let mut obstacles = Vec::new();
+    for (claim, holding) in claims.into_iter().zip(local.holdings(&groups).await?) {
+        let is_running = running.iter().any(|it| it.group == claim.group);
+        let reason = match (holding, &status.health.declined) {
+            (Holding::Replica(own), _)
+                if own.bootstrap.is_some()
+                    && (own.bootstrap != claim.bootstrap || own.epoch.get() != claim.epoch) =>
+            {
+                format!(
+                    "host {id} has a replica from before a recovery, or of a different group: use `raftctl discard-group` there"
+                )
+            }
+            (Holding::Nothing, Some((_, reason))) if is_running => {
+                format!("host {id} declines the replica: {reason}")
+            }
+            _ => continue,
+        };
+        obstacles.push((claim.group, reason));
+    }
+    wanted.retain(|claim| obstacles.iter().all(|(group, _)| *group != claim.group));
+    let mut grant = lock(&local.permits).grant(leader, running, &wanted, &room);
+    grant.obstacles.extend(obstacles);
+    Ok(Answer::Permits(grant))
+}

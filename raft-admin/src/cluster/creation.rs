@@ -1,0 +1,308 @@
+//! Creates a group: reserves its id and its initial voters, lets one of them bootstrap it, and returns it once it is live.
+//!
+//! The first election needs every initial voter. If one fails, a name begins again under a new id, so the two attempts share
+//! nothing.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raft_core::host::{GroupError, LABEL_BYTES_MAX};
+use raft_core::id::GroupId;
+use raft_core::internal::Holding;
+use raft_core::membership::Membership;
+use tokio::time::Instant;
+
+use super::local::{ANSWER_WITHIN, Current, Local, invalid, rejected};
+use super::messages::{Answer, Question};
+use super::options::check_replicas;
+use super::permits::Room;
+use super::placement::{fill, is_silent};
+use super::state::{Command, GroupChange, GroupEntry, Phase, State, lock};
+use crate::api::Problem;
+use crate::api::directory::{GroupRecord, HostState, NewPlacedGroup};
+use crate::group_name::is_name_of;
+
+/// A caller gives up an attempt that has made no leader for this long, although all its hosts seem well.
+const ATTEMPT_LASTS: Duration = Duration::from_secs(20);
+/// New groups avoid a host for this long after it has had no room.
+const FULL_LASTS: Duration = Duration::from_secs(10);
+
+/// One caller's creation.
+pub(super) struct Creation<'a> {
+    local: &'a Local,
+    new: NewPlacedGroup,
+    replicas: u8,
+    /// The id that this caller has last worked on, and since when.
+    attempt: Option<(u64, Instant)>,
+    /// The number of times that a voter was asked to bootstrap the group.
+    turns: usize,
+}
+
+impl<'a> Creation<'a> {
+    pub(super) fn new(local: &'a Local, new: NewPlacedGroup) -> Result<Self, Problem> {
+        let replicas = new.replicas.unwrap_or(local.options.default_replicas());
+        check_replicas(replicas).map_err(|reason| invalid(&reason))?;
+        check_label(&new.label)?;
+        if new.id.is_none() && new.label.is_empty() {
+            return Err(invalid(
+                &"the name of a group is empty: give it a name, or an id",
+            ));
+        }
+        Ok(Self {
+            local,
+            new,
+            replicas,
+            attempt: None,
+            turns: 0,
+        })
+    }
+
+    /// Takes the creation as far as it can. Repeat it after an error with the status 503.
+    pub(super) async fn advance(&mut self) -> Result<GroupRecord, Problem> {
+        let current = self.local.refreshed().await?;
+        current.check_complete()?;
+        let mut rejection = None;
+        if self.claim(&current)?.is_none() {
+            rejection = current.propose(&[self.reservation(&current)?]).await?;
+            current.refresh().await?;
+        }
+        let Some((id, entry)) = self.claim(&current)? else {
+            return Err(unfinished(
+                rejection.as_deref().unwrap_or("its creation begins again"),
+            ));
+        };
+        if entry.phase == Phase::Live {
+            return Ok(entry.record(id));
+        }
+        self.attempt.take_if(|(former, _)| *former != id);
+        let (_, began) = *self.attempt.get_or_insert((id, Instant::now()));
+        let answer = self.ask_voter(id, &entry.members.voters).await;
+        current.refresh().await?;
+        if let Some((id, entry)) = self
+            .claim(&current)?
+            .filter(|(_, it)| it.phase == Phase::Live)
+        {
+            return Ok(entry.record(id));
+        }
+        let obstacle = self.obstacle(&entry.members.voters).await;
+        if obstacle.is_some()
+            || matches!(answer, Answer::Rejected(_))
+            || began.elapsed() >= ATTEMPT_LASTS
+        {
+            current
+                .update(vec![Command::Group(id, GroupChange::Abandon)])
+                .await?;
+        }
+        Err(unfinished(&obstacle.unwrap_or_else(|| match answer {
+            Answer::Done => "its leader has not told the directory yet".to_owned(),
+            answer => answer.into_reason(),
+        })))
+    }
+
+    /// The record that this creation has, whichever caller has made it. Fails if its id or name is taken differently.
+    fn claim(&self, current: &Current) -> Result<Option<(u64, GroupEntry)>, Problem> {
+        let state = current.copy.read();
+        let label = &self.new.label;
+        let named = state.claims(label).next_back();
+        let Some(id) = self.new.id else {
+            return Ok(named.map(|(id, it)| (id, it.clone())));
+        };
+        if let Some((other, _)) =
+            named.filter(|(other, _)| *other != id && is_name_of(GroupId::new(id), label))
+        {
+            return Err(rejected(&format!(
+                "group {other} has the name {label:?}: use that group, or destroy it first"
+            )));
+        }
+        match state
+            .groups
+            .get(&id)
+            .filter(|it| it.phase != Phase::Forgotten)
+        {
+            None => Ok(None),
+            Some(known) if !known.exists() => Err(rejected(&format!(
+                "group {id} was destroyed, and its id cannot be used again"
+            ))),
+            Some(known) if known.label != *label => Err(rejected(&format!(
+                "group {id} exists with the label {:?}: use that label, or choose a new id",
+                known.label
+            ))),
+            Some(known) => Ok(Some((id, known.clone()))),
+        }
+    }
+
+    fn reservation(&self, current: &Current) -> Result<Command, Problem> {
+        let label = &self.new.label;
+        let id = self.new.id.or_else(|| current.copy.read().next_id(label));
+        let id = id.ok_or_else(|| {
+            rejected(&format!(
+                "the name {label:?} has used all its 65,536 ids: choose a different name"
+            ))
+        })?;
+        let mut entry = GroupEntry::new(id, label, Phase::Creating);
+        entry.has_given_id = self.new.id.is_some();
+        entry.replicas = Some(self.replicas);
+        entry.members.voters = initial_voters(self.local, id, Vec::new(), self.replicas)?;
+        Ok(Command::Group(id, GroupChange::Reserve(entry)))
+    }
+
+    /// The first voter is the preferred leader. The others take turns if it fails.
+    async fn ask_voter(&mut self, id: u64, voters: &[u64]) -> Answer {
+        let local = self.local;
+        let roster = local.roster();
+        let heard = voters.iter().filter(|it| !is_silent(&roster, **it));
+        let voter = heard.cycle().nth(self.turns).copied();
+        self.turns += 1;
+        match voter {
+            Some(voter) if voter == local.id => bootstrap(local, id).await,
+            Some(voter) => {
+                local
+                    .ask(
+                        voter,
+                        Question::Bootstrap(id),
+                        local.quorum_within() + ANSWER_WITHIN,
+                    )
+                    .await
+            }
+            None => Answer::Failed("its hosts are silent".to_owned()),
+        }
+    }
+
+    /// The reason why one of the initial voters cannot take part.
+    async fn obstacle(&self, voters: &[u64]) -> Option<String> {
+        let local = self.local;
+        let roster = local.roster();
+        if let Some(id) = voters.iter().find(|it| is_silent(&roster, **it)) {
+            return Some(format!(
+                "host {id} is silent: start it, or give it up with `raftctl hosts remove {id}`"
+            ));
+        }
+        let ask = async |id: u64| match id == local.id {
+            true => has_room(local).await,
+            false => local.ask(id, Question::Room, ANSWER_WITHIN).await,
+        };
+        let mut obstacle = None;
+        for (id, answer) in voters
+            .iter()
+            .zip(join_all(voters.iter().copied().map(ask)).await)
+        {
+            if let Answer::Rejected(reason) = answer {
+                lock(&local.full_hosts).insert(*id, (Instant::now(), reason.clone()));
+                obstacle = Some(reason);
+            }
+        }
+        obstacle
+    }
+}
+
+/// Adds the best hosts that can take a replica now to `kept`. They must be a quorum of the voters that the group is to have,
+/// so that its first writes are as durable as later ones.
+pub(super) fn initial_voters(
+    local: &Local,
+    group: u64,
+    kept: Vec<u64>,
+    replicas: u8,
+) -> Result<Vec<u64>, Problem> {
+    let mut hosts = local.roster();
+    hosts.retain(|it| it.state == HostState::Active);
+    let needed = hosts.len().min(replicas.into()) / 2 + 1;
+    let mut full = lock(&local.full_hosts);
+    full.retain(|_, (since, _)| since.elapsed() < FULL_LASTS);
+    hosts.retain(|it| !it.is_silent && !full.contains_key(&it.id));
+    let voters = fill(&hosts, group, kept, replicas.into());
+    if voters.len() >= needed {
+        return Ok(voters);
+    }
+    let cause = full
+        .values()
+        .next()
+        .map_or("the others are silent: start them", |(_, reason)| reason);
+    Err(unfinished(&format!(
+        "it needs {needed} hosts, and {} can take it, because {cause}",
+        voters.len()
+    )))
+}
+
+/// Answers [`Question::Room`].
+pub(super) async fn has_room(local: &Local) -> Answer {
+    match local.host.status().await {
+        Ok(status) => Room::of(&local.host, &status)
+            .closed
+            .map_or(Answer::Done, Answer::Rejected),
+        Err(reason) => Answer::Failed(reason.to_string()),
+    }
+}
+
+/// Answers [`Question::Bootstrap`].
+pub(super) async fn bootstrap(local: &Local, id: u64) -> Answer {
+    let done = async {
+        // An outdated copy would let a host that has lost its disk bootstrap a live group a second time.
+        let current = local.refreshed().await?;
+        current.check_complete()?;
+        match start_replica(local, &current, id, local.quorum_within()).await {
+            Ok(()) => {}
+            Err(error @ (GroupError::Deleted(_) | GroupError::DifferentLabel { .. })) => {
+                return Ok(Answer::Rejected(error.to_string()));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        if let Some(Holding::Replica(view)) = local.holdings(&[id]).await?.first()
+            && let Some(report) = GroupChange::of_leader(view, local.options.default_replicas())
+        {
+            local
+                .current()?
+                .propose(&[Command::Group(id, report)])
+                .await?;
+        }
+        Ok(Answer::Done)
+    };
+    done.await
+        .unwrap_or_else(|problem: Problem| Answer::Failed(problem.message))
+}
+
+/// Creates this host's replica if the group is still being created. `current` must have been refreshed.
+pub(super) async fn start_replica(
+    local: &Local,
+    current: &Current,
+    id: u64,
+    within: Duration,
+) -> Result<(), GroupError> {
+    let Some((label, voters)) = initial_members(&current.copy.read(), id) else {
+        return Ok(());
+    };
+    let membership = Membership::of_voters(voters)
+        .map_err(|error| GroupError::InvalidMembership(error.to_string()))?;
+    let create = local.host.create(GroupId::new(id), membership);
+    create
+        .label(label)
+        .if_absent()
+        .within(within)
+        .await
+        .map(drop)
+}
+
+/// The label of a group that is being created, and its voters with their addresses.
+fn initial_members(state: &State, id: u64) -> Option<(String, Vec<(u64, String)>)> {
+    let entry = state
+        .groups
+        .get(&id)
+        .filter(|it| it.phase == Phase::Creating)?;
+    let voters = entry
+        .members
+        .all()
+        .map(|id| Some((id, state.hosts.get(&id)?.profile.address.clone())));
+    Some((entry.label.clone(), voters.collect::<Option<_>>()?))
+}
+
+pub(super) fn check_label(label: &str) -> Result<(), Problem> {
+    match label.len() <= LABEL_BYTES_MAX && !label.contains(char::is_control) {
+        true => Ok(()),
+        false => Err(invalid(&format!(
+            "a group's name or label must have at most {LABEL_BYTES_MAX} bytes, and no control characters"
+        ))),
+    }
+}
+
+fn unfinished(reason: &str) -> Problem {
+    Problem::unavailable(&format!("the group is not created yet: {reason}"))
+}

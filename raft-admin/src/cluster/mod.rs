@@ -1,0 +1,50 @@
+//! A cluster of hosts that places its own groups.
+//!
+//! The [`Directory`] records which hosts and groups exist. It is an ordinary Raft group of which every host has a replica, so
+//! look-ups are local. [`place`] says where a group belongs, and each leader moves its own group there.
+//!
+//! ```no_run
+//! # async fn serve(builder: raft_core::host::HostBuilder) -> Result<(), Box<dyn std::error::Error>> {
+//! use raft_admin::cluster::DirectoryOptions;
+//! use raft_admin::server::{Access, AdminOptions, HostAdmin};
+//!
+//! let directory = DirectoryOptions::new("127.0.0.1:7001");
+//! let host = directory.install(builder).start().await?;
+//! let options = AdminOptions::new(Access::Loopback)
+//!     .url("http://127.0.0.1:9001/raft")
+//!     .others(["http://127.0.0.1:9002/raft", "http://127.0.0.1:9003/raft"])
+//!     .directory(directory);
+//! let admin = HostAdmin::new(host, options);
+//! // Serve `admin.router()` at that URL. Then:
+//! let directory = admin.directory().ok_or("no directory")?;
+//! let acme = directory.get_or_create("acme").await?;
+//! println!("group {} is on the hosts {:?}", acme.id, acme.voters);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A service does this by itself. `docs/clusters.md` is the guide, and `docs/internals/directory.md` has the design.
+
+mod answer;
+mod creation;
+mod handle;
+mod local;
+mod messages;
+mod options;
+mod permits;
+mod placement;
+mod report;
+mod state;
+mod step;
+mod tasks;
+
+pub use crate::api::directory::{
+    DirectoryReport, DirectoryState, GroupRecord, GroupSample, HostRecord, HostRemoval, HostShare,
+    HostState, MoveList, MoveReport, NewHost, NewPlacedGroup, NewPlacement, RecordList,
+    RecordState, WaitReport, ZoneReport,
+};
+pub use handle::Directory;
+pub(crate) use local::{no_directory, no_group};
+pub(crate) use messages::{Answer, Outside, Request};
+pub use options::{DirectoryOptions, PlacementConfig};
+pub use placement::{place, target};

@@ -1,0 +1,116 @@
+//! Decides which replicas may move to this host now. A lack of room delays a move, and never redirects it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::host::{Host, HostStatus};
+use tokio::time::Instant;
+
+use super::messages::{Claim, Grant};
+
+/// A leader renews its permits while its moves run. Those of a leader that has died end after this time.
+const PERMITS_LAST: Duration = Duration::from_secs(10);
+
+/// The moves to this host that are under way, by the host that leads them.
+#[derive(Default)]
+pub(super) struct Permits(BTreeMap<u64, Held>);
+
+struct Held {
+    moves: usize,
+    bytes: u64,
+    renewed: Instant,
+}
+
+/// The capacity of a host for further replicas.
+pub(super) struct Room {
+    pub(super) host: u64,
+    /// The reason why it takes none.
+    pub(super) closed: Option<String>,
+    pub(super) replicas: usize,
+    /// The free space above the reserve.
+    pub(super) bytes: u64,
+    pub(super) moves_max: usize,
+}
+
+impl Room {
+    pub(super) fn of(host: &Host, status: &HostStatus) -> Self {
+        let id = host.id().get();
+        let replicas = host
+            .limits()
+            .groups_max
+            .saturating_sub(status.groups.total());
+        let closed = if status.disk_is_full {
+            Some(format!(
+                "the disk of host {id} is full: free some space, or lower its weight"
+            ))
+        } else if status.disk_is_stalled {
+            Some(format!("the disk of host {id} has stalled: fix the disk"))
+        } else if replicas == 0 {
+            Some(format!(
+                "host {id} has groups_max replicas: raise that limit, or lower its weight"
+            ))
+        } else {
+            None
+        };
+        let free = status.disk_free.unwrap_or(u64::MAX);
+        Self {
+            host: id,
+            closed,
+            replicas,
+            bytes: free.saturating_sub(host.config().disk_reserve),
+            moves_max: host.limits().catch_ups_max,
+        }
+    }
+}
+
+impl Permits {
+    /// Replaces the permits of `leader` by those for its `running` moves, and for as many `wanted` ones as fit.
+    pub(super) fn grant(
+        &mut self,
+        leader: u64,
+        running: &[Claim],
+        wanted: &[Claim],
+        room: &Room,
+    ) -> Grant {
+        self.0
+            .retain(|id, it| *id != leader && it.renewed.elapsed() < PERMITS_LAST);
+        let other_moves: usize = self.0.values().map(|it| it.moves).sum();
+        let free = self
+            .0
+            .values()
+            .fold(room.bytes, |free, it| free.saturating_sub(it.bytes));
+        let mut held = Held {
+            moves: running.len(),
+            bytes: running
+                .iter()
+                .fold(0, |sum, it| sum.saturating_add(it.bytes)),
+            renewed: Instant::now(),
+        };
+        let mut grant = Grant {
+            closed: room.closed.clone(),
+            ..Grant::default()
+        };
+        for claim in wanted.iter().filter(|_| room.closed.is_none()) {
+            // The other half stays free for the repairs of every leader.
+            let moves_max = if claim.is_repair {
+                room.moves_max
+            } else {
+                room.moves_max.div_ceil(2)
+            };
+            let has_turn = other_moves + held.moves < moves_max.min(room.replicas);
+            if claim.bytes > room.bytes {
+                let reason = format!(
+                    "the replica does not fit on the disk of host {}: free some space, or lower its weight",
+                    room.host
+                );
+                grant.obstacles.insert(claim.group, reason);
+            } else if has_turn && claim.bytes <= free.saturating_sub(held.bytes) {
+                held.moves += 1;
+                held.bytes = held.bytes.saturating_add(claim.bytes);
+                grant.granted.insert(claim.group);
+            }
+        }
+        self.0.insert(leader, held);
+        grant
+    }
+}

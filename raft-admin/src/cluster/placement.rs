@@ -1,0 +1,156 @@
+//! Says where a group belongs: weighted rendezvous hashing, spread over the zones.
+//!
+//! Load and free space are no inputs, so nothing moves while the hosts stay the same. Hosts of different releases and
+//! platforms must agree, so the arithmetic uses only integers, and a test pins the results.
+
+use std::cmp::Reverse;
+
+use raft_core::id::GroupId;
+
+use crate::api::directory::{GroupRecord, HostRecord, HostState};
+use crate::group_name::mix;
+
+/// The number of binary places of a logarithm.
+const FRACTION_BITS: u32 = 32;
+
+/// The active hosts on which a group with this many replicas belongs, the preferred leader first. There are fewer if the
+/// active hosts are too few.
+///
+/// No zone gets a further replica while a different one has fewer and a host to spare. Within that rule a host's chance follows
+/// its weight. The order of `hosts` does not matter.
+///
+/// ```
+/// use raft_admin::cluster::{HostRecord, place};
+/// use raft_core::id::GroupId;
+///
+/// let hosts = [(1, "a"), (2, "a"), (3, "b")].map(|(id, zone)| HostRecord::active(id, zone, 100));
+/// assert!(place(&hosts, GroupId::new(7), 2).contains(&3));
+/// ```
+pub fn place(hosts: &[HostRecord], group: GroupId, replicas: u8) -> Vec<u64> {
+    fill(hosts, group.get(), Vec::new(), replicas.into())
+}
+
+/// The voters that a group has after all its moves.
+///
+/// A pinned group keeps its voters, except on hosts that were removed with [`moves_pinned`](HostRecord::moves_pinned). If the
+/// active hosts are too few, a group keeps voters on removed hosts instead of shrinking.
+pub fn target(hosts: &[HostRecord], group: &GroupRecord) -> Vec<u64> {
+    let count = group.replicas.map_or(group.voters.len(), usize::from);
+    let mut kept = Vec::new();
+    if group.replicas.is_none() {
+        kept.extend(group.voters.iter().filter(|id| !moves_pinned(hosts, **id)));
+    }
+    let mut voters = fill(hosts, group.id, kept, count);
+    let lacking = count.min(group.voters.len()).saturating_sub(voters.len());
+    if lacking > 0 {
+        let mut others = without(&group.voters, &voters);
+        others.sort_by_key(|id| is_silent(hosts, *id));
+        voters.extend(others.into_iter().take(lacking));
+    }
+    voters
+}
+
+/// Adds the best active hosts to `chosen`, until there are `count`.
+pub(super) fn fill(
+    hosts: &[HostRecord],
+    group: u64,
+    mut chosen: Vec<u64>,
+    count: usize,
+) -> Vec<u64> {
+    if chosen.len() >= count {
+        return chosen;
+    }
+    let active = || hosts.iter().filter(|it| it.state == HostState::Active);
+    // The logarithm keeps the order of the hashes, so equal weights do not need it.
+    let is_weighted = active()
+        .zip(active().skip(1))
+        .any(|(one, next)| one.weight != next.weight);
+    let seed = mix(group);
+    let mut candidates = Vec::with_capacity(hosts.len());
+    for host in active().filter(|it| !chosen.contains(&it.id)) {
+        let hash = mix(seed ^ mix(host.id).rotate_left(32));
+        let distance = if is_weighted {
+            distance(hash, host.weight)
+        } else {
+            0
+        };
+        candidates.push(Candidate {
+            in_zone: in_zone(hosts, &chosen, &host.zone),
+            distance,
+            hash: Reverse(hash),
+            id: host.id,
+            zone: &host.zone,
+        });
+    }
+    while chosen.len() < count {
+        let Some(best) = candidates.iter().min().copied() else {
+            break;
+        };
+        chosen.push(best.id);
+        candidates.retain(|it| it.id != best.id);
+        for candidate in candidates.iter_mut().filter(|it| it.zone == best.zone) {
+            candidate.in_zone += 1;
+        }
+    }
+    chosen
+}
+
+/// The least one is the best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate<'a> {
+    /// The number of chosen hosts in its zone.
+    in_zone: usize,
+    distance: u64,
+    hash: Reverse<u64>,
+    id: u64,
+    zone: &'a str,
+}
+
+/// `-log2(hash / 2^64) / weight`, scaled. This is exponentially distributed, so a host has the least one with a probability that
+/// is proportional to its weight.
+fn distance(hash: u64, weight: u32) -> u64 {
+    const SCALE_BITS: u32 = 16;
+    let zeros = (hash | 1).leading_zeros();
+    // A number from 1 to 2, with 31 binary places. Each squaring gives one place of its logarithm.
+    let mut mantissa = (hash | 1) << zeros >> 32;
+    let mut fraction = 0;
+    for _ in 0..FRACTION_BITS {
+        mantissa = (mantissa * mantissa) >> 31;
+        let bit = mantissa >> 32;
+        fraction = fraction << 1 | bit;
+        mantissa >>= bit;
+    }
+    let logarithm = (u64::from(zeros + 1) << FRACTION_BITS) - fraction;
+    (logarithm << SCALE_BITS) / u64::from(weight.max(1))
+}
+
+pub(super) fn host(hosts: &[HostRecord], id: u64) -> Option<&HostRecord> {
+    hosts.iter().find(|it| it.id == id)
+}
+
+/// A member that is not in the directory, such as a lone node, does not count as silent.
+pub(super) fn is_silent(hosts: &[HostRecord], id: u64) -> bool {
+    host(hosts, id).is_some_and(|it| it.is_silent)
+}
+
+pub(super) fn is_removed(hosts: &[HostRecord], id: u64) -> bool {
+    host(hosts, id).is_some_and(|it| it.state.is_removed())
+}
+
+/// A retired host may be added to a pinned group again.
+pub(super) fn moves_pinned(hosts: &[HostRecord], id: u64) -> bool {
+    host(hosts, id).is_some_and(|it| it.state == HostState::Leaving && it.moves_pinned)
+}
+
+/// The number of `members` in a zone.
+pub(super) fn in_zone(hosts: &[HostRecord], members: &[u64], zone: &str) -> usize {
+    let members = members.iter().filter_map(|id| host(hosts, *id));
+    members.filter(|it| it.zone == zone).count()
+}
+
+pub(super) fn without(all: &[u64], others: &[u64]) -> Vec<u64> {
+    all.iter()
+        .copied()
+        .filter(|it| !others.contains(it))
+        .collect()
+}

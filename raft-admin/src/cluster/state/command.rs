@@ -1,0 +1,105 @@
+//! The commands of the directory. The order of their fields and variants is part of the stored format.
+
+use raft_core::host::GroupState;
+use raft_core::id::FoundingId;
+use raft_core::internal::{Holding, ReplicaView};
+use serde::{Deserialize, Serialize};
+
+use super::records::{GroupEntry, HostEntry, Note, Position, Profile};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// The directory is new or was recovered, so it may lack groups.
+    BeginCensus {
+        epoch: u64,
+    },
+    EndCensus,
+    Host(u64, HostChange),
+    Group(u64, GroupChange),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum HostChange {
+    /// During a census: a configuration, a membership or a former directory has this host.
+    Expect(Box<HostEntry>),
+    /// The host states its settings.
+    Register(Profile),
+    /// The host has told all its groups in this recovery epoch of the directory.
+    Reported {
+        epoch: u64,
+    },
+    /// An operator adds the host, or changes it.
+    Add {
+        address: Option<String>,
+        url: Option<String>,
+        zone: Option<String>,
+        weight: Option<u32>,
+    },
+    Remove {
+        moves_pinned: bool,
+    },
+    Retire,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GroupChange {
+    /// Begins a creation.
+    Reserve(GroupEntry),
+    /// Gives a creation up, so that its name can get a different id.
+    Abandon,
+    /// Gives a creation with a given id these initial voters.
+    Reassign(Vec<u64>),
+    /// The group's leader reports a committed membership.
+    Led(GroupEntry),
+    /// A different replica, or a former directory, knows the group.
+    Seen(GroupEntry),
+    /// A host sets or clears its note.
+    Note {
+        host: u64,
+        note: Option<Note>,
+    },
+    /// A host has the tombstone of a committed destruction.
+    Destroyed {
+        bootstrap: Option<FoundingId>,
+        at: Position,
+    },
+    Forget {
+        label: String,
+    },
+    SetReplicas(Option<u8>),
+}
+
+impl GroupChange {
+    /// The report of a replica that leads with a committed membership. `replicas` is for a group that has no record.
+    pub(crate) fn of_leader(view: &ReplicaView, replicas: u8) -> Option<Self> {
+        let membership = view.membership.as_ref()?;
+        let is_passing = membership.is_joint() || membership.is_being_destroyed();
+        if view.state != GroupState::Leader || !view.is_committed || is_passing {
+            return None;
+        }
+        let mut entry = GroupEntry::of_replica(view, replicas);
+        entry.bootstrap = Some(view.bootstrap?);
+        entry.members.as_of = Position {
+            epoch: view.epoch.get(),
+            index: view.membership_at.index.get(),
+        };
+        Some(Self::Led(entry))
+    }
+
+    /// The report of a host that has the tombstone of a committed destruction.
+    pub(crate) fn of_tombstone(holding: &Holding) -> Option<Self> {
+        let Holding::Destroyed {
+            bootstrap,
+            epoch,
+            at,
+        } = *holding
+        else {
+            return None;
+        };
+        let at = Position {
+            epoch: epoch.get(),
+            index: at?.index.get(),
+        };
+        Some(Self::Destroyed { bootstrap, at })
+    }
+}

@@ -1,0 +1,178 @@
+//! The rules for the records of hosts.
+
+use super::command::HostChange;
+use super::records::{HostEntry, Profile, State};
+use crate::api::directory::HostState;
+
+pub(crate) const WEIGHT_DEFAULT: u32 = 100;
+const WEIGHT_MAX: u32 = 10_000;
+const ZONE_BYTES_MAX: usize = 64;
+const ADDRESS_BYTES_MAX: usize = 1_024;
+/// Every host that is not retired is a member of the directory's group, which has a limit too.
+const HOSTS_MAX: usize = 1_000;
+
+impl State {
+    /// The record of a host after a change. The error is for people.
+    pub(crate) fn revised_host(&self, id: u64, change: &HostChange) -> Result<HostEntry, String> {
+        let known = self.hosts.get(&id);
+        let mut host = known.cloned().unwrap_or_else(HostEntry::unknown);
+        match change {
+            HostChange::Expect(_) if self.is_complete => return Err("the census is over".into()),
+            HostChange::Expect(former) => {
+                if known.is_none() {
+                    host = HostEntry::clone(former);
+                    host.has_reported = false;
+                    host.is_awaited = host.state != HostState::Retired;
+                } else if host.state == HostState::Joining && former.state.is_removed() {
+                    host.state = former.state;
+                    host.moves_pinned = former.moves_pinned;
+                    host.is_awaited &= host.state != HostState::Retired;
+                }
+            }
+            HostChange::Register(_) if host.state == HostState::Retired => {
+                return Err(format!(
+                    "host {id} was removed from the cluster: switch it off, or take it back with `raftctl hosts add {id}`"
+                ));
+            }
+            HostChange::Register(stated) => {
+                host.is_awaited |= known.is_none() && !self.is_complete;
+                host.register(stated);
+            }
+            HostChange::Add {
+                address,
+                url,
+                zone,
+                weight,
+            } => {
+                let profile = &mut host.profile;
+                if host.stated.is_none() || host.state == HostState::Retired {
+                    profile.address = address.as_ref().unwrap_or(&profile.address).clone();
+                    profile.url = url.clone().or(profile.url.take());
+                }
+                profile.zone = zone.as_ref().unwrap_or(&profile.zone).clone();
+                profile.weight = weight.unwrap_or(profile.weight);
+                host.moves_pinned = false;
+                if host.state.is_removed() {
+                    host.state = HostState::Joining;
+                }
+            }
+            _ if known.is_none() => {
+                return Err(format!(
+                    "the cluster has no host {id}: `raftctl status` lists its hosts"
+                ));
+            }
+            HostChange::Reported { epoch } => {
+                if self.census_epoch == Some(*epoch) && host.state != HostState::Retired {
+                    host.has_reported = true;
+                    host.is_awaited = false;
+                }
+            }
+            HostChange::Remove { moves_pinned } => {
+                if !self.hosts.keys().any(|it| *it != id && self.is_active(*it)) {
+                    return Err(format!(
+                        "no active host would be left without host {id}: add a different one first"
+                    ));
+                }
+                host.moves_pinned |= moves_pinned;
+                host.is_awaited = false;
+                if host.state != HostState::Retired {
+                    host.state = HostState::Leaving;
+                }
+            }
+            HostChange::Retire => {
+                if host.state == HostState::Leaving && self.is_complete && !self.is_in_use(id) {
+                    host.state = HostState::Retired;
+                    host.has_reported = false;
+                }
+            }
+        }
+        if host.state == HostState::Joining && host.has_reported {
+            host.state = HostState::Active;
+        }
+        self.check_host(id, &host)?;
+        Ok(host)
+    }
+
+    fn check_host(&self, id: u64, host: &HostEntry) -> Result<(), String> {
+        let others = self
+            .hosts
+            .iter()
+            .filter(|(other, it)| **other != id && it.state != HostState::Retired);
+        if host.state != HostState::Retired && others.count() >= HOSTS_MAX {
+            return Err(format!(
+                "the cluster has its limit of {HOSTS_MAX} hosts: remove one first"
+            ));
+        }
+        let profile = &host.profile;
+        check_text("address", &profile.address, ADDRESS_BYTES_MAX)?;
+        check_text(
+            "url",
+            profile.url.as_deref().unwrap_or(""),
+            ADDRESS_BYTES_MAX,
+        )?;
+        check_zone_and_weight(&profile.zone, profile.weight)
+    }
+
+    pub(super) fn begin_census(&mut self, epoch: u64) {
+        if self.census_epoch.replace(epoch) == Some(epoch) {
+            return;
+        }
+        self.is_complete = false;
+        for host in self.hosts.values_mut() {
+            host.has_reported = false;
+            host.is_awaited = host.state != HostState::Retired;
+        }
+    }
+}
+
+impl HostEntry {
+    /// A host of which only the id is known.
+    pub(crate) fn unknown() -> Self {
+        Self {
+            profile: Profile {
+                address: String::new(),
+                url: None,
+                zone: String::new(),
+                weight: WEIGHT_DEFAULT,
+            },
+            stated: None,
+            state: HostState::Joining,
+            moves_pinned: false,
+            has_reported: false,
+            is_awaited: false,
+        }
+    }
+
+    /// A zone or a weight that an operator has set stays until the host's own setting changes.
+    fn register(&mut self, stated: &Profile) {
+        let former = self.stated.replace(stated.clone());
+        let former = former.unwrap_or_else(|| Self::unknown().profile);
+        self.profile.address.clone_from(&stated.address);
+        self.profile.url.clone_from(&stated.url);
+        if stated.zone != former.zone {
+            self.profile.zone.clone_from(&stated.zone);
+        }
+        if stated.weight != former.weight {
+            self.profile.weight = stated.weight;
+        }
+    }
+}
+
+/// The error is for people.
+pub(crate) fn check_zone_and_weight(zone: &str, weight: u32) -> Result<(), String> {
+    if !(1..=WEIGHT_MAX).contains(&weight) {
+        return Err(format!(
+            "weight is {weight}: choose one from 1 to {WEIGHT_MAX}"
+        ));
+    }
+    check_text("zone", zone, ZONE_BYTES_MAX)
+}
+
+fn check_text(name: &str, text: &str, bytes_max: usize) -> Result<(), String> {
+    match text.len() <= bytes_max && !text.contains(char::is_control) {
+        true => Ok(()),
+        false => Err(format!(
+            "{name} must have at most {bytes_max} bytes, and no control characters"
+        )),
+    }
+}

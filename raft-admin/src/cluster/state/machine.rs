@@ -1,0 +1,266 @@
+//! The state machine of the directory, and its stored format.
+//!
+//! | data | bytes |
+//! |---|---|
+//! | command | the version, then a [`Command`] |
+//! | response | nothing, or the reason for a rejection |
+//! | snapshot | the version, then a [`Head`], each host and each group, all with a length of 4 bytes before them |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use bytes::Bytes;
+use raft_core::codec::{self, CONTROL_BYTES_MAX, CodecError};
+use raft_core::host::{GroupInfo, StateMachines};
+use raft_core::id::GroupId;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use super::command::Command;
+use super::records::State;
+use crate::api::directory::HostState;
+
+/// This host's copies of the directory, and of former ones. A clone is a handle to the same copies.
+#[derive(Clone, Default)]
+pub(crate) struct Copies {
+    /// A copy outlasts its replica, because it may be all that is left of a directory.
+    by_id: Arc<Mutex<BTreeMap<GroupId, Arc<LocalCopy>>>>,
+    /// Notified when any of them has changed.
+    pub(crate) changed: Arc<Notify>,
+}
+
+/// The state of one replica of a directory.
+#[derive(Default)]
+pub(crate) struct LocalCopy {
+    state: RwLock<State>,
+    /// Rises with each change.
+    revision: AtomicU64,
+    /// The records that have changed since they were last taken.
+    pub(crate) news: Mutex<Backlog>,
+}
+
+/// Groups that need a look.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    pub(crate) groups: BTreeSet<u64>,
+    pub(crate) has_all: bool,
+}
+
+struct Machine {
+    copy: Arc<LocalCopy>,
+    changed: Arc<Notify>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Head {
+    census_epoch: Option<u64>,
+    is_complete: bool,
+    hosts: u64,
+    groups: u64,
+}
+
+const VERSION: u8 = 1;
+const WHAT: &str = "the cluster's directory";
+
+impl Copies {
+    pub(crate) fn get(&self, id: GroupId) -> Option<Arc<LocalCopy>> {
+        lock(&self.by_id).get(&id).cloned()
+    }
+
+    /// The newest directory comes first.
+    pub(crate) fn all(&self) -> Vec<(GroupId, Arc<LocalCopy>)> {
+        lock(&self.by_id).clone().into_iter().rev().collect()
+    }
+
+    pub(crate) fn drop_before(&self, id: GroupId) {
+        lock(&self.by_id).retain(|other, _| *other >= id);
+    }
+}
+
+impl StateMachines for Copies {
+    fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
+        let copy = Arc::new(LocalCopy::default());
+        lock(&copy.news).has_all = true;
+        lock(&self.by_id).insert(group.id, Arc::clone(&copy));
+        let changed = Arc::clone(&self.changed);
+        Ok(Box::new(Machine { copy, changed }))
+    }
+}
+
+impl LocalCopy {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Acquire)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, State> {
+        let state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        self.revision.fetch_add(1, Ordering::Release);
+        state
+    }
+}
+
+impl StateMachine for Machine {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        let mut state = self.copy.write();
+        let mut responses = Vec::with_capacity(batch.len());
+        for committed in batch {
+            let command = Command::decode(&committed.command)?;
+            let rejection = state.apply(&command).err();
+            responses.push(rejection.map(Bytes::from).unwrap_or_default());
+            let mut news = lock(&self.copy.news);
+            match command {
+                Command::Group(id, _) => drop(news.groups.insert(id)),
+                Command::BeginCensus { .. } | Command::EndCensus => news.has_all = true,
+                Command::Host(..) => {}
+            }
+        }
+        self.changed.notify_one();
+        Ok(responses)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(self.copy.read().encode()?))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        let state = State::decode(from)?;
+        *self.copy.write() = state;
+        lock(&self.copy.news).has_all = true;
+        self.changed.notify_one();
+        Ok(())
+    }
+
+    fn backup_kind(&self) -> String {
+        "cluster directory".to_owned()
+    }
+}
+
+impl Command {
+    pub(crate) fn encode(&self) -> Result<Bytes, CodecError> {
+        Ok([vec![VERSION], codec::encode(WHAT, self)?].concat().into())
+    }
+
+    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, StateMachineError> {
+        read_version(&mut bytes)?;
+        codec::decode(WHAT, bytes).map_err(StateMachineError::new)
+    }
+}
+
+impl State {
+    /// The error is the reason for a rejection, for people.
+    pub(super) fn apply(&mut self, command: &Command) -> Result<(), String> {
+        match command {
+            Command::BeginCensus { epoch } => self.begin_census(*epoch),
+            Command::EndCensus => self.end_census(),
+            Command::Host(id, change) => {
+                let host = self.revised_host(*id, change)?;
+                if host.state == HostState::Retired {
+                    // It can no longer clear its notes.
+                    for group in self.groups.values_mut() {
+                        group.notes.remove(id);
+                    }
+                }
+                self.hosts.insert(*id, host);
+            }
+            Command::Group(id, change) => {
+                let group = self.revised_group(*id, change)?;
+                self.groups.insert(*id, group);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a command would change anything, and so is worth proposing.
+    pub(crate) fn is_changed_by(&self, command: &Command) -> bool {
+        match command {
+            Command::BeginCensus { epoch } => self.census_epoch != Some(*epoch),
+            Command::EndCensus => !self.is_complete && self.awaited().is_empty(),
+            Command::Host(id, change) => self
+                .revised_host(*id, change)
+                .is_ok_and(|it| Some(&it) != self.hosts.get(id)),
+            Command::Group(id, change) => self
+                .revised_group(*id, change)
+                .is_ok_and(|it| Some(&it) != self.groups.get(id)),
+        }
+    }
+
+    pub(super) fn encode(&self) -> Result<Vec<u8>, StateMachineError> {
+        let head = Head {
+            census_epoch: self.census_epoch,
+            is_complete: self.is_complete,
+            hosts: self.hosts.len() as u64,
+            groups: self.groups.len() as u64,
+        };
+        let mut bytes = vec![VERSION];
+        write_part(&mut bytes, &head)?;
+        for host in &self.hosts {
+            write_part(&mut bytes, &host)?;
+        }
+        for group in &self.groups {
+            write_part(&mut bytes, &group)?;
+        }
+        Ok(bytes)
+    }
+
+    pub(super) fn decode(from: &mut dyn Read) -> Result<Self, StateMachineError> {
+        read_version(from)?;
+        let head: Head = read_part(from)?;
+        Ok(Self {
+            census_epoch: head.census_epoch,
+            is_complete: head.is_complete,
+            hosts: (0..head.hosts)
+                .map(|_| read_part(from))
+                .collect::<Result<_, _>>()?,
+            groups: (0..head.groups)
+                .map(|_| read_part(from))
+                .collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+fn read_version(from: &mut dyn Read) -> Result<(), StateMachineError> {
+    let mut version = [0];
+    from.read_exact(&mut version)?;
+    match version {
+        [VERSION] => Ok(()),
+        [found] => Err(StateMachineError::new(format!(
+            "{WHAT} has format {found}, and this build reads only format {VERSION}: upgrade this host"
+        ))),
+    }
+}
+
+fn write_part(to: &mut Vec<u8>, value: &impl Serialize) -> Result<(), StateMachineError> {
+    let part = codec::encode(WHAT, value).map_err(StateMachineError::new)?;
+    let length = u32::try_from(part.len()).map_err(StateMachineError::new)?;
+    to.extend(length.to_le_bytes());
+    to.extend(part);
+    Ok(())
+}
+
+fn read_part<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, StateMachineError> {
+    let mut length = [0; 4];
+    from.read_exact(&mut length)?;
+    let length = u32::from_le_bytes(length) as usize;
+    if length > CONTROL_BYTES_MAX {
+        return Err(StateMachineError::new(format!(
+            "{WHAT} is corrupt: a record claims {length} bytes"
+        )));
+    }
+    let mut part = vec![0; length];
+    from.read_exact(&mut part)?;
+    codec::decode(WHAT, &part).map_err(StateMachineError::new)
+}
+
+/// No holder of these locks leaves a value half changed.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,14 @@
+//! The replicated state of the directory. It uses no clock and no I/O.
+//!
+//! Every command is idempotent, so a host repeats one whose outcome is unknown.
+
+mod command;
+mod groups;
+mod hosts;
+mod machine;
+mod records;
+
+pub(super) use command::{Command, GroupChange, HostChange};
+pub(super) use hosts::{WEIGHT_DEFAULT, check_zone_and_weight};
+pub(super) use machine::{Backlog, Copies, LocalCopy, lock};
+pub(super) use records::{GroupEntry, HostEntry, Members, Note, Phase, Profile, State};

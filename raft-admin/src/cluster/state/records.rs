@@ -1,0 +1,270 @@
+//! The records of the directory. The order of their fields and variants is part of the stored format.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use raft_core::id::{FoundingId, GroupId};
+use raft_core::internal::ReplicaView;
+use serde::{Deserialize, Serialize};
+
+use crate::api::directory::{GroupRecord, HostRecord, HostState, RecordState};
+use crate::group_name::{ids_of, is_name_of};
+
+/// All that the directory knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct State {
+    /// The directory's own recovery epoch at the last census, in which every host tells its groups. `None` before the first.
+    pub(crate) census_epoch: Option<u64>,
+    /// Whether that census is over. Before, a name without a record may still exist.
+    pub(crate) is_complete: bool,
+    pub(crate) hosts: BTreeMap<u64, HostEntry>,
+    pub(crate) groups: BTreeMap<u64, GroupEntry>,
+}
+
+/// The settings of a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    pub(crate) address: String,
+    pub(crate) url: Option<String>,
+    pub(crate) zone: String,
+    pub(crate) weight: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HostEntry {
+    /// The values in force. An operator may have changed them.
+    pub(crate) profile: Profile,
+    /// The values that the host has last stated itself. `None` if it never has, and so may be of an earlier release.
+    pub(crate) stated: Option<Profile>,
+    pub(crate) state: HostState,
+    pub(crate) moves_pinned: bool,
+    /// Whether it has told its groups since the census began, or since it joined.
+    pub(crate) has_reported: bool,
+    /// Whether the census waits for that.
+    pub(crate) is_awaited: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GroupEntry {
+    pub(crate) label: String,
+    /// Whether the label is the group's name.
+    pub(crate) is_named: bool,
+    /// Whether a caller has chosen the id, so that a failed creation cannot go on under a different one.
+    pub(crate) has_given_id: bool,
+    /// Whether only a host's catalog vouches for the record. Set only during a census.
+    pub(crate) is_tentative: bool,
+    pub(crate) phase: Phase,
+    /// `None` if the group is pinned.
+    pub(crate) replicas: Option<u8>,
+    pub(crate) bootstrap: Option<FoundingId>,
+    pub(crate) members: Members,
+    /// The hosts that disagree with the record. Each host maintains its own note.
+    pub(crate) notes: BTreeMap<u64, Note>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    /// No caller has been given the group yet.
+    Creating,
+    Live,
+    /// The creation was given up, so no caller ever gets the group. This is final.
+    Abandoned,
+    /// An operator or a single member says that the group is gone. Any leader overrules that.
+    Forgotten,
+    /// The group has committed its destruction.
+    Destroyed,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Members {
+    pub(crate) voters: Vec<u64>,
+    pub(crate) learners: Vec<u64>,
+    /// The committed entry that has this membership. Zero unless a leader has reported it.
+    pub(crate) as_of: Position,
+}
+
+/// A place in a group's history. A recovery may reuse indexes, so the epoch comes first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Position {
+    pub(crate) epoch: u64,
+    pub(crate) index: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Note {
+    /// The host is a member, and has no replica.
+    Missing,
+    /// The same, because one member has destroyed the group without a quorum.
+    DestroyedAlone,
+    /// The host has a replica with a different bootstrap id.
+    Rival,
+}
+
+impl State {
+    /// The groups that claim a name, the oldest first. Outside a census there is at most one.
+    pub(crate) fn claims<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl DoubleEndedIterator<Item = (u64, &'a GroupEntry)> {
+        let in_range = self.groups.range(ids_of(name)).map(|(id, it)| (*id, it));
+        in_range.filter(move |(_, it)| it.claims_name() && it.label == name)
+    }
+
+    /// The group that callers get for a name.
+    pub(crate) fn named(&self, name: &str) -> Option<(u64, &GroupEntry)> {
+        // A tentative record may be that of an abandoned creation.
+        self.claims(name)
+            .rfind(|(_, it)| it.phase == Phase::Live && !it.is_tentative)
+    }
+
+    /// The id for the next creation of a name. It is above all earlier ones, which tells a census the latest creation.
+    pub(crate) fn next_id(&self, name: &str) -> Option<u64> {
+        let ids = ids_of(name);
+        let last = self.groups.range(ids.clone()).next_back();
+        let next = last.map_or(*ids.start(), |(id, _)| id + 1);
+        ids.contains(&next).then_some(next)
+    }
+
+    pub(crate) fn groups_after(
+        &self,
+        after: Option<u64>,
+    ) -> impl Iterator<Item = (u64, &GroupEntry)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.groups
+            .range((from, Bound::Unbounded))
+            .map(|(id, it)| (*id, it))
+    }
+
+    pub(crate) fn record(&self, group: u64) -> Option<GroupRecord> {
+        Some(self.groups.get(&group)?.record(group))
+    }
+
+    pub(crate) fn is_active(&self, host: u64) -> bool {
+        self.hosts
+            .get(&host)
+            .is_some_and(|it| it.state == HostState::Active)
+    }
+
+    /// Whether any group has this host as a member.
+    pub(crate) fn is_in_use(&self, host: u64) -> bool {
+        self.groups
+            .values()
+            .any(|it| it.exists() && it.members.contains(host))
+    }
+
+    /// The hosts that the census waits for.
+    pub(crate) fn awaited(&self) -> Vec<u64> {
+        let awaited = self.hosts.iter().filter(|(_, it)| it.is_awaited);
+        awaited.map(|(id, _)| *id).collect()
+    }
+}
+
+impl HostEntry {
+    pub(crate) fn record(&self, id: u64, is_heard: bool) -> HostRecord {
+        HostRecord {
+            id,
+            address: self.profile.address.clone(),
+            url: self.profile.url.clone(),
+            zone: self.profile.zone.clone(),
+            weight: self.profile.weight,
+            state: self.state,
+            moves_pinned: self.moves_pinned,
+            is_silent: !is_heard && self.state != HostState::Retired,
+        }
+    }
+}
+
+impl GroupEntry {
+    /// A pinned group without members.
+    pub(crate) fn new(id: u64, label: &str, phase: Phase) -> Self {
+        Self {
+            label: label.to_owned(),
+            is_named: is_name_of(GroupId::new(id), label),
+            has_given_id: false,
+            is_tentative: false,
+            phase,
+            replicas: None,
+            bootstrap: None,
+            members: Members::default(),
+            notes: BTreeMap::new(),
+        }
+    }
+
+    /// The record that follows from a replica alone. A named group is placed, on at least `replicas` hosts.
+    pub(crate) fn of_replica(view: &ReplicaView, replicas: u8) -> Self {
+        let mut entry = Self::new(view.info.id.get(), &view.info.label, Phase::Live);
+        entry.is_tentative = true;
+        entry.members = Members::of(view);
+        let voters = u8::try_from(entry.members.voters.len()).unwrap_or(u8::MAX);
+        entry.replicas = entry.is_named.then_some(replicas.max(voters));
+        entry
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        matches!(self.phase, Phase::Creating | Phase::Live)
+    }
+
+    pub(crate) fn claims_name(&self) -> bool {
+        self.is_named && self.exists()
+    }
+
+    /// Whether something with this bootstrap id is known to belong to a different group.
+    pub(crate) fn differs_from(&self, bootstrap: Option<FoundingId>) -> bool {
+        self.bootstrap
+            .zip(bootstrap)
+            .is_some_and(|(own, other)| own != other)
+    }
+
+    /// Whether a different group has the same id or the same name.
+    pub(crate) fn has_conflict(&self, id: u64) -> bool {
+        let has_lost_name = !self.is_named && is_name_of(GroupId::new(id), &self.label);
+        has_lost_name || self.notes.values().any(|it| *it == Note::Rival)
+    }
+
+    pub(crate) fn record(&self, id: u64) -> GroupRecord {
+        GroupRecord {
+            id,
+            name: self.is_named.then(|| self.label.clone()),
+            label: self.label.clone(),
+            state: match self.phase {
+                Phase::Creating => RecordState::Creating,
+                Phase::Live => RecordState::Live,
+                Phase::Abandoned | Phase::Forgotten | Phase::Destroyed => RecordState::Destroyed,
+            },
+            bootstrap_id: self.bootstrap.map(|it| it.to_string()),
+            replicas: self.replicas,
+            voters: self.members.voters.clone(),
+            learners: self.members.learners.clone(),
+            missing: self
+                .members
+                .all()
+                .filter(|it| self.notes.contains_key(it))
+                .collect(),
+        }
+    }
+}
+
+impl Members {
+    /// The latest members that a replica knows, without a position.
+    pub(crate) fn of(view: &ReplicaView) -> Self {
+        let mut members = Self::default();
+        let Some(membership) = &view.membership else {
+            return members;
+        };
+        for id in membership.members().keys() {
+            match membership.voters().contains(id) {
+                true => members.voters.push(id.get()),
+                false => members.learners.push(id.get()),
+            }
+        }
+        members
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = u64> {
+        self.voters.iter().chain(&self.learners).copied()
+    }
+
+    pub(crate) fn contains(&self, host: u64) -> bool {
+        self.all().any(|it| it == host)
+    }
+}

@@ -1,0 +1,137 @@
+//! Decides the next membership change on a group's way to its target. It uses no clock and no I/O.
+//!
+//! A change replaces at most one voter, and the new one catches up before the old one leaves.
+
+use super::placement::{host, in_zone, is_removed, is_silent, moves_pinned, target, without};
+use crate::api::directory::{GroupRecord, HostRecord, HostState};
+
+/// The difference between a group's members and its target.
+#[derive(Debug)]
+pub(super) struct Gap {
+    pub(super) target: Vec<u64>,
+    /// The hosts that become voters.
+    pub(super) incoming: Vec<u64>,
+    /// The voters that leave.
+    pub(super) outgoing: Vec<u64>,
+    /// The learners that leave.
+    pub(super) surplus: Vec<u64>,
+    /// The members that keep their hosts from retiring, and have nowhere to go.
+    pub(super) stranded: Vec<u64>,
+}
+
+/// One membership change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) add: Option<u64>,
+    pub(super) remove: Option<u64>,
+    /// Whether it restores fault tolerance, and so comes before the moves for balance.
+    pub(super) is_repair: bool,
+}
+
+impl Gap {
+    pub(super) fn of(hosts: &[HostRecord], group: &GroupRecord) -> Self {
+        let target = target(hosts, group);
+        let mut surplus = without(&group.learners, &target);
+        surplus.retain(|id| group.replicas.is_some() || moves_pinned(hosts, *id));
+        let mut stranded = without(&group.learners, &surplus);
+        stranded.extend(&target);
+        stranded.retain(|id| host(hosts, *id).is_some_and(|it| it.state == HostState::Leaving));
+        Self {
+            incoming: without(&target, &group.voters),
+            outgoing: without(&group.voters, &target),
+            surplus,
+            stranded,
+            target,
+        }
+    }
+
+    /// Whether a membership change would bring the group closer.
+    pub(super) fn has_steps(&self) -> bool {
+        !self.incoming.is_empty() || !self.outgoing.is_empty() || !self.surplus.is_empty()
+    }
+
+    /// The reason why a member is stranded, with the remedy.
+    pub(super) fn obstacle(&self, hosts: &[HostRecord], group: &GroupRecord) -> Option<String> {
+        let id = *self.stranded.first()?;
+        Some(match group.replicas.is_some() || moves_pinned(hosts, id) {
+            true => format!(
+                "no host is left to take the replica of host {id}: add a host, or lower the number of replicas with `raftctl place`"
+            ),
+            false => format!(
+                "the group is pinned to host {id}: use `raftctl hosts remove {id} --move-pinned`, or `raftctl replace`"
+            ),
+        })
+    }
+
+    /// The next change, if [there is one](Self::has_steps). `unreliable` are the members that the leader cannot count on. The
+    /// error is the reason to wait.
+    pub(super) fn next_step(
+        &self,
+        hosts: &[HostRecord],
+        voters: &[u64],
+        unreliable: &[u64],
+    ) -> Result<Step, String> {
+        // An aborted move leaves a learner.
+        if let Some(learner) = self.surplus.first() {
+            return Ok(Step {
+                add: None,
+                remove: Some(*learner),
+                is_repair: true,
+            });
+        }
+        let mut adds = Vec::from_iter(self.incoming.iter().copied().map(Some));
+        adds.retain(|add| add.is_some_and(|id| !is_silent(hosts, id)));
+        match self.incoming.first() {
+            None => adds.push(None),
+            Some(id) if adds.is_empty() => {
+                return Err(format!(
+                    "host {id} is silent: start it, or give it up with `raftctl hosts remove {id}`"
+                ));
+            }
+            Some(_) => {}
+        }
+        let is_faulty = |id: u64| unreliable.contains(&id) || is_silent(hosts, id);
+        let mut removes = Vec::from_iter(self.outgoing.iter().copied().map(Some));
+        if voters.len() < self.target.len() && !self.outgoing.iter().any(|id| is_faulty(*id)) {
+            removes = vec![None];
+        }
+        let steps = adds.iter().flat_map(|add| {
+            removes.iter().map(|remove| Step {
+                add: *add,
+                remove: *remove,
+                is_repair: remove.is_none_or(is_faulty),
+            })
+        });
+        let stays_in_cluster = |step: &Step| step.remove.is_some_and(|id| !is_removed(hosts, id));
+        let best = steps.min_by_key(|it| {
+            (
+                !it.is_repair,
+                crowding(hosts, voters, it),
+                stays_in_cluster(it),
+            )
+        });
+        let mut step = best.ok_or("the group is where it belongs")?;
+        if let Some(id) = voters.iter().find(|id| !step.is_repair && is_faulty(**id)) {
+            return Err(format!(
+                "the voter on host {id} is silent or behind, and the group keeps its other voters meanwhile"
+            ));
+        }
+        // Two members cannot share an address, so a dead host leaves before the one that has taken its place joins.
+        let address = |id: Option<u64>| Some(&host(hosts, id?)?.address);
+        if step.is_repair && address(step.add) == address(step.remove) {
+            step.add = None;
+        }
+        Ok(step)
+    }
+}
+
+/// The largest number of voters in one zone after a step.
+fn crowding(hosts: &[HostRecord], voters: &[u64], step: &Step) -> usize {
+    let mut after = without(voters, step.remove.as_slice());
+    after.extend(step.add);
+    let zones = after.iter().filter_map(|id| host(hosts, *id));
+    zones
+        .map(|it| in_zone(hosts, &after, &it.zone))
+        .max()
+        .unwrap_or(0)
+}

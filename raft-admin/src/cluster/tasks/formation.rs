@@ -1,0 +1,284 @@
+//! Finds the cluster's directory and joins it, or begins one.
+//!
+//! Every directory has an id of its own, and a host follows the greatest. So a rebuilt directory supersedes the former one, and
+//! two that have begun apart become one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raft_core::id::GroupId;
+use raft_core::membership::Membership;
+use tokio::time::{Instant, sleep};
+
+use super::orphans::peer;
+use super::task::{Round, Task};
+use crate::api::Problem;
+use crate::api::directory::{HostRecord, HostState};
+use crate::cluster::local::{ANSWER_WITHIN, Current, Inbox, Inboxes, Local, invalid, rejected};
+use crate::cluster::messages::{Answer, Question};
+use crate::cluster::state::{Command, HostChange, lock};
+use crate::group_name::mix;
+
+/// The pause between greetings doubles between these bounds.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A host that knows no other may have lost its disk. It gives its cluster this long to reach it.
+const ALONE_AFTER: Duration = Duration::from_secs(2);
+
+/// The ids of directories begin here. Below these four bits come 12 of the generation, 32 of the date, and 16 of the host.
+const FIRST_ID: u64 = 0xd << 60;
+const GENERATION_SHIFT: u32 = 48;
+const DATE_SHIFT: u32 = 16;
+
+pub(super) struct Formation {
+    started: Instant,
+    pause: Duration,
+    /// The host that has last answered at each URL.
+    answered: BTreeMap<String, u64>,
+}
+
+impl Task for Formation {
+    fn inbox(all: &Inboxes) -> &Inbox {
+        &all.formation
+    }
+
+    async fn round(&mut self, local: &Arc<Local>) -> Round {
+        suggest_addresses(local).await?;
+        let is_settled = self.greet(local).await;
+        suggest_addresses(local).await?;
+        let own = local.hello();
+        let hellos = Vec::from_iter(lock(&local.contacts).hellos.values().cloned());
+        let guide = hellos
+            .iter()
+            .filter(|it| it.is_led)
+            .max_by_key(|it| it.rank());
+        match guide {
+            Some(guide) if guide.rank() > own.rank() => {
+                // A recovery has left this replica out, and its leader sends a new one.
+                if let Some(id) = own
+                    .directory
+                    .filter(|_| guide.directory == own.directory && guide.epoch > own.epoch)
+                {
+                    local.host.erase(id).await?;
+                }
+                let answer = local
+                    .ask(
+                        guide.id,
+                        Question::Join(own.profile),
+                        2 * local.quorum_within(),
+                    )
+                    .await;
+                lock(&local.contacts).rejection = match answer {
+                    Answer::Rejected(reason) => Some(reason),
+                    _ => None,
+                };
+            }
+            _ if own.is_led => {
+                let register = Command::Host(local.id, HostChange::Register(own.profile));
+                local.current()?.update(vec![register]).await?;
+                if is_settled {
+                    self.pause = PAUSE_MIN;
+                    return Ok(None);
+                }
+            }
+            _ => {
+                let mut all = hellos.iter().chain([&own]);
+                if all.all(|it| it.directory.is_none() && it.reaches_all && it.id >= local.id) {
+                    if hellos.is_empty() && self.started.elapsed() < ALONE_AFTER {
+                        return Ok(Some(PAUSE_MIN));
+                    }
+                    begin(local).await?;
+                }
+            }
+        }
+        self.pause = PAUSE_MAX.min(2 * self.pause);
+        Ok(Some(self.pause))
+    }
+}
+
+impl Formation {
+    pub(super) fn new() -> Self {
+        Self {
+            started: Instant::now(),
+            pause: PAUSE_MIN,
+            answered: BTreeMap::new(),
+        }
+    }
+
+    /// Greets the hosts that are not known to work in the same directory. Returns whether there are none.
+    async fn greet(&mut self, local: &Local) -> bool {
+        let mut urls = all_urls(local);
+        self.answered.retain(|url, _| urls.contains(url));
+        let own = local.hello();
+        let settled = settled_hosts(local);
+        urls.retain(|url| {
+            let is_there = |it: &HostRecord| {
+                it.url.as_ref() == Some(url) || self.answered.get(url) == Some(&it.id)
+            };
+            own.profile.url.as_ref() != Some(url) && !settled.iter().any(is_there)
+        });
+        let former = lock(&local.contacts).hellos.clone();
+        let ask = |url| local.ask_at(url, None, Question::Hello(own.clone()), ANSWER_WITHIN);
+        let questions = Vec::from_iter(urls.iter().map(String::as_str).map(ask));
+        let answers = join_all(questions).await;
+        let configured = local.outside.configured_urls();
+        let known = local.known_hosts();
+
+        let mut contacts = lock(&local.contacts);
+        // A greeting that has arrived meanwhile stays.
+        contacts
+            .hellos
+            .retain(|id, hello| former.get(id) != Some(hello));
+        let mut silent_urls = Vec::new();
+        for (url, answer) in urls.iter().zip(answers) {
+            if let Answer::Hello(hello) = answer {
+                self.answered.insert(url.clone(), hello.id);
+                contacts.hellos.insert(hello.id, hello);
+            } else if configured.contains(url) {
+                silent_urls.push(url.clone());
+            }
+        }
+        contacts.hellos.remove(&local.id);
+        let silent = known.iter().filter(|id| !contacts.hellos.contains_key(id));
+        let silent = Vec::from_iter(silent.map(|id| format!("host {id}")));
+        let unanswered = if silent.is_empty() {
+            silent_urls
+        } else {
+            silent
+        };
+        if own.directory.is_none() && unanswered.is_empty() != own.reaches_all {
+            // The host that begins the directory waits for this news.
+            local.inboxes.formation.wake();
+        }
+        contacts.unanswered = Some(unanswered);
+        urls.is_empty()
+    }
+}
+
+fn all_urls(local: &Local) -> BTreeSet<String> {
+    let mut urls = BTreeSet::from_iter(local.outside.configured_urls());
+    urls.extend(local.outside.announced_urls());
+    urls.extend(
+        lock(&local.contacts)
+            .hellos
+            .values()
+            .filter_map(|it| it.profile.url.clone()),
+    );
+    for (_, copy) in local.options.copies.all() {
+        let state = copy.read();
+        let hosts = state
+            .hosts
+            .values()
+            .filter(|it| it.state != HostState::Retired);
+        urls.extend(hosts.filter_map(|it| it.profile.url.clone()));
+    }
+    urls
+}
+
+/// The hosts that need no greeting.
+fn settled_hosts(local: &Local) -> Vec<HostRecord> {
+    let own = local.hello();
+    let is_ready = own.is_led && local.current().is_ok_and(|it| it.check_complete().is_ok());
+    let mut hosts = local.roster();
+    let contacts = lock(&local.contacts);
+    let has_newer = |id| {
+        contacts
+            .hellos
+            .get(&id)
+            .is_some_and(|it| it.rank() > own.rank())
+    };
+    hosts.retain(|it| {
+        is_ready && !it.is_silent && it.state != HostState::Joining && !has_newer(it.id)
+    });
+    hosts
+}
+
+/// The memberships may have only former addresses. The last suggestion is tried first.
+async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
+    let mut peers = Vec::from_iter(local.roster().iter().map(|it| peer(it.id, &it.address)));
+    peers.extend(
+        local
+            .options
+            .peers
+            .iter()
+            .map(|(id, address)| peer(*id, address)),
+    );
+    peers.extend(
+        lock(&local.contacts)
+            .hellos
+            .values()
+            .map(|it| peer(it.id, &it.profile.address)),
+    );
+    let view = local.view();
+    peers.retain(|it| !it.address.is_empty() && !view.hears(it.id.get()));
+    Ok(local.layer.suggest_addresses(peers).await?)
+}
+
+/// Begins a new directory on an operator's word, and returns when it has this host's groups.
+pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
+    Formation::new().greet(local).await;
+    let mut hellos = Vec::from_iter(lock(&local.contacts).hellos.values().cloned());
+    hellos.push(local.hello());
+    let newest = hellos.iter().max_by_key(|it| it.rank());
+    if let Some(witness) = newest.filter(|it| it.is_led) {
+        return Err(rejected(&format!(
+            "the directory needs no rebuild, because host {} knows its leader: see `raftctl status`",
+            witness.id
+        )));
+    }
+    begin(local).await?;
+    let has_reported = |current: Current| {
+        current
+            .copy
+            .read()
+            .hosts
+            .get(&local.id)
+            .is_some_and(|it| it.has_reported)
+    };
+    wait_until(local, || local.current().is_ok_and(has_reported)).await;
+    Ok(())
+}
+
+/// Creates a directory with this host as its only voter. It decides nothing before its census has ended.
+async fn begin(local: &Local) -> Result<(), Problem> {
+    let copied = local.options.copies.all().first().map(|(id, _)| *id);
+    let greeted = lock(&local.contacts)
+        .hellos
+        .values()
+        .filter_map(|it| it.directory)
+        .max();
+    let former = local.view().directory_id().max(copied).max(greeted);
+    let id = directory_id(former, local.outside.date(), local.id);
+    let membership = Membership::of_voters([(local.id, &local.options.address)])
+        .map_err(|error| invalid(&error))?;
+    local
+        .layer
+        .create_internal(id, membership, local.quorum_within())
+        .await?;
+    local.outside.tell(
+        "directory",
+        format!("host {} has begun the cluster's directory", local.id),
+    );
+    wait_until(local, || local.view().directory_id() >= Some(id)).await;
+    Ok(())
+}
+
+/// The other tasks go on if this takes too long.
+async fn wait_until(local: &Local, is_done: impl Fn() -> bool) {
+    let deadline = Instant::now() + 2 * local.quorum_within();
+    while !is_done() && Instant::now() < deadline {
+        sleep(PAUSE_MIN).await;
+    }
+}
+
+/// Within a generation the older directory has the greater id, so a new host's own never supersedes that of its cluster.
+fn directory_id(former: Option<GroupId>, date: u64, host: u64) -> GroupId {
+    let generation = former.map_or(FIRST_ID, |it| {
+        it.get().saturating_add(1 << GENERATION_SHIFT)
+    });
+    let generation = generation >> GENERATION_SHIFT << GENERATION_SHIFT;
+    let age = u64::from(u32::MAX).saturating_sub(date);
+    GroupId::new(generation | age << DATE_SHIFT | mix(host) >> (u64::BITS - DATE_SHIFT))
+}

@@ -1,0 +1,392 @@
+//! Moves the groups that this host leads towards their targets.
+//!
+//! The memberships say which moves are under way, so a new leader carries on. A move has no deadline: it ends when its host is
+//! silent or no longer wanted, or when the core aborts it for lack of progress.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raft_core::MembershipChange;
+use raft_core::consensus::TransferTarget;
+use raft_core::host::GroupState;
+use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::{Holding, ReplicaView};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::task::{Round, SECOND, Task};
+use crate::api::Problem;
+use crate::api::directory::{GroupRecord, HostRecord, HostState};
+use crate::cluster::local::{ANSWER_WITHIN, Current, Inbox, Inboxes, Local, SLICE};
+use crate::cluster::messages::{Answer, Claim, Grant, Question};
+use crate::cluster::placement::{host, is_silent};
+use crate::cluster::report::scan;
+use crate::cluster::state::{Backlog, GroupEntry, Members, Phase, lock};
+use crate::cluster::step::Gap;
+
+/// Not every end of an obstacle is signalled, so all unfinished moves are planned again at this interval.
+const REVIEW_EVERY: Duration = Duration::from_secs(5);
+/// The number of permits that one request asks for.
+const WANTED_MAX: usize = 64;
+
+pub(super) struct Moves {
+    backlog: Backlog,
+    /// The roster for which the moves are planned, and since when its placement holds.
+    hosts: Vec<HostRecord>,
+    hosts_since: Instant,
+    reviewed: Instant,
+    moves: BTreeMap<u64, Move>,
+    /// The membership changes that this host awaits. Each returns its group, and the reason if it has failed.
+    changes: JoinSet<(u64, Option<String>)>,
+    /// The groups of those changes.
+    changing: BTreeSet<u64>,
+    /// The groups that pause until the next review, with the reason.
+    paused: BTreeMap<u64, String>,
+    /// The hosts at which this one holds permits.
+    receivers: BTreeSet<u64>,
+}
+
+struct Move {
+    stage: Stage,
+    /// The host that gets a replica. `None` if the change needs no permit.
+    to: Option<u64>,
+    claim: Claim,
+    /// Whether that host is the group's preferred leader.
+    hands_over: bool,
+}
+
+#[derive(PartialEq)]
+enum Stage {
+    Blocked(String),
+    Ready(MembershipChange),
+    /// A change is under way, and must be aborted.
+    Obsolete(MembershipChange),
+    Running,
+}
+
+impl Task for Moves {
+    fn inbox(all: &Inboxes) -> &Inbox {
+        &all.moves
+    }
+
+    async fn round(&mut self, local: &Arc<Local>) -> Round {
+        self.gather(local);
+        let current = local.current().ok();
+        let Some(current) =
+            current.filter(|it| it.check_complete().is_ok() && local.view().leader().is_some())
+        else {
+            lock(&local.waits).clear();
+            return Ok(None);
+        };
+        if std::mem::take(&mut self.backlog.has_all) {
+            scan(&current.copy, None, |id, entry| {
+                self.backlog
+                    .groups
+                    .extend(entry.members.contains(local.id).then_some(id));
+                true
+            })
+            .await;
+        }
+        let groups = Vec::from_iter(std::mem::take(&mut self.backlog.groups));
+        for slice in groups.chunks(SLICE) {
+            self.plan(local, &current, slice).await?;
+        }
+        let permitted = self.ask_for_permits(local).await;
+        if !permitted.is_empty() {
+            // A leader with an outdated roster would undo the moves of its predecessor.
+            current.refresh().await?;
+            if local.roster() != self.hosts {
+                return Ok(Some(Duration::ZERO));
+            }
+            // The members may have failed since the moves were planned.
+            self.plan(local, &current, &Vec::from_iter(permitted.keys().copied()))
+                .await?;
+            for (group, to) in permitted {
+                self.begin(local, group, to);
+            }
+        }
+        let is_busy = !self.changes.is_empty()
+            || self
+                .moves
+                .values()
+                .any(|it| !matches!(it.stage, Stage::Blocked(_)));
+        Ok(match is_busy {
+            true => Some(SECOND / 2),
+            false => (!self.moves.is_empty()).then_some(REVIEW_EVERY),
+        })
+    }
+}
+
+impl Moves {
+    pub(super) fn new() -> Self {
+        Self {
+            backlog: Backlog::default(),
+            hosts: Vec::new(),
+            hosts_since: Instant::now(),
+            reviewed: Instant::now(),
+            moves: BTreeMap::new(),
+            changes: JoinSet::new(),
+            changing: BTreeSet::new(),
+            paused: BTreeMap::new(),
+            receivers: BTreeSet::new(),
+        }
+    }
+
+    /// Collects the groups that must be planned again.
+    fn gather(&mut self, local: &Local) {
+        local.inboxes.moves.drain_into(&mut self.backlog);
+        let hosts = local.roster();
+        if !shares(&hosts).eq(shares(&self.hosts)) {
+            self.hosts_since = Instant::now();
+        }
+        self.backlog.has_all |= hosts != self.hosts;
+        if hosts != self.hosts || self.reviewed.elapsed() >= REVIEW_EVERY {
+            self.reviewed = Instant::now();
+            self.paused.clear();
+            self.backlog.groups.extend(self.moves.keys());
+        }
+        self.hosts = hosts;
+        while let Some(Ok((group, failure))) = self.changes.try_join_next() {
+            self.changing.remove(&group);
+            self.backlog.groups.insert(group);
+            self.paused.extend(failure.map(|reason| (group, reason)));
+        }
+    }
+
+    async fn plan(
+        &mut self,
+        local: &Local,
+        current: &Current,
+        groups: &[u64],
+    ) -> Result<(), Problem> {
+        // The record follows the membership, so a group whose record is in place needs no look at its replica.
+        let is_open = |id: &u64| {
+            let state = current.copy.read();
+            let entry = state
+                .groups
+                .get(id)
+                .filter(|it| it.members.contains(local.id));
+            self.moves.contains_key(id)
+                || entry.is_some_and(|it| {
+                    it.phase == Phase::Live && Gap::of(&self.hosts, &it.record(*id)).has_steps()
+                })
+        };
+        let groups = Vec::from_iter(groups.iter().copied().filter(is_open));
+        let holdings = local.holdings(&groups).await?;
+        let state = current.copy.read();
+        let mut waits = lock(&local.waits);
+        for (id, holding) in groups.into_iter().zip(holdings) {
+            let former = self.moves.remove(&id);
+            let planned = match (holding, state.groups.get(&id)) {
+                (Holding::Replica(view), Some(entry)) => next_move(&self.hosts, entry, &view),
+                _ => None,
+            };
+            let Some(mut planned) = planned else {
+                waits.remove(&id);
+                continue;
+            };
+            if matches!(planned.stage, Stage::Ready(_)) {
+                if self.changing.contains(&id) {
+                    planned.stage = Stage::Running;
+                } else if let Some(reason) = self.paused.get(&id) {
+                    planned.stage = Stage::Blocked(reason.clone());
+                }
+            }
+            if let Stage::Blocked(reason) = &planned.stage {
+                waits.insert(id, reason.clone());
+            } else if former.is_none_or(|it| it.stage != planned.stage) {
+                waits.remove(&id);
+            }
+            self.moves.insert(id, planned);
+        }
+        Ok(())
+    }
+
+    /// Renews the permits of the running moves. Returns the groups whose change may begin, each with its receiver.
+    async fn ask_for_permits(&mut self, local: &Local) -> BTreeMap<u64, Option<u64>> {
+        let is_steady = self.hosts_since.elapsed() >= local.options.placement.move_delay.0;
+        let is_due = |it: &Move| match it.stage {
+            Stage::Ready(_) => it.claim.is_repair || is_steady,
+            Stage::Obsolete(_) => true,
+            Stage::Blocked(_) | Stage::Running => false,
+        };
+        let mut permitted = BTreeMap::new();
+        // A host that gets no further replica is told so once, which frees its permits.
+        let former = std::mem::take(&mut self.receivers);
+        let mut by_receiver = BTreeMap::from_iter(former.into_iter().map(|id| (id, Vec::new())));
+        for (group, planned) in &self.moves {
+            match planned.to {
+                Some(to) if is_due(planned) || planned.stage == Stage::Running => {
+                    self.receivers.insert(to);
+                    by_receiver.entry(to).or_default().push(planned);
+                }
+                None if is_due(planned) && permitted.len() < WANTED_MAX => {
+                    permitted.insert(*group, None);
+                }
+                Some(_) | None => {}
+            }
+        }
+        let questions = Vec::from_iter(
+            by_receiver
+                .iter()
+                .map(|(to, moves)| local.ask(*to, request(moves), ANSWER_WITHIN)),
+        );
+        let answers = join_all(questions).await;
+        let mut waits = lock(&local.waits);
+        for ((to, moves), answer) in by_receiver.into_iter().zip(answers) {
+            let mut grant = match answer {
+                Answer::Permits(grant) => grant,
+                answer => Grant {
+                    closed: Some(format!(
+                        "host {to} grants no move: {}",
+                        answer.into_reason()
+                    )),
+                    ..Grant::default()
+                },
+            };
+            permitted.extend(grant.granted.iter().map(|group| (*group, Some(to))));
+            for planned in moves {
+                let group = planned.claim.group;
+                let obstacle = grant.obstacles.remove(&group);
+                if let Some(reason) = obstacle.clone().filter(|_| planned.stage != Stage::Running) {
+                    // The groups behind it get their turn meanwhile.
+                    self.paused.insert(group, reason);
+                    self.backlog.groups.insert(group);
+                }
+                match obstacle.or_else(|| grant.closed.clone()) {
+                    Some(reason) => waits.insert(group, reason),
+                    None => waits.remove(&group),
+                };
+            }
+        }
+        permitted
+    }
+
+    fn begin(&mut self, local: &Arc<Local>, group: u64, to: Option<u64>) {
+        let planned = self.moves.get_mut(&group).filter(|it| it.to == to);
+        let Some((planned, node)) = planned.zip(local.host.node(GroupId::new(group))) else {
+            return;
+        };
+        let (Stage::Ready(change) | Stage::Obsolete(change)) = &planned.stage else {
+            return;
+        };
+        let change = change.clone();
+        let successor = to.filter(|_| planned.hands_over).map(NodeId::new);
+        planned.stage = Stage::Running;
+        self.changing.insert(group);
+        let local = Arc::clone(local);
+        self.changes.spawn(async move {
+            let changed = node.change_membership(change).await;
+            if let Some(successor) = successor.filter(|_| changed.is_ok()) {
+                // Otherwise a new host would lead nothing. The move is complete without it.
+                let _ = node
+                    .transfer_leadership(TransferTarget::Node(successor))
+                    .await;
+            }
+            local.inboxes.moves.wake();
+            (
+                group,
+                changed.err().map(|error| {
+                    format!("the last membership change has failed, and is repeated: {error}")
+                }),
+            )
+        });
+    }
+}
+
+/// All that placement depends on.
+fn shares(hosts: &[HostRecord]) -> impl Iterator<Item = (u64, &str, u32)> {
+    let active = hosts.iter().filter(|it| it.state == HostState::Active);
+    active.map(|it| (it.id, it.zone.as_str(), it.weight))
+}
+
+/// Repairs come first.
+fn request(moves: &[&Move]) -> Question {
+    let (running, mut wanted): (Vec<&Move>, _) =
+        moves.iter().partition(|it| it.stage == Stage::Running);
+    wanted.sort_by_key(|it| !it.claim.is_repair);
+    wanted.truncate(WANTED_MAX);
+    let claims = |moves: Vec<&Move>| moves.iter().map(|it| it.claim.clone()).collect();
+    Question::Permits {
+        running: claims(running),
+        wanted: claims(wanted),
+    }
+}
+
+/// `None` unless the replica leads the recorded group, and that is not where it belongs.
+fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Option<Move> {
+    let membership = view.membership.as_ref()?;
+    let is_recorded = entry.phase == Phase::Live
+        && entry.bootstrap == view.bootstrap
+        && entry.members.as_of.epoch == view.epoch.get();
+    if view.state != GroupState::Leader || !is_recorded || membership.is_being_destroyed() {
+        return None;
+    }
+    let id = view.info.id.get();
+    let Members {
+        voters, learners, ..
+    } = Members::of(view);
+    let group = GroupRecord {
+        id,
+        replicas: entry.replicas,
+        voters,
+        learners,
+        ..GroupRecord::default()
+    };
+    let gap = Gap::of(hosts, &group);
+    if !gap.has_steps() {
+        return None;
+    }
+    let mut planned = Move {
+        stage: Stage::Running,
+        to: None,
+        claim: Claim {
+            group: id,
+            bootstrap: view.bootstrap,
+            epoch: view.epoch.get(),
+            bytes: view.size_bytes,
+            is_repair: false,
+        },
+        hands_over: false,
+    };
+    if membership.goal().is_some() || membership.is_joint() || !view.is_committed {
+        let joining = membership.joining().first().map(|it| it.get());
+        // The operator may move a pinned group to any host.
+        let is_unwanted = |id: u64| is_silent(hosts, id) || gap.surplus.contains(&id);
+        match joining {
+            Some(id) if is_unwanted(id) && !membership.is_joint() && view.is_committed => {
+                planned.stage = Stage::Obsolete(
+                    MembershipChange::abort().if_unchanged_since(view.membership_at),
+                );
+            }
+            _ => planned.to = joining,
+        }
+        return Some(planned);
+    }
+    let unreliable = Vec::from_iter(view.unreliable.iter().map(|it| it.get()));
+    let step = match gap.next_step(hosts, &group.voters, &unreliable) {
+        Ok(step) => step,
+        Err(reason) => {
+            return Some(Move {
+                stage: Stage::Blocked(reason),
+                ..planned
+            });
+        }
+    };
+    let mut change = MembershipChange::new().if_unchanged_since(view.membership_at);
+    match step.add {
+        Some(id) if group.learners.contains(&id) => change = change.promote(id),
+        Some(id) => change = change.add_voter(id, &host(hosts, id)?.address),
+        None => {}
+    }
+    if let Some(id) = step.remove {
+        change = change.remove(id);
+    }
+    planned.stage = Stage::Ready(change);
+    planned.to = step.add;
+    planned.claim.is_repair = step.is_repair;
+    planned.hands_over = group.replicas.is_some() && step.add == gap.target.first().copied();
+    Some(planned)
+}

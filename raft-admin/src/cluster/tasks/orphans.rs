@@ -1,0 +1,78 @@
+//! Tells replicas without a leader whom to ask whether they were removed. The answer comes from the group's own log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::host::{GroupQuery, GroupState};
+use raft_core::id::GroupId;
+use raft_core::membership::Peer;
+
+use super::task::{Round, SECOND, Task};
+use crate::cluster::local::{Inbox, Inboxes, Local};
+use crate::cluster::placement::host;
+use crate::cluster::state::lock;
+
+#[derive(Default)]
+pub(super) struct Orphans {
+    /// The last group of the last round.
+    after: Option<GroupId>,
+    /// The number of passes over all groups.
+    passes: usize,
+}
+
+impl Task for Orphans {
+    const PAUSE: Duration = SECOND;
+
+    fn inbox(all: &Inboxes) -> &Inbox {
+        &all.orphans
+    }
+
+    async fn round(&mut self, local: &Arc<Local>) -> Round {
+        let view = local.view();
+        let is_led = view.leader().is_some();
+        let mut groups = Vec::from_iter(view.directory_id().filter(|_| !is_led));
+        if local.host.status().await?.groups.leaderless > 0 {
+            let mut query = GroupQuery::default();
+            query.after = self.after;
+            query.state = Some(GroupState::Leaderless);
+            let page = local.host.groups(query).await?;
+            self.after = page.next;
+            groups.extend(page.groups.iter().map(|it| it.info.id));
+        } else if groups.is_empty() {
+            return Ok(None);
+        }
+        self.passes += usize::from(self.after.is_none());
+        let hosts = local.roster();
+        for group in groups {
+            let record = local.copy().and_then(|it| it.read().record(group.get()));
+            let peers = match record.filter(|_| is_led) {
+                Some(record) => {
+                    let voters = record.voters.iter().filter_map(|id| host(&hosts, *id));
+                    voters.map(|it| peer(it.id, &it.address)).collect()
+                }
+                None => self.any_hosts(local),
+            };
+            local.layer.inquire(group, peers).await?;
+        }
+        Ok(Some(SECOND))
+    }
+}
+
+impl Orphans {
+    /// A retired host has no current copy. A replica asks only the first few hosts, so they take turns.
+    fn any_hosts(&self, local: &Local) -> Vec<Peer> {
+        let contacts = lock(&local.contacts);
+        let members = contacts.hellos.values().filter(|it| it.directory.is_some());
+        let mut peers = Vec::from_iter(members.map(|it| peer(it.id, &it.profile.address)));
+        let first = self.passes.checked_rem(peers.len()).unwrap_or(0);
+        peers.rotate_left(first);
+        peers
+    }
+}
+
+pub(super) fn peer(id: u64, address: &str) -> Peer {
+    Peer {
+        id: id.into(),
+        address: address.to_owned(),
+    }
+}

@@ -1,0 +1,307 @@
+//! Compares this host's replicas with their records, and tells the directory the differences.
+//!
+//! A group without a record is adopted. A replica is set aside only if no caller was ever given its group, or if that group has
+//! committed its destruction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raft_core::host::GroupState;
+use raft_core::id::GroupId;
+use raft_core::internal::{Holding, INTERNAL_LABEL, ReplicaView};
+use tokio::time::{Instant, timeout};
+
+use super::task::{Round, SECOND, Task};
+use crate::api::Problem;
+use crate::cluster::creation::start_replica;
+use crate::cluster::local::{Current, Inbox, Inboxes, Local, SLICE};
+use crate::cluster::placement::without;
+use crate::cluster::report::scan;
+use crate::cluster::state::{
+    Backlog, Command, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase, State,
+    lock,
+};
+
+/// A difference that usually ends by itself counts after this time.
+const GRACE: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct Records {
+    backlog: Backlog,
+    /// The groups with such a difference, and since when.
+    doubted: BTreeMap<u64, Instant>,
+}
+
+/// The consequences of a comparison.
+#[derive(Default)]
+struct Duties {
+    commands: Vec<Command>,
+    discards: Vec<u64>,
+    /// The creations whose caller seems to be gone.
+    starts: Vec<u64>,
+}
+
+impl Task for Records {
+    fn inbox(all: &Inboxes) -> &Inbox {
+        &all.records
+    }
+
+    async fn round(&mut self, local: &Arc<Local>) -> Round {
+        local.inboxes.records.drain_into(&mut self.backlog);
+        if local.view().leader().is_none() {
+            return Ok(None);
+        }
+        let current = local.current()?;
+        let epoch = current.epoch();
+        let reported = Command::Host(local.id, HostChange::Reported { epoch });
+        let must_report = || current.copy.read().is_changed_by(&reported);
+        if must_report() {
+            current.refresh().await?;
+        }
+        if current.copy.read().census_epoch != Some(epoch) {
+            return Ok(None);
+        }
+        let reports = must_report();
+        if reports {
+            tell_former_knowledge(local, &current).await?;
+        }
+        if reports || self.backlog.has_all {
+            self.list_all(local, &current).await?;
+        }
+        let due = self
+            .doubted
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= GRACE);
+        self.backlog.groups.extend(due.map(|(id, _)| *id));
+        while !self.backlog.groups.is_empty() {
+            let slice = Vec::from_iter(self.backlog.groups.iter().copied().take(SLICE));
+            self.reconcile(local, &current, &slice).await?;
+            for id in &slice {
+                self.backlog.groups.remove(id);
+            }
+        }
+        if reports {
+            current.update(vec![reported]).await?;
+        }
+        if current.check_complete().is_ok() {
+            for former in local.view().superseded.clone() {
+                local.host.erase(former).await?;
+            }
+            local
+                .options
+                .copies
+                .drop_before(current.node.identity().group);
+        }
+        Ok((!self.doubted.is_empty()).then_some(SECOND))
+    }
+}
+
+impl Records {
+    /// Adds every group that this host has, or should have.
+    async fn list_all(&mut self, local: &Local, current: &Current) -> Result<(), Problem> {
+        let groups = &mut self.backlog.groups;
+        let mut page = local.layer.catalog(None, SLICE).await?;
+        while let Some(last) = page.last().copied() {
+            groups.extend(page.iter().map(|it| it.get()));
+            page = local.layer.catalog(Some(last), SLICE).await?;
+        }
+        scan(&current.copy, None, |id, entry| {
+            if entry.members.contains(local.id) || entry.notes.contains_key(&local.id) {
+                groups.insert(id);
+            }
+            true
+        })
+        .await;
+        self.backlog.has_all = false;
+        Ok(())
+    }
+
+    async fn reconcile(
+        &mut self,
+        local: &Local,
+        current: &Current,
+        groups: &[u64],
+    ) -> Result<(), Problem> {
+        let duties = self.compare(local, current, groups).await?;
+        if duties.commands.is_empty() && duties.discards.is_empty() && duties.starts.is_empty() {
+            return Ok(());
+        }
+        // The copy may be far behind, for example after the loss of the disk.
+        current.refresh().await?;
+        let duties = self.compare(local, current, groups).await?;
+        current.update(duties.commands).await?;
+        for id in duties.discards.iter().chain(&duties.starts) {
+            // If the call fails, the group is compared again then.
+            self.doubted.insert(*id, Instant::now());
+        }
+        if current.check_complete().is_ok() {
+            let discard = |id| timeout(SECOND, local.host.discard(GroupId::new(id)));
+            join_all(
+                duties
+                    .starts
+                    .into_iter()
+                    .map(|id| start_replica(local, current, id, Duration::ZERO)),
+            )
+            .await;
+            join_all(duties.discards.into_iter().map(discard)).await;
+        }
+        Ok(())
+    }
+
+    async fn compare(
+        &mut self,
+        local: &Local,
+        current: &Current,
+        groups: &[u64],
+    ) -> Result<Duties, Problem> {
+        let holdings = local.holdings(groups).await?;
+        let state = current.copy.read();
+        let mut duties = Duties::default();
+        for (id, holding) in groups.iter().copied().zip(holdings) {
+            let news = news(&holding, local.options.default_replicas());
+            duties
+                .commands
+                .extend(news.map(|it| Command::Group(id, it)));
+            let since = self.doubted.remove(&id).unwrap_or_else(Instant::now);
+            let has_lasted = since.elapsed() >= GRACE;
+            let Some(duty) = duty(&state, id, local.id, &holding) else {
+                continue;
+            };
+            self.doubted.insert(id, since);
+            match duty {
+                Duty::Note(Some(Note::Missing | Note::Rival))
+                | Duty::Start
+                | Duty::DiscardRemains
+                    if !has_lasted => {}
+                Duty::Note(note) => duties.commands.push(Command::Group(
+                    id,
+                    GroupChange::Note {
+                        host: local.id,
+                        note,
+                    },
+                )),
+                Duty::Start => duties.starts.push(id),
+                Duty::DiscardUnused | Duty::DiscardRemains => duties.discards.push(id),
+            }
+        }
+        duties.commands.retain(|it| state.is_changed_by(it));
+        Ok(duties)
+    }
+}
+
+/// The facts about a group that this host can vouch for.
+fn news(holding: &Holding, replicas: u8) -> Option<GroupChange> {
+    let Holding::Replica(view) = holding else {
+        return GroupChange::of_tombstone(holding);
+    };
+    if &*view.info.label == INTERNAL_LABEL
+        || !view.knows_label
+        || view.state == GroupState::Deleting
+    {
+        return None;
+    }
+    GroupChange::of_leader(view, replicas).or_else(|| {
+        let mut entry = GroupEntry::of_replica(view, replicas);
+        // A replica that did not start may have anything.
+        if view.bootstrap.is_none() && view.state != GroupState::Stopped {
+            entry.phase = Phase::Creating;
+        }
+        // A creation with explicit members is its caller's business until it has succeeded.
+        let is_recorded = entry.is_named || entry.phase == Phase::Live;
+        (is_recorded && view.membership.is_some()).then_some(GroupChange::Seen(entry))
+    })
+}
+
+enum Duty {
+    Note(Option<Note>),
+    Start,
+    /// The replica is of a creation that was given up.
+    DiscardUnused,
+    /// The replica has missed the destruction of its group.
+    DiscardRemains,
+}
+
+/// The consequence of a group's record for the host `own`.
+fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
+    let entry = state.groups.get(&id)?;
+    let is_member = entry.members.contains(own);
+    let note = match (entry.phase, holding) {
+        (_, Holding::Replica(view)) if view.state == GroupState::Deleting => return None,
+        (Phase::Abandoned, Holding::Replica(view)) => {
+            return (*view.info.label == entry.label).then_some(Duty::DiscardUnused);
+        }
+        (Phase::Destroyed, Holding::Replica(view)) => {
+            return has_missed_destruction(view, entry).then_some(Duty::DiscardRemains);
+        }
+        (Phase::Abandoned | Phase::Destroyed | Phase::Forgotten, _) => return None,
+        (Phase::Creating, Holding::Replica(view)) => {
+            return is_reassigned(view, entry).then_some(Duty::DiscardUnused);
+        }
+        (Phase::Creating, Holding::Nothing) => return is_member.then_some(Duty::Start),
+        (_, Holding::Replica(view)) => entry.differs_from(view.bootstrap).then_some(Note::Rival),
+        (
+            _,
+            Holding::Destroyed {
+                at: None,
+                bootstrap,
+                ..
+            },
+        ) if !entry.differs_from(*bootstrap) => is_member.then_some(Note::DestroyedAlone),
+        _ => is_member.then_some(Note::Missing),
+    };
+    (entry.notes.get(&own).copied() != note).then_some(Duty::Note(note))
+}
+
+fn has_missed_destruction(view: &ReplicaView, entry: &GroupEntry) -> bool {
+    let is_same_group = match view.bootstrap {
+        Some(_) => view.bootstrap == entry.bootstrap,
+        None => entry.is_named && *view.info.label == entry.label,
+    };
+    is_same_group
+        && view.leader.is_none()
+        && !view.is_revived
+        && view.epoch.get() <= entry.members.as_of.epoch
+}
+
+/// Whether the replica still waits for an initial voter that the creation has given up.
+fn is_reassigned(view: &ReplicaView, entry: &GroupEntry) -> bool {
+    let is_empty = view.bootstrap.is_none() && view.state == GroupState::Leaderless;
+    is_empty && !without(&Members::of(view).voters, &entry.members.voters).is_empty()
+}
+
+/// During a census: tells the hosts that this one knows, and the records of former directories. Only those have the groups whose
+/// hosts are all lost.
+async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), Problem> {
+    if current.copy.read().is_complete {
+        return Ok(());
+    }
+    let expect = |id, host| Command::Host(id, HostChange::Expect(Box::new(host)));
+    let mut commands = Vec::new();
+    for (_, former) in local.options.copies.all() {
+        if Arc::ptr_eq(&former, &current.copy) {
+            continue;
+        }
+        commands.extend(
+            former
+                .read()
+                .hosts
+                .iter()
+                .map(|(id, host)| expect(*id, host.clone())),
+        );
+        scan(&former, None, |id, entry| {
+            commands.push(Command::Group(id, GroupChange::Seen(entry.clone())));
+            true
+        })
+        .await;
+    }
+    let mut known = local.known_hosts();
+    known.extend(lock(&local.contacts).hellos.keys());
+    commands.extend(known.into_iter().map(|id| expect(id, HostEntry::unknown())));
+    // The other hosts tell much the same, so each slice is compared as late as possible.
+    for slice in commands.chunks(SLICE) {
+        current.update(slice.to_vec()).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,39 @@
+//! Takes a snapshot of the directory soon after it has changed.
+//!
+//! A replica that restarts applies its log only when a leader tells it what is committed. Its snapshot lets it find groups by
+//! name although the directory has no quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::task::{Round, SECOND, Task};
+use crate::cluster::local::{Inbox, Inboxes, Local};
+
+/// The pause grows by this with each record, so the snapshots take a fixed share of the time.
+const PAUSE_PER_RECORD: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+pub(super) struct Snapshots {
+    /// The revision of the copy in the last snapshot.
+    revision: u64,
+}
+
+impl Task for Snapshots {
+    fn inbox(all: &Inboxes) -> &Inbox {
+        &all.snapshots
+    }
+
+    async fn round(&mut self, local: &Arc<Local>) -> Round {
+        let current = local.current().ok();
+        let Some(current) = current.filter(|it| it.copy.revision() != self.revision) else {
+            return Ok(None);
+        };
+        let records = u32::try_from(current.copy.read().groups.len()).unwrap_or(u32::MAX);
+        sleep(2 * SECOND + records * PAUSE_PER_RECORD).await;
+        self.revision = current.copy.revision();
+        current.node.snapshot().await?;
+        Ok(None)
+    }
+}

@@ -1,0 +1,78 @@
+//! Surveys the host whenever it or the copy has changed, and wakes the tasks that this concerns. It never waits for the network.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::host::{GroupState, LinkState};
+use raft_core::id::{GroupId, LogId};
+use tokio::time::sleep;
+
+use crate::cluster::local::{Local, View};
+use crate::cluster::state::{Backlog, HostEntry, lock};
+
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// All but the single groups. A change of it concerns every task.
+#[derive(PartialEq)]
+struct Outline {
+    links: BTreeMap<u64, LinkState>,
+    directory: Option<GroupId>,
+    superseded: Vec<GroupId>,
+    leader: Option<u64>,
+    membership_at: Option<LogId>,
+    hosts: BTreeMap<u64, HostEntry>,
+}
+
+/// Runs until the host has stopped.
+pub(super) async fn run(local: Arc<Local>) {
+    let signal = &local.options.copies.changed;
+    let inboxes = &local.inboxes;
+    let mut last: Option<Outline> = None;
+    while let Ok(mut survey) = local.layer.survey(Arc::clone(signal)).await {
+        survey
+            .internal
+            .retain(|it| it.state != GroupState::Deleting);
+        let view = Arc::new(View {
+            links: survey
+                .links
+                .iter()
+                .map(|(peer, link)| (peer.id.get(), *link))
+                .collect(),
+            directory: survey.internal.pop(),
+            superseded: survey.internal.iter().map(|it| it.info.id).collect(),
+        });
+        *lock(&local.view) = Arc::clone(&view);
+        let copy = local.copy();
+        let mut news: Backlog = copy
+            .as_ref()
+            .map(|it| std::mem::take(&mut *lock(&it.news)))
+            .unwrap_or_default();
+        let outline = Outline {
+            links: view.links.clone(),
+            directory: view.directory_id(),
+            superseded: view.superseded.clone(),
+            leader: view.leader(),
+            membership_at: view.directory.as_ref().map(|it| it.membership_at),
+            hosts: copy.map(|it| it.read().hosts.clone()).unwrap_or_default(),
+        };
+        news.has_all |= last
+            .as_ref()
+            .is_none_or(|it| it.directory != outline.directory);
+        if news.has_all || last.as_ref() != Some(&outline) {
+            for inbox in [&inboxes.formation, &inboxes.records, &inboxes.moves] {
+                inbox.wake();
+            }
+        }
+        inboxes.roster.add(&news);
+        news.groups.extend(survey.changed.iter().map(|it| it.get()));
+        inboxes.records.add(&news);
+        inboxes.moves.add(&news);
+        for inbox in [&inboxes.roster, &inboxes.orphans, &inboxes.snapshots] {
+            inbox.wake();
+        }
+        last = Some(outline);
+        sleep(PAUSE).await;
+        signal.notified().await;
+    }
+}

@@ -1,0 +1,59 @@
+//! Lets a cluster's directory reach the other hosts through their admin APIs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::Method;
+use futures_util::future::BoxFuture;
+
+use super::endpoint::Endpoint;
+use super::events::RecentEvents;
+use super::urls::Location;
+use crate::api::now;
+use crate::cluster::{Answer, Outside, Request};
+
+pub(super) struct OverHttp {
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) recent: Arc<RecentEvents>,
+}
+
+impl Outside for OverHttp {
+    fn ask<'a>(
+        &'a self,
+        url: &'a str,
+        request: &'a Request,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<Answer, String>> {
+        Box::pin(async move {
+            let host = Location::from(url.to_owned());
+            self.endpoint
+                .ask(&host, (Method::POST, "/directory/peer"), request, within)
+                .await
+        })
+    }
+
+    fn own_url(&self) -> Option<String> {
+        self.endpoint.urls.url(self.endpoint.id.get())
+    }
+
+    fn configured_urls(&self) -> Vec<String> {
+        self.endpoint.urls.others.clone()
+    }
+
+    fn announced_urls(&self) -> Vec<String> {
+        let urls = &self.endpoint.urls;
+        urls.hosts()
+            .into_iter()
+            .filter_map(|id| urls.url(id))
+            .collect()
+    }
+
+    fn date(&self) -> u64 {
+        now() / 1000
+    }
+
+    fn tell(&self, kind: &'static str, text: String) {
+        tracing::info!(node = %self.endpoint.id, "{kind}: {text}");
+        self.recent.add(self.endpoint.id.get(), kind, text);
+    }
+}

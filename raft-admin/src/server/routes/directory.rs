@@ -1,0 +1,162 @@
+//! The routes of a cluster's directory. Every host answers them itself.
+
+use axum::extract::{FromRequestParts, RawPathParams, State};
+use axum::http::Uri;
+use axum::http::request::Parts;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use raft_core::id::{GroupId, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::groups::Named;
+use super::parameters::{check_query, parse, value};
+use crate::api::Problem;
+use crate::cluster::{
+    Answer, Directory, DirectoryReport, GroupRecord, HostRecord, HostRemoval, MoveList, NewHost,
+    NewPlacedGroup, NewPlacement, RecordList, Request, no_directory, no_group,
+};
+use crate::server::host_state::HostApi;
+
+type Reply<T> = Result<Json<T>, Problem>;
+
+/// The directory of the host that has the request.
+struct Own(Directory);
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Forget {
+    label: String,
+}
+
+#[derive(Serialize)]
+struct Done {}
+
+const PAGE_DEFAULT: usize = 1_000;
+const NOT_KEPT: &str = "this program keeps no directory: start it with AdminOptions::directory";
+
+pub(super) fn read() -> Router<HostApi> {
+    Router::new()
+        .route("/directory", get(report))
+        .route("/directory/groups", get(list))
+        .route("/directory/groups/{group}", get(group))
+        .route("/directory/moves", get(moves))
+}
+
+pub(super) fn operate() -> Router<HostApi> {
+    Router::new()
+        .route("/directory/groups", post(create))
+        .route("/directory/groups/{group}/destroy", post(destroy))
+        .route("/directory/groups/{group}/forget", post(forget))
+        .route("/directory/placement", post(set_replicas))
+        .route("/directory/hosts", post(add_host))
+        .route("/directory/hosts/{host}/remove", post(remove_host))
+        .route("/directory/rebuild", post(rebuild))
+        .route("/directory/peer", post(answer))
+}
+
+async fn report(State(api): State<HostApi>) -> Json<DirectoryReport> {
+    Json(match &api.directory {
+        Some(directory) => directory.report().await,
+        None => DirectoryReport {
+            problem: Some(NOT_KEPT.to_owned()),
+            ..DirectoryReport::default()
+        },
+    })
+}
+
+async fn list(Own(directory): Own, uri: Uri) -> Reply<RecordList> {
+    check_query(&uri, &["after", "limit", "name"])?;
+    let Some(name) = value::<String>(&uri, "name", "a name")? else {
+        return Ok(Json(directory.groups(after(&uri)?, limit(&uri)?).await?));
+    };
+    let is_current = directory.refresh().await.is_ok();
+    let groups = Vec::from_iter(directory.find(&name).await?);
+    Ok(Json(RecordList {
+        groups,
+        next: None,
+        is_current,
+    }))
+}
+
+async fn group(Own(directory): Own, Named(id): Named) -> Reply<GroupRecord> {
+    directory
+        .group(id)
+        .await?
+        .map(Json)
+        .ok_or_else(|| no_group(id))
+}
+
+async fn moves(Own(directory): Own, uri: Uri) -> Reply<MoveList> {
+    check_query(&uri, &["after", "limit"])?;
+    Ok(Json(directory.moves(after(&uri)?, limit(&uri)?).await?))
+}
+
+async fn create(Own(directory): Own, Json(new): Json<NewPlacedGroup>) -> Reply<GroupRecord> {
+    Ok(Json(directory.create(new).await?))
+}
+
+async fn destroy(Own(directory): Own, Named(id): Named) -> Reply<Done> {
+    directory.destroy(id).await?;
+    Ok(Json(Done {}))
+}
+
+async fn forget(
+    Own(directory): Own,
+    Named(id): Named,
+    Json(body): Json<Option<Forget>>,
+) -> Reply<Done> {
+    directory
+        .forget(id, &body.unwrap_or_default().label)
+        .await?;
+    Ok(Json(Done {}))
+}
+
+async fn set_replicas(Own(directory): Own, Json(new): Json<NewPlacement>) -> Reply<Done> {
+    let groups = Vec::from_iter(new.groups.into_iter().map(GroupId::new));
+    directory.set_replicas(&groups, new.replicas).await?;
+    Ok(Json(Done {}))
+}
+
+async fn add_host(Own(directory): Own, Json(new): Json<NewHost>) -> Reply<HostRecord> {
+    Ok(Json(directory.add_host(new).await?))
+}
+
+async fn remove_host(
+    Own(directory): Own,
+    path: RawPathParams,
+    Json(removal): Json<Option<HostRemoval>>,
+) -> Reply<HostRecord> {
+    // The path at which the API is mounted may have parameters too.
+    let id = path.iter().last().map_or("", |(_, id)| id);
+    let id = NodeId::new(parse("the host", id, "a number")?);
+    let moves_pinned = removal.unwrap_or_default().moves_pinned;
+    Ok(Json(directory.remove_host(id, moves_pinned).await?))
+}
+
+async fn rebuild(Own(directory): Own) -> Reply<Done> {
+    directory.rebuild().await?;
+    Ok(Json(Done {}))
+}
+
+async fn answer(Own(directory): Own, Json(request): Json<Request>) -> Json<Answer> {
+    Json(directory.answer(request).await)
+}
+
+fn after(uri: &Uri) -> Result<Option<GroupId>, Problem> {
+    Ok(value(uri, "after", "an id")?.map(GroupId::new))
+}
+
+fn limit(uri: &Uri) -> Result<usize, Problem> {
+    Ok(value(uri, "limit", "a number from 1 to 10000")?.unwrap_or(PAGE_DEFAULT))
+}
+
+impl FromRequestParts<HostApi> for Own {
+    type Rejection = Problem;
+
+    async fn from_request_parts(_: &mut Parts, api: &HostApi) -> Result<Self, Problem> {
+        api.directory
+            .clone()
+            .map(Self)
+            .ok_or_else(|| no_directory(&NOT_KEPT))
+    }
+}
