@@ -1,27 +1,56 @@
 //! The part of a service that its author writes.
 
 use std::fmt;
+use std::sync::Arc;
 
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
-use raft_core::node::SessionMeter;
+use raft_core::host::{GroupInfo, StateMachines as _};
+use raft_core::id::GroupId;
 use raft_core::sessions::Sessions;
 use raft_core::typed::Durable;
 use raft_core::{DurableStateMachine, StateMachine, TypedAdapter};
 
-use crate::durable::DurableReplica;
+use crate::config::ServiceConfig;
+use crate::group::{Group, Link};
 use crate::replica::Replica;
-use crate::replicated::{InMemory, Replicated, TypedReplica};
+use crate::replicated::{InMemory, Replicated};
+use crate::wrappers::{DurableReplica, TypedReplica};
 
 /// A state machine and the HTTP routes that use it, for one run of a node. See
 /// [`Service::open`](crate::Service::open).
 pub struct App {
     pub(crate) machine: Box<dyn StateMachine>,
-    pub(crate) meter: SessionMeter,
+    pub(crate) link: Option<Arc<Link>>,
     pub(crate) routes: Box<dyn FnOnce(Replica) -> Router + Send>,
 }
 
 impl App {
+    /// The application of [`Service::one_group`](crate::Service::one_group), for a service with settings of its own. Opens the
+    /// state machine, and may block.
+    ///
+    /// # Errors
+    /// [`Failure`] if the machine cannot be opened, or if `group` is not from [`Group::in_memory`] or [`Group::on_disk`].
+    pub fn of<S>(
+        config: &ServiceConfig,
+        group: &Group<S>,
+        routes: Router,
+    ) -> Result<Self, Failure> {
+        let link = group.link().ok_or_else(|| {
+            Failure::new("this Group belongs to a different node or host: make one with Group::in_memory or Group::on_disk")
+        })?;
+        let machines = link.machines(&config.raft.directory);
+        let machine = machines.open(&GroupInfo::new(GroupId::default(), ""));
+        Ok(Self {
+            machine: machine.or_fail(|| "cannot open the state machine".into())?,
+            link: Some(Arc::clone(&link)),
+            routes: Box::new(move |replica| {
+                link.set_node(replica, &machines);
+                routes
+            }),
+        })
+    }
+
     /// An application with any state machine. Wrap a machine in memory with [`Sessions::new`], and one on disk with
     /// [`Sessions::durable`].
     ///
@@ -31,7 +60,7 @@ impl App {
         routes: impl FnOnce(Replica) -> Router + Send + 'static,
     ) -> Self {
         Self {
-            meter: machine.meter(),
+            link: None,
             machine: Box::new(machine),
             routes: Box::new(routes),
         }

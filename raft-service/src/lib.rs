@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! use axum::{Json, Router, extract::State, routing::post};
-//! use raft_service::{EntryMeta, Problem, Replicated, Service, TypedReplica};
+//! use raft_service::{EntryMeta, Group, Problem, Replicated, Service};
 //!
 //! #[derive(Default, serde::Serialize, serde::Deserialize)]
 //! struct Tickets(u64);
@@ -17,30 +17,37 @@
 //!     }
 //! }
 //!
-//! async fn draw(State(replica): State<TypedReplica<Tickets>>) -> Result<Json<u64>, Problem> {
-//!     Ok(Json(replica.execute(()).await?))
+//! async fn draw(tickets: State<Group<Tickets>>) -> Result<Json<u64>, Problem> {
+//!     Ok(Json(tickets.execute(()).await?))
 //! }
 //!
 //! #[tokio::main]
 //! async fn main() -> std::process::ExitCode {
-//!     let routes = |replica| Router::new().route("/tickets", post(draw)).with_state(replica);
-//!     Service::new("tickets", Tickets::default, routes).run().await
+//!     let tickets = Group::in_memory(Tickets::default);
+//!     let routes = Router::new().route("/tickets", post(draw)).with_state(tickets.clone());
+//!     Service::one_group("tickets", tickets, routes).run().await
 //! }
 //! ```
 //!
-//! [`Service::new`] takes a [`Replicated`] state in memory. [`Service::open`] takes any
-//! [`StateMachine`](raft_core::StateMachine), such as [a database on disk](App::durable) with a configuration section of its own.
-//! [`Service::host`] and [`Service::open_host`] run [many groups](raft_core::host) in each process.
+//! A program uses its data through one handle, [`Group`]. These three choices are independent:
+//!
+//! | choice | either | or |
+//! |---|---|---|
+//! | the state | [`Group::in_memory`] | [`Group::on_disk`] |
+//! | the groups | [`Service::one_group`] | [`Service::many_groups`], with [`Groups`] |
+//! | the owner of `main`, the port and the signals | the library: [`Service::run`] | your application: [`Service::start`] |
+//!
+//! [`Service::open`] and [`Service::open_host`] add a configuration section of your own, or take commands as bytes.
 //!
 //! | part | default | to replace it |
 //! |---|---|---|
 //! | command line | `serve`, `check`, `--help`, `--version` | call [`Service::serve`] and [`Service::check`] instead of [`Service::run`] |
-//! | configuration | [a TOML file and environment variables](config::ServiceConfig); SIGHUP reloads it | |
+//! | configuration | [a TOML file and environment variables](config::ServiceConfig); SIGHUP reloads it | [`Service::configuration`] |
 //! | stores | those of `[raft]`; a node with corrupt data repairs itself | [`Service::stores`], [`Service::host_store`] |
 //! | transport | that of `[raft]`, with mTLS | [`Service::transport`] |
 //! | authentication | certificates and tokens of `[access]`, for all routes | [`Service::access`] |
 //! | permissions | read for `GET` and `HEAD`, write for requests that change something | [`Service::permission`] |
-//! | commands and reads | retried through elections, and applied exactly once | [`Service::sessions`], [`Replica::node`] |
+//! | commands and reads | retried through elections, and applied exactly once | [`Service::sessions`], [`Group::node`] |
 //! | admin API | below `/raft`, with dashboard, metrics, bootstrap, join and scheduled backups | [`Service::admin`] |
 //! | log | text or JSON on the standard error; [never blocks](logging) | install a `tracing` subscriber first |
 //!
@@ -55,26 +62,33 @@ mod app;
 mod cli;
 pub mod config;
 mod digest;
-mod durable;
 mod gather;
-mod host;
+mod group;
+mod host_app;
 pub mod logging;
 mod replica;
+mod replicas;
 mod replicated;
+mod routing;
 mod server;
 mod service;
 pub mod session;
+mod submission;
+mod wrappers;
 
 pub use app::App;
 pub use config::ServiceConfig;
-pub use durable::DurableReplica;
-pub use host::{HostApp, Replicas, TypedReplicas};
-pub use replica::Replica;
-pub use replicated::{InMemory, Replicated, TypedReplica};
+pub use group::{Group, Groups, IdempotencyKey, OnDisk, Opening, Subscription, TypedState};
+pub use host_app::HostApp;
+pub use replica::{NamedRequests, Replica};
+pub use replicas::Replicas;
+pub use replicated::{InMemory, Replicated};
+pub use server::Embedded;
 pub use service::Service;
+pub use wrappers::{DurableReplica, TypedReplica, TypedReplicas};
 
 pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right};
 pub use raft_core::host::GroupInfo;
-pub use raft_core::id::GroupId;
+pub use raft_core::id::{GroupId, LogIndex};
 pub use raft_core::{EntryMeta, ReadMode};

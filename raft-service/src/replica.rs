@@ -11,16 +11,23 @@ use raft_admin::http::Retry;
 use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
+use raft_core::consensus::RoleName;
+use raft_core::id::Term;
 use raft_core::node::{
-    Applied, Node, Outcome, ProposeError, ReadError, ReadMode, ReadPoint, StopReason,
+    Applied, Node, Outcome, ProposeError, ProposeOptions, ReadError, ReadMode, ReadPoint,
+    StopReason,
 };
-use raft_core::sessions::{Proposer, SessionError, SessionLimits, plain};
+use raft_core::sessions::{
+    NamedLimits, Proposer, SessionError, SessionLimits, execute_named_with, plain,
+};
+use raft_core::time::ClusterTime;
 use tokio::time::{Instant, timeout_at};
 
 use crate::gather::gather;
 use crate::session::{LIMITS, LazySession};
 
-/// The handle through which routes use the local node. A clone is a handle to the same node and session.
+/// The local node, with commands as bytes. [`Group`](crate::Group) is the typed handle. A clone is a handle to the same node
+/// and session.
 ///
 /// Every call works on any member, and is retried through elections until the [timeout](Replica::timeout). Every error
 /// converts into a [`Problem`], so a handler can return it with `?`. In a handler behind the [guard](Replica::guard), a
@@ -43,7 +50,7 @@ impl Replica {
 
     pub(crate) fn with_limits(node: Node, limits: SessionLimits) -> Self {
         Self {
-            session: Arc::new(LazySession::with_limits(Local(node), limits)),
+            session: Arc::new(LazySession::with_limits(Local { node, term: None }, limits)),
             timeout: Retry::TIMEOUT,
             fence: Fence::default(),
             log_version: Arc::default(),
@@ -54,9 +61,25 @@ impl Replica {
         Self { fence, ..self }
     }
 
+    /// The same node with a session of its own, whose commands enter the log only while the node leads `term`.
+    pub(crate) fn leading(&self, term: Term) -> Self {
+        let proposer = Local {
+            node: self.node().clone(),
+            term: Some(term),
+        };
+        Self {
+            session: Arc::new(self.session.for_proposer(proposer)),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn led_term(&self) -> Option<Term> {
+        self.session.proposer().term
+    }
+
     /// The node, for calls without retries.
     pub fn node(&self) -> &Node {
-        &self.session.proposer().0
+        &self.session.proposer().node
     }
 
     /// The fence that the [guard](Replica::guard) checks. In an HTTP server of your own, pass it to
@@ -73,16 +96,20 @@ impl Replica {
     /// The same handle with a different time limit, of at most a day.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
+        self.clone().into_timeout(timeout)
+    }
+
+    pub(crate) fn into_timeout(self, timeout: Duration) -> Self {
         Self {
             timeout: timeout.min(Retry::TIMEOUT_MAX),
-            ..self.clone()
+            ..self
         }
     }
 
     /// Applies a command exactly once, and returns the machine's response. The command is then durable on a quorum.
     ///
     /// This covers the retries of this call. If a client repeats its request, that is a new command: see
-    /// [`execute_named`](raft_core::sessions::execute_named).
+    /// [`Replica::named_requests`].
     ///
     /// # Errors
     /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied.
@@ -118,9 +145,25 @@ impl Replica {
         Ok(latest >= version)
     }
 
-    /// The node, as a proposer that obeys [`unless_too_new`].
-    pub(crate) fn proposer(&self) -> &impl Proposer {
-        self.session.proposer()
+    /// Prepares the commands of one request that a client may repeat at any node. They share the [timeout](Replica::timeout),
+    /// which begins now.
+    ///
+    /// # Errors
+    /// As [`Replica::read_point`]. No command was proposed then.
+    pub async fn named_requests(
+        &self,
+        limits: NamedLimits,
+    ) -> Result<NamedRequests<'_>, ReadError> {
+        let deadline = Instant::now() + self.timeout;
+        // The lifetime counts from the group's time, which stands still while the log is idle.
+        let within = limits.lifetime / 100;
+        let now = self.read_point(ReadMode::Timed { within }).await?.time;
+        Ok(NamedRequests {
+            proposer: self.session.proposer(),
+            limits,
+            now,
+            deadline,
+        })
     }
 
     /// Applies a command at least once, without a session.
@@ -181,9 +224,33 @@ impl Replica {
     }
 }
 
+/// Applies commands once for each name. See [`Replica::named_requests`].
+#[derive(Debug)]
+pub struct NamedRequests<'a> {
+    proposer: &'a Local,
+    limits: NamedLimits,
+    now: ClusterTime,
+    deadline: Instant,
+}
+
+impl NamedRequests<'_> {
+    /// Applies a command, or returns its earlier response if the group remembers it under this name.
+    ///
+    /// # Errors
+    /// As [`execute_named_with`].
+    pub async fn execute(&self, name: u128, command: Bytes) -> Result<Bytes, SessionError> {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        execute_named_with(self.proposer, name, command, self.limits, self.now, left).await
+    }
+}
+
 /// Proposes through the local node.
 #[derive(Clone, Debug)]
-struct Local(Node);
+struct Local {
+    node: Node,
+    /// The term of a leader task. Without one, a follower forwards the commands.
+    term: Option<Term>,
+}
 
 tokio::task_local! {
     /// Whether a member may not know the command of the current call. All calls share one session and its proposer, so
@@ -198,7 +265,12 @@ pub(crate) async fn unless_too_new<T>(call: impl Future<Output = T>) -> T {
 
 impl Proposer for Local {
     async fn propose(&self, command: Bytes, within: Duration) -> Result<Applied, ProposeError> {
-        let proposed = Proposer::propose(&self.0, command, within).await;
+        let options = ProposeOptions::new().deadline(within);
+        let options = match self.term {
+            Some(term) => options.expected_term(term),
+            None => options.forward(),
+        };
+        let proposed = self.node.propose_with(command, options).await;
         if let Err(ProposeError::TooNew { .. }) = proposed {
             // Fails outside of `unless_too_new`.
             let _ = IS_TOO_NEW.try_with(|is| is.set(true));
@@ -209,7 +281,14 @@ impl Proposer for Local {
     fn is_gone(&self) -> bool {
         // A session retries until its proposer is gone, so this is how it learns what the client prefers.
         let is_unwanted = Retry::within(Retry::TIMEOUT).left().is_zero();
-        self.0.is_gone() || is_unwanted || IS_TOO_NEW.try_with(Cell::get).unwrap_or(false)
+        let now = *self.node.watch().borrow();
+        let is_deposed = self
+            .term
+            .is_some_and(|term| now.term != term || now.role != RoleName::Leader);
+        self.node.is_gone()
+            || is_deposed
+            || is_unwanted
+            || IS_TOO_NEW.try_with(Cell::get).unwrap_or(false)
     }
 }
 

@@ -1,19 +1,15 @@
 //! A state in memory, for which an application writes only `apply`.
 
-use std::fmt;
+use std::any::Any;
 use std::io::{BufRead as _, BufReader, Read};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use raft_admin::server::Problem;
-use raft_core::node::{Outcome, ProposeError, ReadMode, ReadPoint};
-use raft_core::sessions::SessionError;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::digest::digest_of;
-use crate::replica::{Replica, decode, encode, unless_too_new};
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
 ///
@@ -22,12 +18,12 @@ use crate::replica::{Replica, decode, encode, unless_too_new};
 /// wait while a snapshot is encoded, and while the state is hashed for a [verification](raft_core::Node::verify).
 ///
 /// For a large state, or one on disk, implement [`DurableStateMachine`](raft_core::DurableStateMachine) and use
-/// [`App::durable`](crate::App::durable).
+/// [`Group::on_disk`](crate::Group::on_disk).
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. They are stored in the log: add variants to an enum at its end, and never change or remove one.
     /// [`raft_core::typed`] lists the serde features that commands and responses cannot use.
     type Command: Serialize + DeserializeOwned + Send;
-    /// The responses, which [`TypedReplica::execute`] returns.
+    /// The responses, which [`Group::execute`](crate::Group::execute) returns.
     type Response: Serialize + DeserializeOwned;
 
     /// The latest version of the commands. See [`TypedStateMachine::COMMAND_VERSION`].
@@ -90,15 +86,9 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
 }
 
 /// The state machine of a [`Replicated`] state. A service makes its own; this one is for tests, the simulator, and
-/// [a node that you start yourself](TypedReplica::new).
+/// [a node that you start yourself](crate::Group::of_node).
 #[derive(Debug)]
 pub struct InMemory<S>(Arc<RwLock<S>>);
-
-/// A [`Replica`] with typed commands, and with the node's copy of a [`Replicated`] state.
-pub struct TypedReplica<S> {
-    replica: Replica,
-    state: InMemory<S>,
-}
 
 impl<S> InMemory<S> {
     /// A machine with this initial state.
@@ -106,19 +96,18 @@ impl<S> InMemory<S> {
         Self(Arc::new(RwLock::new(state)))
     }
 
-    /// A second handle to the same state, not a copy. Give one to the node, and the other to [`TypedReplica::new`].
+    /// A second handle to the same state, not a copy. Give one to the node, and the other to [`Group::of_node`](crate::Group::of_node).
     #[must_use]
     pub fn share(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 
-    pub(crate) fn downgrade(&self) -> Weak<RwLock<S>> {
-        Arc::downgrade(&self.0)
-    }
-
-    /// `None` if the machine and all its readers are gone.
-    pub(crate) fn upgrade(state: &Weak<RwLock<S>>) -> Option<Self> {
-        state.upgrade().map(Self)
+    /// The state, for a handle that does not know its type.
+    pub(crate) fn view(&self) -> Arc<dyn Any + Send + Sync>
+    where
+        S: Replicated,
+    {
+        Arc::clone(&self.0) as _
     }
 
     /// Only a panic in `apply` poisons the lock, and that stops the node.
@@ -200,108 +189,6 @@ fn decode_state<S: DeserializeOwned>(from: &mut dyn Read) -> Result<S, StateMach
 const MARK: u8 = 0xc1;
 /// MessagePack, with structs as maps.
 const FORMAT: u8 = 1;
-
-impl<S: Replicated> TypedReplica<S> {
-    /// A handle to a node that you have started yourself. Its machine must be
-    /// `Sessions::new(TypedAdapter(state.share()))`: reads of any other `state` would see no command.
-    pub fn new(replica: Replica, state: InMemory<S>) -> Self {
-        Self { replica, state }
-    }
-
-    /// Applies a command exactly once, or at least once if the commands are [idempotent](Replicated::IDEMPOTENT) or
-    /// [a member may lack sessions](Replicated::SESSIONS_SINCE). See [`Replica::execute`].
-    ///
-    /// # Errors
-    /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.
-    pub async fn execute(&self, mut command: S::Command) -> Result<S::Response, Problem> {
-        let uses_session =
-            !S::IDEMPOTENT && self.replica.log_has_version(S::SESSIONS_SINCE).await?;
-        let mut unknown = None;
-        loop {
-            let encoded = encode(&command, S::LARGE_COMMANDS_SINCE.is_some())?;
-            let version = S::version_of(&command);
-            // The version falls in each round, so the loop ends.
-            let older = S::fallback(command).filter(|older| S::version_of(older) < version);
-            let call = async {
-                match uses_session {
-                    true => self.replica.execute(encoded).await,
-                    false => self.replica.execute_idempotent(encoded).await,
-                }
-            };
-            let executed = match older.is_some() {
-                true => unless_too_new(call).await,
-                false => call.await,
-            };
-            let error = match executed {
-                Ok(response) => return decode(&response),
-                Err(error) => error,
-            };
-            let is_too_new = matches!(
-                error,
-                SessionError::Unanswered {
-                    cause: ProposeError::TooNew { .. },
-                    ..
-                }
-            );
-            // An earlier attempt may have been applied. Then no later error may deny that.
-            unknown =
-                unknown.or_else(|| (error.outcome() == Outcome::Unknown).then(|| error.clone()));
-            let may_repeat = !uses_session || unknown.is_none();
-            let older = older.filter(|_| is_too_new && may_repeat);
-            command = older.ok_or_else(|| unknown.take().unwrap_or(error))?;
-        }
-    }
-
-    /// Reads the state. The read is linearizable: it sees every command that any node acknowledged before the call.
-    /// Commands wait while `read` runs.
-    ///
-    /// # Errors
-    /// A [`Problem`] for the errors of [`Replica::read_point`].
-    pub async fn read<T>(&self, read: impl FnOnce(&S) -> T) -> Result<T, Problem> {
-        let read = |state: &S, _| read(state);
-        self.read_with(ReadMode::Linearizable, read).await
-    }
-
-    /// As [`TypedReplica::read`], with a different consistency. With [`ReadMode::Timed`], the [`ReadPoint`] has the
-    /// group's current time.
-    ///
-    /// # Errors
-    /// As [`TypedReplica::read`].
-    pub async fn read_with<T>(
-        &self,
-        mode: ReadMode,
-        read: impl FnOnce(&S, ReadPoint) -> T,
-    ) -> Result<T, Problem> {
-        let point = self.replica.read_point(mode).await?;
-        Ok(read(&self.state.read(), point))
-    }
-
-    /// The same handle with a different [time limit](Replica::with_timeout).
-    #[must_use]
-    pub fn with_timeout(&self, timeout: std::time::Duration) -> Self {
-        Self::new(self.replica.with_timeout(timeout), self.state.share())
-    }
-
-    /// The node, for its status, events and leadership.
-    pub fn node(&self) -> &raft_core::Node {
-        self.replica.node()
-    }
-}
-
-impl<S> Clone for TypedReplica<S> {
-    fn clone(&self) -> Self {
-        Self {
-            replica: self.replica.clone(),
-            state: self.state.share(),
-        }
-    }
-}
-
-impl<S> fmt::Debug for TypedReplica<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("TypedReplica").field(&self.replica).finish()
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,7 @@
 //! Describes a service: its application, and the parts of the runtime that it replaces.
 
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
@@ -15,15 +16,19 @@ use raft_core::{Stores, Transport};
 
 use crate::app::App;
 use crate::config::{Members, NoSettings, ServiceConfig};
-use crate::host::{HostApp, TypedReplicas};
+use crate::group::{Group, Groups};
+use crate::host_app::HostApp;
 use crate::replica::SESSION_LIMITS;
-use crate::replicated::{Replicated, TypedReplica};
+use crate::replicated::Replicated;
+use crate::routing::Routing;
+use crate::wrappers::{TypedReplica, TypedReplicas};
 
-/// A replicated service, ready to [run](Service::run). `A` is the type of the section `[app]` in its configuration.
+/// A replicated service, ready to [run](Service::run) as the whole program, or to [start](Service::start) within yours. `A`
+/// is the type of the section `[app]` in its configuration.
 ///
 /// A node starts again within its process when it repairs itself or joins a recovered cluster. So a service takes
-/// functions, and calls them at each start. A background task must drop its replica when the node has
-/// [stopped](raft_core::Node::stopped), or it keeps the data directory in use.
+/// functions, and calls them at each start. A [`Group`] follows the restart. A background task must drop any other handle
+/// when the node has [stopped](raft_core::Node::stopped), or it keeps the data directory in use.
 #[must_use = "a service does nothing until it runs"]
 pub struct Service<A = NoSettings> {
     pub(crate) open: Open<A>,
@@ -39,7 +44,7 @@ pub(crate) enum Open<A> {
 pub(crate) type OpenApp<A, T> = Box<dyn Fn(&ServiceConfig, &A) -> Result<T, Failure> + Send + Sync>;
 type Make<T> = Box<dyn Fn(&ServiceConfig) -> T + Send + Sync>;
 pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync>;
-pub(crate) type GroupOf = Arc<dyn Fn(&Request) -> Option<GroupId> + Send + Sync>;
+type ReadText = Box<dyn Fn(&Path) -> Result<String, Failure> + Send + Sync>;
 
 /// Everything but the application. `None` stands for the part that the configuration selects.
 pub(crate) struct Parts {
@@ -50,7 +55,8 @@ pub(crate) struct Parts {
     pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
     pub(crate) access: Option<Make<Access>>,
     pub(crate) permission: Permission,
-    pub(crate) group_of: Option<GroupOf>,
+    pub(crate) routing: Option<Routing>,
+    pub(crate) configuration: Option<ReadText>,
     pub(crate) admin: Box<dyn Fn(AdminOptions) -> AdminOptions + Send + Sync>,
     pub(crate) sessions: SessionLimits,
     pub(crate) members: Members,
@@ -59,10 +65,49 @@ pub(crate) struct Parts {
 }
 
 impl Service {
-    /// A service whose state is in memory. `initial` makes the state before the first command, which must be the same on
-    /// every node. `routes` makes the HTTP API; the paths below `/raft` belong to the admin API.
+    /// A service in which every node has a replica of one group. `routes` is the HTTP API; the paths below `/raft` belong to
+    /// the admin API.
     ///
     /// `name` is the name of the program, and the prefix of its [environment variables](ServiceConfig).
+    pub fn one_group<S: 'static>(name: &'static str, group: Group<S>, routes: Router) -> Self {
+        Self::open(name, move |config, _| {
+            App::of(config, &group, routes.clone())
+        })
+    }
+
+    /// As [`Service::one_group`], for a cluster of [hosts](raft_core::host) that share many groups among them.
+    ///
+    /// ```no_run
+    /// use axum::extract::{Path, State};
+    /// use axum::{Json, Router, routing::post};
+    /// use raft_service::{EntryMeta, Groups, Problem, Replicated, Service};
+    /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// # struct Tickets(u64);
+    /// # impl Replicated for Tickets {
+    /// #     type Command = ();
+    /// #     type Response = u64;
+    /// #     fn apply(&mut self, _: EntryMeta, (): ()) -> u64 { self.0 += 1; self.0 }
+    /// # }
+    ///
+    /// async fn draw(queues: State<Groups<Tickets>>, Path(name): Path<String>) -> Result<Json<u64>, Problem> {
+    ///     let queue = queues.get_or_create(&name).await?;
+    ///     Ok(Json(queue.execute(()).await?))
+    /// }
+    ///
+    /// #[tokio::main]
+    /// async fn main() -> std::process::ExitCode {
+    ///     let queues = Groups::in_memory(|_| Tickets::default());
+    ///     let routes = Router::new().route("/queues/{queue}", post(draw)).with_state(queues.clone());
+    ///     Service::many_groups("tickets", queues, routes).route_by_path("queue").run().await
+    /// }
+    /// ```
+    pub fn many_groups<S: 'static>(name: &'static str, groups: Groups<S>, routes: Router) -> Self {
+        Self::open_host(name, move |config, _| {
+            Ok(HostApp::of(config, &groups, routes.clone()))
+        })
+    }
+
+    /// As [`Service::one_group`] with [`Group::in_memory`], for routes that take a [`TypedReplica`].
     pub fn new<S: Replicated>(
         name: &'static str,
         initial: impl Fn() -> S + Send + Sync + 'static,
@@ -75,40 +120,8 @@ impl Service {
         })
     }
 
-    /// As [`Service::new`], for a [host](raft_core::host) with many groups. `initial` makes a group's state before its first
-    /// command. The routes create groups, and choose one for each request.
-    ///
-    /// ```no_run
-    /// use axum::extract::{Path, State};
-    /// use axum::{Json, Router, routing::put};
-    /// use raft_service::{EntryMeta, GroupId, Problem, Replicated, Service, TypedReplicas};
-    /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
-    /// # struct Tickets(u64);
-    /// # impl Replicated for Tickets {
-    /// #     type Command = ();
-    /// #     type Response = u64;
-    /// #     fn apply(&mut self, _: EntryMeta, (): ()) -> u64 { self.0 += 1; self.0 }
-    /// # }
-    ///
-    /// type Queues = TypedReplicas<Tickets>;
-    ///
-    /// async fn create(State(queues): State<Queues>, Path(id): Path<GroupId>) -> Result<(), Problem> {
-    ///     queues.create(id, "queue").await.map(drop)
-    /// }
-    ///
-    /// async fn draw(State(queues): State<Queues>, Path(id): Path<GroupId>) -> Result<Json<u64>, Problem> {
-    ///     Ok(Json(queues.get(id).await?.execute(()).await?))
-    /// }
-    ///
-    /// #[tokio::main]
-    /// async fn main() -> std::process::ExitCode {
-    ///     let routes = |queues| Router::new().route("/queues/{id}", put(create).post(draw)).with_state(queues);
-    ///     Service::host("tickets", |_| Tickets::default(), routes)
-    ///         .group_of(|request| request.uri().path().strip_prefix("/queues/")?.parse().ok().map(GroupId::new))
-    ///         .run()
-    ///         .await
-    /// }
-    /// ```
+    /// As [`Service::many_groups`] with [`Groups::in_memory`], for routes that take [`TypedReplicas`], and choose the ids and
+    /// the hosts of their groups.
     pub fn host<S: Replicated>(
         name: &'static str,
         initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
@@ -126,7 +139,7 @@ impl Service {
 }
 
 impl<A> Service<A> {
-    /// A service with any state machine, or with settings of its own.
+    /// A service with [settings of its own](App::of), or with [any state machine](App::new).
     ///
     /// `open` gets the configuration and its section `[app]`; a missing section counts as an empty one. It must make a
     /// new machine at each call, and may block. It is called after the stores are open, so the data directory exists and
@@ -181,7 +194,8 @@ impl<A> Service<A> {
             transport: None,
             access: None,
             permission: Arc::new(permission_by_method),
-            group_of: None,
+            routing: None,
+            configuration: None,
             admin: Box::new(|options| options),
             sessions: SESSION_LIMITS,
             members: Members::Required,
@@ -197,6 +211,16 @@ impl<A> Service<A> {
         self
     }
 
+    /// Makes the text of the [configuration](ServiceConfig) instead of reading the file, for a program with a format of its
+    /// own. `read` gets the path of the file, at each start and reload. Paths in the text are relative to that file.
+    pub fn configuration(
+        mut self,
+        read: impl Fn(&Path) -> Result<String, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.configuration = Some(Box::new(read));
+        self
+    }
+
     /// Opens stores of your own instead of `raft.store`. The node then stops if they are corrupt, and does not repair
     /// itself.
     pub fn stores(
@@ -207,7 +231,7 @@ impl<A> Service<A> {
         self
     }
 
-    /// As [`Service::stores`], for a [host](Service::host).
+    /// As [`Service::stores`], for a [host](Service::many_groups).
     pub fn host_store(
         mut self,
         open: impl Fn(&ServiceConfig) -> Result<Box<dyn HostStore>, Failure> + Send + Sync + 'static,
@@ -247,17 +271,33 @@ impl<A> Service<A> {
         self
     }
 
-    /// Names the group that a request to the routes of a [host](Service::host) is for, so that clients may ask any host. One
+    /// Names the parameter of the routes that has the name of a group: `"tenant"` for `/tenants/{tenant}/orders`. Clients of a
+    /// service with [many groups](Service::many_groups) may then ask any host. One
     /// without a running replica checks the permission, and [forwards](raft_admin::server::HostAdmin::forward) the request.
     /// The handler then sees the client's token, but the address and the certificate of that host. Responses get the headers
     /// `raft-epoch` and `raft-role` of the replica.
     ///
-    /// A request is handled locally if `group` returns `None`, or if no host that answers runs the group.
+    /// A request is handled locally if its route has no such parameter, or if no group has the name.
+    pub fn route_by_path(mut self, parameter: &'static str) -> Self {
+        self.parts.routing = Some(Routing::Path(parameter));
+        self
+    }
+
+    /// As [`Service::route_by_path`], if the name is elsewhere in the request, such as in a header.
+    pub fn route_by(
+        mut self,
+        name: impl Fn(&Request) -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        self.parts.routing = Some(Routing::Name(Arc::new(name)));
+        self
+    }
+
+    /// As [`Service::route_by`], for groups that requests name by their ids.
     pub fn group_of(
         mut self,
         group: impl Fn(&Request) -> Option<GroupId> + Send + Sync + 'static,
     ) -> Self {
-        self.parts.group_of = Some(Arc::new(group));
+        self.parts.routing = Some(Routing::Id(Arc::new(group)));
         self
     }
 
@@ -279,6 +319,28 @@ impl<A> Service<A> {
 }
 
 impl Parts {
+    /// Rejects the parts of the other kind of service.
+    pub(crate) fn check(&self, members: Members) -> Result<(), Failure> {
+        let is_host = members == Members::Hosts;
+        if is_host && self.stores.is_some() {
+            return Err(Failure::new(
+                "Service::stores is for a service with one group: use Service::host_store",
+            ));
+        }
+        if !is_host && self.host_store.is_some() {
+            return Err(Failure::new(
+                "Service::host_store is for a service with many groups: use Service::stores",
+            ));
+        }
+        if !is_host && let Some(routing) = &self.routing {
+            return Err(Failure::new(format!(
+                "Service::{} is for a service with many groups: remove the call",
+                routing.method()
+            )));
+        }
+        Ok(())
+    }
+
     /// Whether the store is the one that the configuration selects.
     pub(crate) fn has_configured_store(&self) -> bool {
         self.stores.is_none() && self.host_store.is_none()

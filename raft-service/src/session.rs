@@ -35,6 +35,11 @@ impl<P: Proposer + Clone> LazySession<P> {
         }
     }
 
+    /// A different session with the same limits.
+    pub(crate) fn for_proposer(&self, proposer: P) -> Self {
+        Self::with_limits(proposer, self.limits)
+    }
+
     /// The proposer of the commands.
     pub fn proposer(&self) -> &P {
         &self.proposer

@@ -59,8 +59,8 @@
 //! # }
 //! ```
 //!
-//! In a service, pass the [`Database`] to `raft_service::App::durable`. A host takes [`Databases`], which has a file for
-//! each group. `docs/sqlite.md` describes the files, the state after a crash, imports and the limits.
+//! A service gets its handle from `group` or `groups`, and reads with `Query`; the default feature `service` has them. A bare
+//! host takes [`Databases`]. `docs/sqlite.md` describes the files, the state after a crash, imports and the limits.
 
 mod check;
 mod command;
@@ -75,6 +75,8 @@ mod guard;
 mod options;
 mod reader;
 mod records;
+#[cfg(feature = "service")]
+mod service;
 mod staged;
 mod tables;
 mod writer;
@@ -86,3 +88,5 @@ pub use groups::Databases;
 pub use options::Options;
 pub use reader::Reader;
 pub use rusqlite;
+#[cfg(feature = "service")]
+pub use service::{Query, Sqlite, group, groups};

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
-use raft_service::{EntryMeta, Problem, Replicated, Service, TypedReplica};
+use raft_service::{EntryMeta, Group, Problem, Replicated, Service};
 use serde::{Deserialize, Serialize};
 
 /// The state. Every node has a copy, and serde writes it to snapshots.
@@ -33,28 +33,24 @@ impl Replicated for Counter {
     }
 }
 
-type Node = State<TypedReplica<Counter>>;
-
 /// Works on any node. The command is applied exactly once, even if the leader fails meanwhile.
-async fn add(node: Node, Path(amount): Path<u64>) -> Result<String, Problem> {
-    let value = node.execute(Command::Add(amount)).await?;
+async fn add(group: State<Group<Counter>>, Path(amount): Path<u64>) -> Result<String, Problem> {
+    let value = group.execute(Command::Add(amount)).await?;
     Ok(format!("{value}\n"))
 }
 
 /// The read is linearizable: it sees every write that was acknowledged before the request.
-async fn value(node: Node) -> Result<String, Problem> {
-    node.read(|counter| format!("{}\n", counter.value)).await
-}
-
-fn routes(replica: TypedReplica<Counter>) -> Router {
-    Router::new()
-        .route("/add/{amount}", post(add))
-        .route("/value", get(value))
-        .with_state(replica)
+async fn value(group: State<Group<Counter>>) -> Result<String, Problem> {
+    group.read(|counter| format!("{}\n", counter.value)).await
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let service = Service::new("counter", Counter::default, routes);
+    let group = Group::in_memory(Counter::default);
+    let routes = Router::new()
+        .route("/add/{amount}", post(add))
+        .route("/value", get(value))
+        .with_state(group.clone());
+    let service = Service::one_group("counter", group, routes);
     service.version(env!("CARGO_PKG_VERSION")).run().await
 }

@@ -7,7 +7,7 @@ use std::error::Error;
 
 use raft_core::sessions::Sessions;
 use raft_core::{Membership, MemoryStores, Network, Node, TypedAdapter};
-use raft_service::{EntryMeta, InMemory, Replica, Replicated, TypedReplica};
+use raft_service::{EntryMeta, Group, InMemory, Replicated};
 use serde::{Deserialize, Serialize};
 
 /// The state. Every node has a copy, and serde writes it to snapshots.
@@ -27,7 +27,7 @@ impl Replicated for Counter {
     }
 }
 
-async fn start(id: u64, network: &Network) -> Result<TypedReplica<Counter>, Box<dyn Error>> {
+async fn start(id: u64, network: &Network) -> Result<Group<Counter>, Box<dyn Error>> {
     // Any other store and transport can take the place of these two.
     let stores = MemoryStores::new().open();
     let transport = network.transport(id);
@@ -40,7 +40,7 @@ async fn start(id: u64, network: &Network) -> Result<TypedReplica<Counter>, Box<
         .initial_membership(members)
         .start()
         .await?;
-    Ok(TypedReplica::new(Replica::new(node), state))
+    Ok(Group::of_node(node, &state))
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -57,9 +57,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 
     // Reads are linearizable, so every node sees all three commands.
-    for replica in [&one, &two, &three] {
-        let sum = replica.read(|counter| counter.value).await?;
-        println!("node {} reads {sum}", replica.node().id());
+    for group in [&one, &two, &three] {
+        let sum = group.read(|counter| counter.value).await?;
+        println!("node {} reads {sum}", group.node().await?.id());
     }
     Ok(())
 }

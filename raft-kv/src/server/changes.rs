@@ -10,10 +10,9 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use raft_admin::server::Problem;
-use raft_core::node::{Outcome, ProposeError, ReadMode};
-use raft_core::sessions::{NamedLimits, SessionError, execute_named_with};
+use raft_core::node::{Outcome, ProposeError};
+use raft_core::sessions::{NamedLimits, SessionError};
 use serde::{Deserialize, Deserializer};
-use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::preconditions::{Preconditions, condition_failed, etag};
@@ -177,24 +176,20 @@ impl Service {
         transaction: &Transaction,
         command: Bytes,
     ) -> Result<Bytes, Problem> {
-        let deadline = Instant::now() + self.replica.timeout();
-        let within = REMEMBERED / 10;
-        let now = self.replica.read_point(ReadMode::Timed { within }).await?;
         let mut limits = NamedLimits::default();
         limits.lifetime = REMEMBERED;
         limits.response_bytes_max = RESPONSE_BYTES_MAX;
         limits.table_bytes_max = TABLE_BYTES_MAX;
-        let execute = |name, command| {
-            let left = deadline.saturating_duration_since(Instant::now());
-            execute_named_with(self.node(), name, command, limits, now.time, left)
-        };
+        let requests = self.replica.named_requests(limits).await?;
         let mut name = Xxh3::new();
         name.update(header.as_bytes());
         name.update(&command);
         let name = name.digest128();
-        let reserved = execute(reservation_name(header, transaction), reservation(name)?).await;
+        let reserved = requests
+            .execute(reservation_name(header, transaction), reservation(name)?)
+            .await;
         reserved.map_err(not_reserved)?;
-        Ok(execute(name, command).await?)
+        Ok(requests.execute(name, command).await?)
     }
 }
 

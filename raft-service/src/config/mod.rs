@@ -11,5 +11,5 @@ pub use raft_backends::{
     Address, BackendConfig, InvalidAddress, StoreConfig, StoreKind, TlsSection, TransportKind,
 };
 pub use server_config::{NodeName, PeerConfig, ServerConfig};
-pub(crate) use service_config::Members;
+pub(crate) use service_config::{Members, read_text};
 pub use service_config::{NoSettings, ServiceConfig};

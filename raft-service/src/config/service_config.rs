@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::path::Path;
 
 use raft_admin::backup::BackupConfig;
+use raft_admin::cluster::PlacementConfig;
 use raft_admin::failure::{Failure, OrFail};
 use raft_backends::{Address, BackendConfig, TomlDocument, TomlError};
 use raft_core::membership::Membership;
@@ -28,6 +29,7 @@ pub struct ServiceConfig {
     /// `others` are in `server.join`.
     pub(crate) founders: Option<Vec<Address>>,
     pub(crate) backup: BackupConfig,
+    pub(crate) placement: PlacementConfig,
     /// The section `[app]`, to tell whether it has changed.
     app: Table,
     has_host_section: HasSection,
@@ -55,7 +57,7 @@ pub(crate) enum Members {
     Required,
     /// A file without them counts as one with `others = []`.
     Optional,
-    /// The file is a host's. It needs none of them, and may have only `peers`.
+    /// The file is a host's. It needs none of them, and may have only `peers` and `join`.
     Hosts,
 }
 
@@ -71,15 +73,16 @@ impl ServiceConfig {
     /// # Errors
     /// [`Failure`] names the file and the line, or the variable, and the fix.
     pub fn read<A: DeserializeOwned>(path: &Path, name: &str) -> Result<(Self, A), Failure> {
-        Self::read_for(path, name, Members::Required)
+        Self::read_for(path, &read_text(path)?, name, Members::Required)
     }
 
     pub(crate) fn read_for<A: DeserializeOwned>(
         path: &Path,
+        text: &str,
         name: &str,
         members: Members,
     ) -> Result<(Self, A), Failure> {
-        Self::read_with(path, &variables(name, std::env::vars_os())?, members)
+        Self::read_with(path, text, &variables(name, std::env::vars_os())?, members)
     }
 
     /// Reads and checks a text, without environment variables. Its paths stay as they are.
@@ -92,22 +95,14 @@ impl ServiceConfig {
 
     fn read_with<A: DeserializeOwned>(
         path: &Path,
+        text: &str,
         variables: &Variables,
         members: Members,
     ) -> Result<(Self, A), Failure> {
         let name = path.display();
-        let bytes = std::fs::read(path).or_fail(|| format!("cannot read {name}"))?;
-        let text = String::from_utf8(bytes)
-            .ok()
-            .filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| {
-            Failure::new(format!(
-                "{name} is in UTF-16 or a different encoding, or is not text: save it as UTF-8"
-            ))
-        })?;
         let in_file = |error| Failure::new(format!("{name}: {error}"));
-        let (mut config, app) = Self::parse_with(&text, variables, members).map_err(in_file)?;
-        if TomlDocument::parse(&text).is_ok_and(|file| first_release::is_written_for_it(&file)) {
+        let (mut config, app) = Self::parse_with(text, variables, members).map_err(in_file)?;
+        if TomlDocument::parse(text).is_ok_and(|file| first_release::is_written_for_it(&file)) {
             tracing::warn!("{name} has deprecated keys: {}", first_release::NEW_KEYS);
             return Ok((config, app));
         }
@@ -174,17 +169,12 @@ impl ServiceConfig {
     }
 
     fn check_host(&self) -> Result<(), String> {
-        let foreign = match () {
-            () if self.founders.is_some() => Some("founders and others are"),
-            () if !self.join.is_empty() => Some("join is"),
-            () => None,
-        };
-        if let Some(keys) = foreign {
-            return Err(format!(
-                "{keys} for a service with one group, and this one has many: list this host and any others as \
-                 [peers.N]. A new host gets its replicas when it is added to groups"
-            ));
+        if self.founders.is_some() {
+            return Err("founders and others are for a service with one group, and this one has many: list the first hosts \
+                        as [peers.N], and write join in the file of a later one"
+                .into());
         }
+        self.placement.check()?;
         if self.recovery_epoch != 0 {
             return Err("recovery_epoch is for a service with one group, and this one has many: remove the key. A new \
                         replica learns the epoch from its leader"
@@ -195,6 +185,11 @@ impl ServiceConfig {
 
     /// Checks the keys that a lone node cannot use. The library reads them, because tools read any node's file.
     pub(crate) fn check_lone(&self) -> Result<(), Failure> {
+        if self.placement != PlacementConfig::default() {
+            return Err(Failure::new(
+                "[placement] is for a service with many groups, and this one has a single group: remove the section",
+            ));
+        }
         match self.has_host_section.0 {
             false => Ok(()),
             true => Err(Failure::new(
@@ -219,6 +214,7 @@ impl ServiceConfig {
         let raw = file.clone().take_section("app")?;
         take_app(&mut file)?;
         let backup = file.take_section("backup")?;
+        let placement = file.take_section("placement")?;
         let raft = file.clone().take::<Table>("raft").ok().flatten();
         let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
         let founders: Option<Vec<Address>> = file.take("founders")?;
@@ -231,6 +227,7 @@ impl ServiceConfig {
             server,
             founders: founders.or_else(|| others.as_ref().map(|_| Vec::new())),
             backup,
+            placement,
             app: raw,
             has_host_section,
         };
@@ -268,6 +265,18 @@ impl ServiceConfig {
         }
     }
 
+    /// The section `[backup]`. A [`Service`](crate::Service) takes these backups, also an [embedded](crate::Service::start) one.
+    /// If you start the node yourself, pass it to [`AdminOptions::backups`](crate::AdminOptions::backups).
+    pub fn backups(&self) -> &BackupConfig {
+        &self.backup
+    }
+
+    /// The other nodes of the `[peers]` tables, with their addresses for nodes.
+    pub(crate) fn other_raft_addresses(&self) -> impl Iterator<Item = (u64, String)> {
+        let others = self.peers.iter().filter(|(name, _)| name.0 != self.id);
+        others.map(|(name, peer)| (name.0, peer.raft.to_string()))
+    }
+
     /// The address under which a new node asks to be added.
     pub(crate) fn joins_at(&self) -> String {
         self.server.backends().network.advertise
@@ -277,6 +286,7 @@ impl ServiceConfig {
     pub(crate) fn to_value(&self) -> Result<Value, toml::ser::Error> {
         let mut keys = Table::try_from(&self.server)?;
         keys.insert("backup".into(), Value::try_from(&self.backup)?);
+        keys.insert("placement".into(), Value::try_from(&self.placement)?);
         keys.insert("app".into(), self.app.clone().into());
         if let Some(founders) = &self.founders {
             keys.insert("founders".into(), Value::try_from(founders)?);
@@ -302,6 +312,7 @@ impl fmt::Debug for ServiceConfig {
             .field("server", &self.server)
             .field("founders", &self.founders)
             .field("backup", &self.backup)
+            .field("placement", &self.placement)
             .finish_non_exhaustive()
     }
 }
@@ -314,9 +325,14 @@ impl ServerConfig {
     /// [`Failure`] names the file, the line and the fix.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         Ok(
-            ServiceConfig::read_with::<NoSettings>(path, &[], Members::Required)?
-                .0
-                .server,
+            ServiceConfig::read_with::<NoSettings>(
+                path,
+                &read_text(path)?,
+                &[],
+                Members::Required,
+            )?
+            .0
+            .server,
         )
     }
 
@@ -327,6 +343,19 @@ impl ServerConfig {
     pub fn parse(text: &str) -> Result<Self, Failure> {
         Ok(ServiceConfig::parse::<NoSettings>(text)?.0.server)
     }
+}
+
+pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
+    let name = path.display();
+    let bytes = std::fs::read(path).or_fail(|| format!("cannot read {name}"))?;
+    let text = String::from_utf8(bytes)
+        .ok()
+        .filter(|text| !text.contains('\0'));
+    text.ok_or_else(|| {
+        Failure::new(format!(
+            "{name} is in UTF-16 or a different encoding, or is not text: save it as UTF-8"
+        ))
+    })
 }
 
 /// The variables of a service. Their prefix has two underscores, because Kubernetes sets `NAME_PORT` and others.

@@ -14,13 +14,13 @@ use raft_admin::http::Retry;
 use raft_admin::server::{Access, Fence, Problem, Right};
 use raft_core::Node;
 use raft_core::consensus::Leadership;
-use raft_core::id::GroupId;
 use tokio::sync::watch;
 
 use super::tuning::Tuning;
-use crate::host::{IS_WRITE, Replicas};
 use crate::replica::Replica;
-use crate::service::{GroupOf, Parts, Permission, permission_by_method};
+use crate::replicas::{IS_WRITE, Replicas};
+use crate::routing::Routing;
+use crate::service::{Parts, Permission, permission_by_method};
 
 impl Replica {
     /// Adds the checks that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
@@ -62,7 +62,7 @@ pub(super) fn guard_host(
     let target = Target::Host(Hosted {
         replicas: replicas.clone(),
         tuning,
-        group_of: parts.group_of.clone(),
+        routing: parts.routing.clone(),
     });
     Guard {
         access,
@@ -94,7 +94,7 @@ struct Lone {
 struct Hosted {
     replicas: Replicas,
     tuning: Arc<Tuning>,
-    group_of: Option<GroupOf>,
+    routing: Option<Routing>,
 }
 
 /// The source of the headers `raft-epoch` and `raft-role`.
@@ -193,9 +193,14 @@ impl Lone {
 
 impl Hosted {
     /// Passes a request on if its group runs only on different hosts.
-    async fn run(&self, request: Request, next: Next) -> Response {
-        let Some(group) = self.group_of(&request) else {
+    async fn run(&self, mut request: Request, next: Next) -> Response {
+        let Some(routing) = &self.routing else {
             return next.run(request).await;
+        };
+        let group = match routing.group_of(&mut request, &self.replicas).await {
+            Ok(Some(group)) => group,
+            Ok(None) => return next.run(request).await,
+            Err(problem) => return problem.into_response(),
         };
         let mut answer = self.replicas.admin().forward(group, request, next).await;
         if !answer.headers().contains_key(ROLE)
@@ -204,10 +209,6 @@ impl Hosted {
             NodeState::of(&node).add_to(&mut answer);
         }
         answer
-    }
-
-    fn group_of(&self, request: &Request) -> Option<GroupId> {
-        self.group_of.as_ref()?(request)
     }
 }
 

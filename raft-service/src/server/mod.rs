@@ -1,13 +1,22 @@
 //! Runs one node of a service, and serves its clients.
 
+mod api;
 mod corrupt_state;
+mod embedded;
 mod first_start;
 mod guard;
-mod host;
+mod instance;
 mod known_addresses;
-mod listen;
 mod process;
 mod reload;
+mod repair;
 mod run;
+mod start;
 mod startup;
 mod tuning;
+
+pub use embedded::Embedded;
+
+#[cfg(test)]
+#[cfg(all(unix, feature = "wal", feature = "tcp"))]
+mod tests;

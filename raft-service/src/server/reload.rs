@@ -1,15 +1,15 @@
-//! SIGHUP: the server reads its configuration file again, and uses what may change while it runs.
+//! The server reads its configuration file again, and uses what may change while it runs.
 
 use std::collections::BTreeSet;
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::reload::{Reloaded, line, reload};
-use raft_core::node::Node;
+use raft_admin::reload::{Reloaded, line};
+use tokio::sync::{mpsc, oneshot};
 use toml::Value;
 
-use super::listen::LiveSettings;
+use super::api::Api;
+use super::instance::Instance;
 use super::process::Hangups;
-use super::tuning::Tuning;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
 
@@ -18,29 +18,42 @@ pub(super) struct Reload<'a> {
     /// Reads the configuration file.
     pub(super) read: &'a (dyn Fn() -> Result<ServiceConfig, Failure> + Sync),
     pub(super) parts: &'a Parts,
-    /// The configuration in use, except `raft.tuning`, which `running` knows.
+    /// The configuration in use, except `raft.tuning`, which `instance` knows.
     pub(super) config: ServiceConfig,
-    pub(super) running: Running<'a>,
-    pub(super) api: LiveSettings,
+    pub(super) instance: &'a Instance,
+    pub(super) api: Api,
 }
 
-/// The node or the host that the server runs.
-#[derive(Clone, Copy)]
-pub(super) enum Running<'a> {
-    Node(&'a Node),
-    Host(&'a Tuning),
+/// The source of the requests to read the file again.
+pub(super) enum Reloads {
+    Hangups(Hangups),
+    Calls(mpsc::Receiver<ReloadReply>),
+}
+
+pub(super) type ReloadReply = oneshot::Sender<Result<Reloaded, Failure>>;
+
+impl Reloads {
+    /// Waits for the next request. `None` if no more can come.
+    async fn next(&mut self) -> Option<ReloadReply> {
+        match self {
+            Self::Hangups(hangups) => hangups.next().await.map(|()| oneshot::channel().0),
+            Self::Calls(calls) => calls.recv().await,
+        }
+    }
 }
 
 impl Reload<'_> {
-    /// Reads the file at each signal, and logs one line about it. Never ends.
-    pub(super) async fn at_each(mut self, hangups: &mut Hangups) {
-        while hangups.next().await.is_some() {
+    /// Reads the file at each request, and logs one line about it. Never ends.
+    pub(super) async fn at_each(mut self, reloads: &mut Reloads) {
+        while let Some(reply) = reloads.next().await {
             let reloaded = self.reload().await;
             let line = line(self.config.id, &reloaded);
             match reloaded {
                 Ok(_) => tracing::info!("{line}"),
                 Err(_) => tracing::warn!("{line}"),
             }
+            // Nobody waits after a signal.
+            drop(reply.send(reloaded));
         }
         std::future::pending::<()>().await;
     }
@@ -48,22 +61,15 @@ impl Reload<'_> {
     async fn reload(&mut self) -> Result<Reloaded, Failure> {
         let file = (self.read)()?;
         let tuning = &file.raft.tuning;
-        let mut reloaded = match self.running {
-            Running::Node(node) => reload(node, tuning).await.map_err(|it| Failure::of(&it))?,
-            Running::Host(host) => host.reload(tuning).await?,
-        };
+        let mut reloaded = self.instance.reload(tuning).await?;
         self.config.server.raft.tuning = tuning.clone();
         let mut next = self.config.clone();
         next.server.access = file.access.clone();
         next.server.limits = file.limits.clone();
         let rate = file.raft.network.snapshot_rate;
         next.server.raft.network.snapshot_rate = rate;
-        self.api.set(self.parts, &next);
-        let rate = rate.map(|rate| rate.0);
-        match self.running {
-            Running::Node(node) => node.set_snapshot_rate(rate),
-            Running::Host(tuning) => tuning.host().set_snapshot_rate(rate),
-        }
+        self.api.reload(self.parts, &next);
+        self.instance.set_snapshot_rate(rate.map(|rate| rate.0));
         // Tokens are secret, so only the names are logged.
         let mut changed = differences(&self.config, &next)?;
         let mut fixed = differences(&next, &file)?;

@@ -1,4 +1,4 @@
-//! The steps of a start that a lone node and a host share.
+//! The checks and the messages of a start.
 
 use std::sync::Arc;
 
@@ -7,25 +7,18 @@ use raft_admin::http::Credentials;
 use raft_admin::terminal::say;
 use raft_backends::StoreConfig;
 use raft_core::id::ClusterId;
-use tokio::net::TcpListener;
 
 use super::process::raise_limit;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
 
-/// Raises the limit of open files, loads the certificate, and opens the port for clients.
-pub(super) async fn bind(
-    config: &ServiceConfig,
-) -> Result<(Option<Arc<Credentials>>, TcpListener), Failure> {
+/// Raises the limit of open files, and loads the certificate.
+pub(super) fn prepare(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>, Failure> {
     // The state machines of a host open their files long before the first client connects.
     raise_limit();
     // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
     let is_first = StoreConfig::detect(&config.raft.directory).is_none();
-    let credentials = credentials(config, is_first)?;
-    let listener = TcpListener::bind(config.http.as_str())
-        .await
-        .or_fail(|| format!("cannot listen for clients on {}", config.http))?;
-    Ok((credentials, listener))
+    credentials(config, is_first)
 }
 
 /// Says that the server is up.

@@ -27,10 +27,6 @@ impl Tuning {
         }
     }
 
-    pub(super) fn host(&self) -> &Host {
-        &self.host
-    }
-
     pub(super) fn entry_bytes_max(&self) -> usize {
         self.entry_bytes_max.load(Ordering::Relaxed)
     }

@@ -156,7 +156,7 @@ fn a_server_reloads_exactly_the_keys_that_the_page_says() {
     // A lone node rejects the keys of a host.
     for key in documented()
         .iter()
-        .filter(|key| !key.path.starts_with("raft.host."))
+        .filter(|key| !key.path.starts_with("raft.host.") && !key.path.starts_with("placement."))
     {
         fs::write(&path, changed(&file, &key.path)).unwrap();
         kill_process(Pid::from_child(&server), Signal::HUP).unwrap();

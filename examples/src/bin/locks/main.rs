@@ -21,7 +21,7 @@ use axum::routing::{delete, get};
 use raft_core::node::ReadPoint;
 use raft_core::time::ClusterTime;
 use raft_core::units::HumanDuration;
-use raft_service::{EntryMeta, Problem, ReadMode, Replicated, Service, TypedReplica};
+use raft_service::{EntryMeta, Group, Problem, ReadMode, Replicated, Service};
 use serde::{Deserialize, Serialize};
 
 /// The state. Snapshots store the names of its fields, so never rename one.
@@ -153,7 +153,7 @@ struct AcquireRequest {
     lease: HumanDuration,
 }
 
-type Node = State<TypedReplica<Locks>>;
+type Node = State<Group<Locks>>;
 
 /// Responds with the current lease, or with `null`.
 async fn holder(node: Node, Path(lock): Path<String>) -> Result<Json<Option<Lease>>, Problem> {
@@ -194,16 +194,18 @@ async fn release(
     Ok(Json(answer))
 }
 
-fn routes(replica: TypedReplica<Locks>) -> Router {
+fn routes(group: Group<Locks>) -> Router {
     Router::new()
         .route("/locks/{lock}", get(holder).put(acquire))
         .route("/locks/{lock}/{token}", delete(release))
-        .with_state(replica)
+        .with_state(group)
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    Service::new("locks", Locks::default, routes).run().await
+    let group = Group::in_memory(Locks::default);
+    let routes = routes(group.clone());
+    Service::one_group("locks", group, routes).run().await
 }
 
 /// The average number of leases that sweeps visit for each command.

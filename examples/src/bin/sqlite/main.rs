@@ -17,71 +17,47 @@ use std::process::ExitCode;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use raft_service::config::NoSettings;
-use raft_service::{App, DurableReplica, OrFail, Problem, ReadMode, Service};
-use raft_sqlite::{Database, Error, Reader};
+use raft_service::{Group, IdempotencyKey, Problem, Service};
+use raft_sqlite::{Query as _, Sqlite};
 
 use self::machine::Transaction;
 
-#[derive(Clone)]
-struct Handles {
-    replica: DurableReplica<Database<Transaction>>,
-    reader: Reader,
-}
+type Database = State<Group<Sqlite<Transaction>>>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let service = Service::open("sqlite", |config, _: &NoSettings| {
-        let database =
-            machine::open(&config.raft.directory).or_fail(|| "cannot open the database".into())?;
+    // Release 0.1.2 has put the file into the data directory itself. A new service calls `raft_sqlite::group`.
+    let group = Group::on_disk(|replica| {
+        let database = machine::open(replica.data_directory())?;
         let reader = database.reader();
-        App::durable(database, |replica| {
-            Router::new()
-                .route("/execute", post(execute))
-                .route("/query", post(query))
-                .with_state(Handles { replica, reader })
-        })
+        Ok((database, reader))
     });
-    service.run().await
+    let routes = Router::new()
+        .route("/execute", post(execute))
+        .route("/query", post(query))
+        .with_state(group.clone());
+    Service::one_group("sqlite", group, routes).run().await
 }
 
 async fn execute(
-    State(handles): State<Handles>,
-    headers: HeaderMap,
+    database: Database,
+    key: IdempotencyKey,
     body: String,
 ) -> Result<Response, Problem> {
     let transaction = Transaction::new(&body);
     let fallback = || Transaction::of_version_0(&body);
-    let rows = handles
-        .replica
-        .execute_request_or(&headers, &transaction, fallback)
-        .await?;
-    respond(rows.map_err(Error::Rejected))
+    let rows = database.execute_or(key, transaction, fallback).await??;
+    Ok(as_json(rows))
 }
 
-async fn query(State(handles): State<Handles>, body: String) -> Result<Response, Problem> {
-    handles.replica.read_point(ReadMode::Linearizable).await?;
-    let rows = handles.reader.read(move |sql| machine::run(sql, &body));
-    match rows.await {
-        Err(error @ Error::Corrupt(_)) => {
-            let problem = Problem::unavailable(&error);
-            // Otherwise the repair would wait for the next write.
-            handles.replica.node().report_corruption(error.into());
-            Err(problem)
-        }
-        rows => respond(rows),
-    }
+async fn query(database: Database, body: String) -> Result<Response, Problem> {
+    let rows = database.query(move |sql| machine::run(sql, &body)).await?;
+    Ok(as_json(rows))
 }
 
-fn respond(rows: Result<String, Error>) -> Result<Response, Problem> {
-    match rows {
-        Ok(rows) => Ok(([(header::CONTENT_TYPE, "application/json")], rows).into_response()),
-        Err(Error::Rejected(reason)) => {
-            Err(Problem::new(StatusCode::BAD_REQUEST, "refused", &reason))
-        }
-        Err(error) => Err(Problem::unavailable(&error)),
-    }
+fn as_json(rows: String) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], rows).into_response()
 }

@@ -1,22 +1,41 @@
 //! The part of a service with many groups that its author writes.
 
 use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
 
 use axum::Router;
 use raft_core::host::{GroupInfo, StateMachines};
 
-use super::in_memory::{InMemoryMachines, TypedReplicas};
-use super::replicas::Replicas;
+use crate::config::ServiceConfig;
+use crate::group::{Groups, Link};
+use crate::replicas::Replicas;
 use crate::replicated::Replicated;
+use crate::wrappers::TypedReplicas;
 
 /// The state machines of a host, and the HTTP routes that use them. See
 /// [`Service::open_host`](crate::Service::open_host).
 pub struct HostApp {
     pub(crate) machines: Box<dyn StateMachines>,
+    pub(crate) link: Option<Arc<Link>>,
     pub(crate) routes: Box<dyn FnOnce(Replicas) -> Router + Send>,
 }
 
 impl HostApp {
+    /// The application of [`Service::many_groups`](crate::Service::many_groups), for a service with settings of its own.
+    pub fn of<S>(config: &ServiceConfig, groups: &Groups<S>, routes: Router) -> Self {
+        let link = groups.link();
+        let machines = link.machines(&config.raft.directory);
+        Self {
+            machines: Box::new(machines.clone()),
+            link: Some(Arc::clone(&link)),
+            routes: Box::new(move |replicas| {
+                link.set_host(replicas, machines);
+                routes
+            }),
+        }
+    }
+
     /// An application with any state machines. [`Replica::execute`](crate::Replica::execute) needs each of them in
     /// [`Sessions`](raft_core::sessions::Sessions) or [`Durable`](raft_core::typed::Durable).
     ///
@@ -27,6 +46,7 @@ impl HostApp {
     ) -> Self {
         Self {
             machines: Box::new(machines),
+            link: None,
             routes: Box::new(routes),
         }
     }
@@ -37,10 +57,10 @@ impl HostApp {
         initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
         routes: impl FnOnce(TypedReplicas<S>) -> Router + Send + 'static,
     ) -> Self {
-        let machines = InMemoryMachines::new(initial);
-        let states = machines.states();
-        Self::new(machines, |replicas| {
-            routes(TypedReplicas::new(replicas, states))
+        // States in memory use no directory.
+        let machines = Groups::in_memory(initial).link().machines(Path::new(""));
+        Self::new(machines.clone(), |replicas| {
+            routes(TypedReplicas::new(replicas, machines))
         })
     }
 }

@@ -3,16 +3,20 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use raft_admin::cluster::{Directory, HostState};
+use raft_admin::http::Retry;
 use raft_admin::server::{HostAdmin, Problem};
 use raft_core::host::{GroupError, Host, HostEvent};
-use raft_core::id::GroupId;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::sessions::{Proposer as _, SessionLimits};
 
 use crate::replica::Replica;
 
-/// The handle through which routes use the groups of the local host. A clone is a handle to the same host and sessions.
+/// The replicas of the local host, with commands as bytes. [`Groups`](crate::Groups) is the typed handle. A clone is a handle
+/// to the same host and sessions.
 #[derive(Clone)]
 pub struct Replicas(Arc<Shared>);
 
@@ -52,10 +56,35 @@ impl Replicas {
         &self.0.host
     }
 
+    /// The directory of the cluster, which creates groups and places their replicas.
+    pub fn directory(&self) -> &Directory {
+        let directory = self.admin().directory();
+        directory.expect("a service gives every host a directory")
+    }
+
+    /// The id of the group with this name. `None` if there is no such group. Retries while the directory cannot tell.
+    pub(crate) async fn id_of(
+        &self,
+        name: &str,
+        within: Duration,
+    ) -> Result<Option<GroupId>, Problem> {
+        if let Some(id) = self.directory().cached_id(name) {
+            return Ok(Some(id));
+        }
+        let retry = Retry::within(within);
+        loop {
+            match Box::pin(self.directory().find(name)).await {
+                Ok(record) => return Ok(record.map(|record| GroupId::new(record.id))),
+                Err(_) if retry.pause().await => {}
+                Err(problem) => return Err(problem),
+            }
+        }
+    }
+
     /// The local replica of a group. Get it for each request, because a replica may restart or move to a different host.
     ///
     /// # Errors
-    /// A [`Problem`] with the status 404 if this host has no replica of the group, and 503 if the replica does not run.
+    /// A [`Problem`] with the status 404 if the group does not exist, and 503 if no replica of it runs on this host.
     /// [`Service::group_of`](crate::Service::group_of) forwards such requests before they reach a handler. A request that
     /// needs the write permission also gets 503 if the replica is [fenced](HostAdmin::fence).
     pub async fn get(&self, group: GroupId) -> Result<Replica, Problem> {
@@ -70,15 +99,12 @@ impl Replicas {
         &self.0.admin
     }
 
-    async fn find(&self, group: GroupId) -> Result<Replica, Problem> {
+    pub(crate) async fn find(&self, group: GroupId) -> Result<Replica, Problem> {
         if let Some(replica) = self.running(group) {
             return Ok(replica);
         }
         let Some(summary) = self.host().group(group).await? else {
-            return Err(match self.host().destroyed(group).await? {
-                Some(destroyed) => destroyed.into(),
-                None => GroupError::Unknown(group).into(),
-            });
+            return Err(Box::pin(self.admin().absence(group)).await);
         };
         // It may have started meanwhile.
         self.running(group).ok_or_else(|| {
@@ -90,18 +116,35 @@ impl Replicas {
     }
 
     /// Creates a group whose voters are all hosts in the `[peers]` tables, and returns its replica when it has a leader. Call
-    /// it once for a new id, on one host; all of them must run. See [`Host::create`].
+    /// it once for a new id, on one host; all of them must run. See [`Host::create`]. If one of them was removed from the
+    /// cluster, the active hosts of the directory are the voters. The cluster does not move such a group by itself.
     ///
     /// # Errors
     /// A [`Problem`] for each [`GroupError`].
     pub async fn create(&self, group: GroupId, label: &str) -> Result<Replica, Problem> {
-        let listed = self.0.listed.clone();
-        let membership = listed.map_err(GroupError::InvalidMembership)?;
+        let membership = self.voters().map_err(GroupError::InvalidMembership)?;
         self.host().create(group, membership).label(label).await?;
         self.get(group).await
     }
 
-    fn running(&self, group: GroupId) -> Option<Replica> {
+    fn voters(&self) -> Result<Membership, String> {
+        let listed = self.0.listed.clone()?;
+        let hosts = self.directory().hosts();
+        let is_outdated = hosts.iter().any(|host| {
+            listed.contains(NodeId::new(host.id))
+                && matches!(host.state, HostState::Leaving | HostState::Retired)
+        });
+        if !is_outdated {
+            return Ok(listed);
+        }
+        let active = hosts
+            .into_iter()
+            .filter(|host| host.state == HostState::Active);
+        Membership::of_voters(active.map(|host| (host.id, host.address)))
+            .map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn running(&self, group: GroupId) -> Option<Replica> {
         let mut used = self.used();
         if let Some(replica) = used.get(&group).filter(|it| !it.node().is_gone()) {
             return Some(replica.clone());

@@ -1,7 +1,11 @@
 //! Whole servers in this process, with their files and their HTTP APIs.
 
+mod any_host;
+mod application;
 mod corrupt_state;
+mod embedded;
 mod like_a_lone_service;
+mod one_handle;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -304,10 +308,11 @@ async fn keys_and_parts_of_the_other_kind_of_service_are_rejected_with_the_fix()
     let stores = |_: &_| Ok(MemoryStores::new().open());
     for (service, keys, words) in [
         (
-            host(),
-            "join = ['a:1']",
-            "join is for a service with one group",
+            lone(),
+            "placement.zone = 'a'",
+            "[placement] is for a service with many",
         ),
+        (host(), "placement.weight = 0", "weight"),
         (host(), "others = []", "founders and others are for"),
         (host(), "founders = ['a:1']", "founders and others are for"),
         (host(), "recovery_epoch = 2", "recovery_epoch is for"),

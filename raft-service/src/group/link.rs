@@ -1,0 +1,180 @@
+//! Connects handles with the node or host that their service runs at the moment.
+//!
+//! A handle exists before its service starts, and outlasts the restarts by which a node repairs itself.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use raft_admin::failure::Failure;
+use raft_admin::http::Retry;
+use raft_admin::server::Problem;
+use raft_core::id::GroupId;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::machines::{Machines, Opener, View};
+use crate::replica::Replica;
+use crate::replicas::Replicas;
+
+/// The part that all handles of one service share.
+pub(crate) struct Link {
+    opener: Opener,
+    pub(super) is_for_host: bool,
+    stage: watch::Sender<Stage>,
+}
+
+#[derive(Clone)]
+pub(super) enum Stage {
+    /// No service has taken the handles yet.
+    Unused,
+    Starting,
+    Lone(Local),
+    Host(Hosted),
+    /// The service has stopped. A different one may take the handles.
+    Ended,
+}
+
+/// One start of a replica in this process, with its own state.
+#[derive(Clone)]
+pub(crate) struct Local {
+    pub(crate) replica: Replica,
+    pub(crate) view: View,
+}
+
+#[derive(Clone)]
+pub(super) struct Hosted {
+    pub(super) replicas: Replicas,
+    machines: Machines,
+}
+
+/// The use of a [`Link`] by a service. Its end tells the handles that the service has stopped.
+pub(crate) struct Attachment(Arc<Link>);
+
+impl Link {
+    pub(super) fn for_node(opener: Opener) -> Self {
+        Self {
+            opener,
+            is_for_host: false,
+            stage: watch::Sender::new(Stage::Unused),
+        }
+    }
+
+    pub(super) fn for_host(opener: Opener) -> Self {
+        Self {
+            is_for_host: true,
+            ..Self::for_node(opener)
+        }
+    }
+
+    pub(crate) fn machines(&self, data_directory: &Path) -> Machines {
+        self.opener.machines(data_directory)
+    }
+
+    /// Gives the handles a node, whose machine `machines` has opened.
+    pub(crate) fn set_node(&self, replica: Replica, machines: &Machines) {
+        // Without a view, the node has stopped already.
+        if let Some(view) = machines.view(GroupId::default()) {
+            self.set(Stage::Lone(Local { replica, view }));
+        }
+    }
+
+    pub(crate) fn set_host(&self, replicas: Replicas, machines: Machines) {
+        self.set(Stage::Host(Hosted { replicas, machines }));
+    }
+
+    fn set(&self, stage: Stage) {
+        if let Stage::Host(former) = self.stage.send_replace(stage) {
+            former.machines.close_views();
+        }
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        self.stage.borrow().clone()
+    }
+
+    pub(super) fn stages(&self) -> watch::Receiver<Stage> {
+        self.stage.subscribe()
+    }
+
+    /// The replicas of the host. Waits for its start.
+    pub(super) async fn replicas(&self, retry: Retry) -> Result<Replicas, Problem> {
+        let mut stages = self.stages();
+        let started = stages.wait_for(|stage| !matches!(stage, Stage::Unused | Stage::Starting));
+        // The stage tells of a timeout too.
+        drop(timeout(retry.left(), started).await);
+        match self.stage() {
+            Stage::Host(hosted) => Ok(hosted.replicas),
+            stage => Err(stage.problem()),
+        }
+    }
+}
+
+impl Stage {
+    /// The error of a call that has found no replica at this stage.
+    pub(super) fn problem(&self) -> Problem {
+        match self {
+            Self::Unused => Problem::unavailable(
+                &"no service has started with this handle: give it to a Service, and run that",
+            ),
+            Self::Starting | Self::Lone(_) | Self::Host(_) => {
+                Problem::unavailable(&"the node is starting: try again, or ask a different node")
+            }
+            Self::Ended => Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "stopped",
+                &"the service has stopped: ask a different node",
+            ),
+        }
+    }
+}
+
+impl Hosted {
+    /// The view is looked up after the replica. In the other order, a replica that has just restarted could confirm a read
+    /// of its predecessor's state.
+    pub(super) fn local(&self, group: GroupId) -> Option<Local> {
+        let replica = self.replicas.running(group)?;
+        let view = self.machines.view(group)?;
+        Some(Local { replica, view })
+    }
+}
+
+impl Attachment {
+    /// Attaches `link`, unless `current` has it already. A different link ends the current one.
+    pub(crate) fn renew(
+        current: &mut Option<Self>,
+        link: Option<Arc<Link>>,
+    ) -> Result<(), Failure> {
+        if current.as_ref().map(|it| Arc::as_ptr(&it.0)) != link.as_ref().map(Arc::as_ptr) {
+            *current = link.map(Self::new).transpose()?;
+        }
+        Ok(())
+    }
+
+    fn new(link: Arc<Link>) -> Result<Self, Failure> {
+        let is_taken = link.stage.send_if_modified(|stage| {
+            let is_free = matches!(stage, Stage::Unused | Stage::Ended);
+            if is_free {
+                *stage = Stage::Starting;
+            }
+            is_free
+        });
+        match is_taken {
+            true => Ok(Self(link)),
+            false => Err(Failure::new(
+                "a different node runs with this Group or Groups: make one for each node",
+            )),
+        }
+    }
+
+    /// Takes the node or host away from the handles, whose calls wait for the next one.
+    pub(crate) fn suspend(&self) {
+        self.0.set(Stage::Starting);
+    }
+}
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        self.0.set(Stage::Ended);
+    }
+}

@@ -1,0 +1,201 @@
+//! Opens and deletes the state machines behind a handle, and keeps their views for reads.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use raft_core::host::{GroupInfo, StateMachines};
+use raft_core::id::GroupId;
+use raft_core::sessions::Sessions;
+use raft_core::store::sync_directory;
+use raft_core::typed::{Durable, DurableError};
+use raft_core::{DurableStateMachine, StateMachine, StateMachineError, TypedAdapter};
+
+use crate::replicated::{InMemory, Replicated};
+
+/// The replica whose database is being opened. See [`Group::on_disk`](crate::Group::on_disk).
+#[derive(Clone, Copy, Debug)]
+pub struct Opening<'a> {
+    group: &'a GroupInfo,
+    data_directory: &'a Path,
+}
+
+/// The part of a state that reads use. [`TypedState`](super::TypedState) knows its type.
+pub(crate) type View = Arc<dyn Any + Send + Sync>;
+
+/// Makes the machine of a replica, at each of its starts.
+#[derive(Clone)]
+pub(super) struct Opener {
+    open: Arc<Open>,
+    is_on_disk: bool,
+}
+
+type Open = dyn Fn(Opening<'_>) -> Result<Opened, StateMachineError> + Send + Sync;
+type Opened = (Box<dyn StateMachine>, View);
+
+/// The machines of one start of a node or host. Clones share the views.
+#[derive(Clone)]
+pub(crate) struct Machines(Arc<Shared>);
+
+struct Shared {
+    opener: Opener,
+    data_directory: PathBuf,
+    views: Mutex<BTreeMap<GroupId, KeptView>>,
+}
+
+enum KeptView {
+    /// The machine owns the state, so a stopped replica frees it.
+    InMemory(Weak<dyn Any + Send + Sync>),
+    OnDisk(View),
+}
+
+/// The folder in the data directory that has a folder for each group.
+const STATES: &str = "states";
+
+impl Opening<'_> {
+    /// The group. A service with one group has the id 0, and no label.
+    pub fn group(&self) -> &GroupInfo {
+        self.group
+    }
+
+    /// Creates the directory for the files of this replica, durably, unless it exists. It is `states/ID` in the
+    /// [data directory](Opening::data_directory). A host removes it when it deletes the replica.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] with the path, if the disk fails.
+    pub fn directory(&self) -> Result<PathBuf, StateMachineError> {
+        let directory = self.path();
+        fs::create_dir_all(&directory).map_err(|error| {
+            StateMachineError::new(format!("cannot create {}: {error}", directory.display()))
+        })?;
+        // Also if it existed: a killed process may have left that undone on the disk.
+        self.fsync_states()?;
+        sync_directory(self.data_directory).map_err(StateMachineError::new)?;
+        Ok(directory)
+    }
+
+    /// The `raft.directory` of the configuration. No other node uses it. The library deletes none of your files there, so
+    /// on a host use only [`Opening::directory`].
+    pub fn data_directory(&self) -> &Path {
+        self.data_directory
+    }
+
+    fn path(&self) -> PathBuf {
+        directory_of(self.data_directory, self.group.id)
+    }
+
+    fn remove_directory(&self) -> Result<(), StateMachineError> {
+        let directory = self.path();
+        match fs::remove_dir_all(&directory) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(StateMachineError::new(
+                format!("cannot remove {}: {error}", directory.display()),
+            )),
+            Ok(()) | Err(_) => self.fsync_states(),
+        }
+    }
+
+    fn fsync_states(&self) -> Result<(), StateMachineError> {
+        let states = self.data_directory.join(STATES);
+        if states.try_exists()? {
+            sync_directory(&states).map_err(StateMachineError::new)?;
+        }
+        Ok(())
+    }
+}
+
+impl Opener {
+    pub(super) fn in_memory<S: Replicated>(
+        initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            open: Arc::new(move |opening| {
+                let state = InMemory::new(initial(opening.group));
+                let view = state.view();
+                Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
+            }),
+            is_on_disk: false,
+        }
+    }
+
+    pub(super) fn on_disk<M: DurableStateMachine, R: Send + Sync + 'static>(
+        open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            open: Arc::new(move |opening| {
+                let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
+                Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
+            }),
+            is_on_disk: true,
+        }
+    }
+
+    pub(super) fn machines(&self, data_directory: &Path) -> Machines {
+        Machines(Arc::new(Shared {
+            opener: self.clone(),
+            data_directory: data_directory.to_owned(),
+            views: Mutex::default(),
+        }))
+    }
+}
+
+impl Machines {
+    /// The view of the machine that was opened last for a group.
+    pub(crate) fn view(&self, group: GroupId) -> Option<View> {
+        match self.views().get(&group)? {
+            KeptView::InMemory(state) => state.upgrade(),
+            KeptView::OnDisk(reader) => Some(Arc::clone(reader)),
+        }
+    }
+
+    /// A reader may keep its database open and locked.
+    fn close_view(&self, group: GroupId) {
+        let view = self.views().remove(&group);
+        // It may block, so the lock is released first.
+        drop(view);
+    }
+
+    pub(super) fn close_views(&self) {
+        let views = std::mem::take(&mut *self.views());
+        drop(views);
+    }
+
+    fn opening<'a>(&'a self, group: &'a GroupInfo) -> Opening<'a> {
+        Opening {
+            group,
+            data_directory: &self.0.data_directory,
+        }
+    }
+
+    fn views(&self) -> MutexGuard<'_, BTreeMap<GroupId, KeptView>> {
+        self.0.views.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl StateMachines for Machines {
+    fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
+        self.close_view(group.id);
+        let opener = &self.0.opener;
+        let (machine, view) = (opener.open)(self.opening(group))?;
+        let kept = match opener.is_on_disk {
+            true => KeptView::OnDisk(view),
+            false => KeptView::InMemory(Arc::downgrade(&view)),
+        };
+        self.views().insert(group.id, kept);
+        Ok(machine)
+    }
+
+    fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
+        self.close_view(group.id);
+        if self.0.opener.is_on_disk {
+            self.opening(group).remove_directory()?;
+        }
+        Ok(())
+    }
+}
+
+fn directory_of(data_directory: &Path, group: GroupId) -> PathBuf {
+    data_directory.join(STATES).join(group.get().to_string())
+}

@@ -1,0 +1,194 @@
+//! The handle of all groups of a cluster of hosts.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use raft_admin::cluster::Directory;
+use raft_admin::http::Retry;
+use raft_admin::server::Problem;
+use raft_core::host::{GroupInfo, Host};
+use raft_core::id::GroupId;
+use raft_core::typed::{DurableError, DurableStateMachine};
+use tokio::time::timeout;
+
+use super::link::Link;
+use super::machines::{Opener, Opening};
+use super::one::Group;
+use super::state::{OnDisk, TypedState};
+use super::target::Target;
+use crate::replicas::Replicas;
+use crate::replicated::Replicated;
+
+/// Finds and creates the [`Group`]s of a cluster of hosts by their names. The cluster places and moves their replicas.
+///
+/// Make one with [`Groups::in_memory`] or [`Groups::on_disk`], and give it to
+/// [`Service::many_groups`](crate::Service::many_groups). Clone it freely. Every call works on any host, and waits for the
+/// start of the service.
+///
+/// A name has 1 to 256 bytes, and no control characters. It is also the group's [label](GroupInfo::label).
+pub struct Groups<S> {
+    link: Arc<Link>,
+    timeout: Duration,
+    state: PhantomData<fn() -> S>,
+}
+
+impl<S: Replicated> Groups<S> {
+    /// Groups whose states are in memory. `initial` makes a group's state before its first command, which must be the same on
+    /// every host.
+    pub fn in_memory(initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static) -> Self {
+        Self::opened_by(Opener::in_memory(initial))
+    }
+}
+
+impl<M: DurableStateMachine, R: Send + Sync + 'static> Groups<OnDisk<M, R>> {
+    /// Groups with a database each. See [`Group::on_disk`].
+    pub fn on_disk(
+        open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::on_disk(open))
+    }
+}
+
+impl<S: TypedState> Groups<S> {
+    /// As [`Group::while_leader`], with a task for each group that this host leads, now or later.
+    pub fn while_leader<T, F>(&self, task: T) -> impl Future<Output = ()> + Send + use<S, T, F>
+    where
+        T: Fn(Group<S>) -> F + Send + Sync + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.by_id(GroupId::default()).lead(None, task)
+    }
+}
+
+impl<S> Groups<S> {
+    /// The group with this name. One that this host has heard of is found without a message.
+    ///
+    /// # Errors
+    /// A [`Problem`] with the status 404 if there is no such group, and 503 if the directory cannot tell.
+    pub async fn get(&self, name: &str) -> Result<Group<S>, Problem> {
+        let replicas = self.replicas().await?;
+        let found = replicas.id_of(name, self.timeout);
+        let id = self.in_time(replicas.directory(), found).await?;
+        id.map(|id| self.by_id(id)).ok_or_else(|| {
+            let text = format!("no group is named {name:?}: create it first");
+            Problem::new(StatusCode::NOT_FOUND, "no_group", &text)
+        })
+    }
+
+    /// The group with this name, which is created if there is none. Concurrent calls on any hosts get the same group. This
+    /// host need not get a replica: commands work here in any case, and [reads](Group::read) only if it does.
+    ///
+    /// # Errors
+    /// A [`Problem`] with the status 400 for an invalid name, and 503 if the directory has no quorum or too few hosts run. The
+    /// group may still be created then, and the call is safe to repeat.
+    pub async fn get_or_create(&self, name: &str) -> Result<Group<S>, Problem> {
+        let replicas = self.replicas().await?;
+        let directory = replicas.directory();
+        let id = match directory.cached_id(name) {
+            Some(id) => id,
+            None => {
+                let created = self.in_time(directory, Box::pin(directory.get_or_create(name)));
+                GroupId::new(created.await?.id)
+            }
+        };
+        Ok(self.by_id(id))
+    }
+
+    /// The group with this id, such as one without a name. If there is none, the calls of the handle fail with the status 404.
+    pub fn by_id(&self, id: GroupId) -> Group<S> {
+        let mut target = Target::in_service(self.link(), id);
+        target.timeout = self.timeout;
+        Group::of(target)
+    }
+
+    /// **Deletes a group with all its data, on every host, permanently.** The name can then be used for a new group, which
+    /// the handles of the former one do not reach.
+    ///
+    /// # Errors
+    /// As [`Groups::get`]. After the status 503 the group may still be destroyed.
+    pub async fn destroy(&self, name: &str) -> Result<(), Problem> {
+        let directory = self.directory().await?;
+        let destroyed = async {
+            // This host may still know an earlier group by the name.
+            directory.refresh().await?;
+            directory.destroy(self.get(name).await?.id()).await
+        };
+        self.in_time(&directory, Box::pin(destroyed)).await
+    }
+
+    /// The directory of the cluster, to list its groups and hosts, or to choose the id or the number of replicas of a group.
+    ///
+    /// # Errors
+    /// A [`Problem`] if the service has stopped, or has not started within the timeout.
+    pub async fn directory(&self) -> Result<Directory, Problem> {
+        Ok(self.replicas().await?.directory().clone())
+    }
+
+    /// The local host, for its status and events.
+    ///
+    /// # Errors
+    /// As [`Groups::directory`].
+    pub async fn host(&self) -> Result<Host, Problem> {
+        Ok(self.replicas().await?.host().clone())
+    }
+
+    /// The same handle with a different [time limit](Group::with_timeout), which its groups inherit.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout: timeout.min(Retry::TIMEOUT_MAX),
+            ..self.clone()
+        }
+    }
+
+    fn opened_by(opener: Opener) -> Self {
+        Self {
+            link: Arc::new(Link::for_host(opener)),
+            timeout: Retry::TIMEOUT,
+            state: PhantomData,
+        }
+    }
+
+    pub(crate) fn link(&self) -> Arc<Link> {
+        Arc::clone(&self.link)
+    }
+
+    async fn replicas(&self) -> Result<Replicas, Problem> {
+        self.link.replicas(Retry::within(self.timeout)).await
+    }
+
+    async fn in_time<T>(
+        &self,
+        directory: &Directory,
+        call: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        if let Ok(answer) = timeout(self.timeout, call).await {
+            return answer;
+        }
+        let problem = directory.report().await.problem;
+        let remedy = problem
+            .as_deref()
+            .unwrap_or("try again, and see `raftctl status`");
+        Err(Problem::unavailable(&format!(
+            "the directory has not answered in time: {remedy}"
+        )))
+    }
+}
+
+impl<S> Clone for Groups<S> {
+    fn clone(&self) -> Self {
+        Self {
+            link: self.link(),
+            ..*self
+        }
+    }
+}
+
+impl<S> fmt::Debug for Groups<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Groups").finish_non_exhaustive()
+    }
+}

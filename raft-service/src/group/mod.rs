@@ -1,0 +1,25 @@
+//! The typed handle of a group, and that of all groups of a cluster.
+//!
+//! Only `one`, `many`, `state` and `subscription` know the types of the application. The rest works on bytes, so that it is
+//! compiled once.
+
+mod key;
+mod leader;
+mod link;
+mod machines;
+mod many;
+mod one;
+mod remote;
+mod state;
+mod subscription;
+mod target;
+
+pub use key::IdempotencyKey;
+pub(crate) use link::{Attachment, Link, Local};
+pub(crate) use machines::Machines;
+pub use machines::Opening;
+pub use many::Groups;
+pub use one::Group;
+pub(crate) use remote::routes as remote_routes;
+pub use state::{OnDisk, TypedState};
+pub use subscription::Subscription;

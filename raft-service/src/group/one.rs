@@ -1,0 +1,292 @@
+//! The typed handle of one group.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_admin::http::Retry;
+use raft_admin::server::Problem;
+use raft_core::id::{GroupId, LogIndex, Term};
+use raft_core::node::{Node, ReadMode, ReadPoint};
+use raft_core::sessions::NamedLimits;
+use raft_core::typed::{DurableError, DurableStateMachine};
+
+use super::key::IdempotencyKey;
+use super::leader::{LeaderTask, Work};
+use super::link::{Link, Local};
+use super::machines::{Opener, Opening};
+use super::state::{OnDisk, TypedState};
+use super::subscription::Subscription;
+use super::target::Target;
+use crate::replica::{Replica, decode, encode};
+use crate::replicated::{InMemory, Replicated};
+use crate::submission::{Submission, of_both};
+
+/// The handle through which a program uses a Raft group: commands, reads, leader tasks and subscriptions.
+///
+/// Make one with [`Group::in_memory`] or [`Group::on_disk`], and give it to
+/// [`Service::one_group`](crate::Service::one_group). With many groups, get it from [`Groups`](crate::Groups).
+///
+/// Clone it freely, and keep it as long as you like: each call finds the current replica. A call works on any member. It
+/// waits for the start of the service, and is retried through elections and repairs until the
+/// [timeout](Group::with_timeout). Every error is a [`Problem`], so a handler can return it with `?`. The client of a handler
+/// can shorten the retries with the header `Prefer: wait=SECONDS`.
+pub struct Group<S> {
+    target: Target,
+    state: PhantomData<fn() -> S>,
+}
+
+impl<S: Replicated> Group<S> {
+    /// A group whose state is in memory. `initial` makes the state before the first command, which must be the same on every
+    /// node.
+    pub fn in_memory(initial: impl Fn() -> S + Send + Sync + 'static) -> Self {
+        Self::opened_by(Opener::in_memory(move |_| initial()))
+    }
+
+    /// The group of a node that you have started yourself, without a service, as in a test. Its machine must be
+    /// `Sessions::new(TypedAdapter(state.share()))`: reads of any other `state` would see no command.
+    pub fn of_node(node: Node, state: &InMemory<S>) -> Self {
+        Self::pinned(Local {
+            replica: Replica::new(node),
+            view: state.view(),
+        })
+    }
+}
+
+impl<M: DurableStateMachine, R: Send + Sync + 'static> Group<OnDisk<M, R>> {
+    /// A group whose state is in a database. `open` opens or creates the database in [`Opening::directory`], at each start of
+    /// the replica, and may block. It returns the machine, and the value through which [reads](Group::read) reach the
+    /// database.
+    pub fn on_disk(
+        open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::on_disk(open))
+    }
+}
+
+impl<S: TypedState> Group<S> {
+    /// Applies a command exactly once, and returns its response. The command is then durable on a quorum. A host without a
+    /// replica passes it to one that has one.
+    ///
+    /// This covers the retries of this call. If a client repeats its request, that is a new command: see
+    /// [`Group::execute_keyed`]. [Idempotent](Replicated::IDEMPOTENT) commands are applied at least once, as are all while
+    /// [a member may lack sessions](Replicated::SESSIONS_SINCE).
+    ///
+    /// # Errors
+    /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.
+    pub async fn execute(&self, command: S::Command) -> Result<S::Response, Problem> {
+        self.execute_keyed(IdempotencyKey::default(), command).await
+    }
+
+    /// As [`Group::execute`], for a request that a client may repeat at any node. A repetition with the same key gets the
+    /// response to the first one. The key has no effect on a command that is applied at least once.
+    ///
+    /// By default a key is remembered for 10 minutes, with a response of up to 1 KiB: see [`Group::with_named_limits`]. After
+    /// that time a repetition is a new command.
+    ///
+    /// # Errors
+    /// As [`Group::execute`]. The status is 422 if the key was used for a different command, and 410 if the command was applied
+    /// before and its response was too large to be kept.
+    pub async fn execute_keyed(
+        &self,
+        key: IdempotencyKey,
+        mut command: S::Command,
+    ) -> Result<S::Response, Problem> {
+        let mut earlier = None;
+        // The version falls in each round, so the loop ends.
+        loop {
+            let mut submission = self.submission(key, &command)?;
+            let older = S::older_command(command);
+            submission.has_fallback = older.is_some();
+            let failed = match self.target.submit(submission).await {
+                Ok(response) => return decode(&response),
+                Err(failed) => failed,
+            };
+            let problem = of_both(earlier, failed.problem);
+            match older.filter(|_| failed.needs_fallback) {
+                Some(older) => command = older,
+                None => return Err(problem),
+            }
+            earlier = Some(problem);
+        }
+    }
+
+    /// As [`Group::execute_keyed`], for a command of a new [version](DurableStateMachine::version_of).
+    ///
+    /// `fallback` returns the command that the earlier program makes of the same request, if there is one. That is used while
+    /// a member may not know the new version, and for a retry of a request that was applied in the earlier form. A state in
+    /// memory can define [`Replicated::fallback`] instead.
+    ///
+    /// # Errors
+    /// As [`Group::execute_keyed`].
+    pub async fn execute_or(
+        &self,
+        key: IdempotencyKey,
+        command: S::Command,
+        fallback: impl FnOnce() -> Option<S::Command>,
+    ) -> Result<S::Response, Problem> {
+        let mut submission = self.submission(key, &command)?;
+        submission.has_fallback = true;
+        let earlier = match self.target.submit(submission).await {
+            Ok(response) => return decode(&response),
+            Err(failed) if failed.needs_fallback => failed.problem,
+            Err(failed) => return Err(failed.problem),
+        };
+        let executed = self.execute_keyed(key, fallback().unwrap_or(command)).await;
+        executed.map_err(|later| of_both(Some(earlier), later))
+    }
+
+    /// Reads the local state. The read is linearizable: it sees every command that any node acknowledged before the call.
+    ///
+    /// `read` runs on the calling task, and commands to a state in memory wait for it. For a slow query of a database, return
+    /// a clone of the reader, and use that on a blocking thread.
+    ///
+    /// # Errors
+    /// A [`Problem`] with the status 503 if no leader has confirmed the read within the timeout, or if this host has no replica.
+    /// [`Service::route_by_path`](crate::Service::route_by_path) brings requests to a host that has one.
+    pub async fn read<T>(&self, read: impl FnOnce(&S::View) -> T) -> Result<T, Problem> {
+        let read = |view: &S::View, _| read(view);
+        self.read_with(ReadMode::Linearizable, read).await
+    }
+
+    /// As [`Group::read`], with a different consistency. With [`ReadMode::Timed`], the [`ReadPoint`] has the group's current
+    /// time.
+    ///
+    /// # Errors
+    /// As [`Group::read`].
+    pub async fn read_with<T>(
+        &self,
+        mode: ReadMode,
+        read: impl FnOnce(&S::View, ReadPoint) -> T,
+    ) -> Result<T, Problem> {
+        let (local, point) = self.target.read_point(mode).await?;
+        Ok(S::with_view(&*local.view, |view| read(view, point)))
+    }
+
+    /// Subscribes to the commands that the local replica applies, from the index `from` on. The replica keeps up to
+    /// `held_bytes_max` bytes for a slow subscriber: see [`Node::subscribe`]. The subscription ends when the replica stops.
+    ///
+    /// # Errors
+    /// As [`Group::node`].
+    pub async fn subscribe(
+        &self,
+        from: LogIndex,
+        held_bytes_max: u64,
+    ) -> Result<Subscription<S::Command>, Problem> {
+        let node = self.node().await?;
+        Ok(Subscription::new(node.subscribe(from, held_bytes_max)))
+    }
+
+    /// Runs a task while this node leads the group. Spawn the result on every node; it ends when the service has stopped.
+    ///
+    /// The task starts when the new leader has applied all earlier entries, and is dropped when the leadership ends. It starts
+    /// again with each leadership, also if it has ended or panicked, and when a backup has replaced the state.
+    ///
+    /// A leader that is paused or cut off learns late that it was replaced, so two tasks may overlap. The handle that a task
+    /// gets is therefore fenced: its commands enter the log only in its own [term](Group::term).
+    pub fn while_leader<T, F>(&self, task: T) -> impl Future<Output = ()> + Send + use<S, T, F>
+    where
+        T: Fn(Self) -> F + Send + Sync + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.lead(Some(self.id()), task)
+    }
+
+    pub(super) fn lead<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        only: Option<GroupId>,
+        task: impl Fn(Self) -> F + Send + Sync + 'static,
+    ) -> Work {
+        let task = LeaderTask {
+            origin: self.target.clone(),
+            only,
+            start: Arc::new(move |target| Box::pin(task(Self::of(target)))),
+        };
+        task.run()
+    }
+
+    fn submission(&self, key: IdempotencyKey, command: &S::Command) -> Result<Submission, Problem> {
+        Ok(Submission {
+            command: encode(command, S::HAS_LARGE_COMMANDS)?,
+            name: key.0,
+            limits: self.target.limits,
+            sessions_since: S::USES_SESSIONS_FROM,
+            has_fallback: false,
+        })
+    }
+}
+
+impl<S> Group<S> {
+    /// The id of the group. It is 0 in a service with one group.
+    pub fn id(&self) -> GroupId {
+        self.target.group
+    }
+
+    /// The term of the [leader task](Group::while_leader) that has got this handle, as a fencing token for other systems.
+    /// `None` for any other handle.
+    pub fn term(&self) -> Option<Term> {
+        self.target.pinned.as_ref()?.replica.led_term()
+    }
+
+    /// The local replica, for its status, events and members. Do not keep it: it stops when the replica is repaired or moved.
+    ///
+    /// # Errors
+    /// A [`Problem`] if this host has no replica, or if the replica has not started within the timeout.
+    pub async fn node(&self) -> Result<Node, Problem> {
+        let local = self
+            .target
+            .local(Retry::within(self.target.timeout))
+            .await?;
+        Ok(local.replica.node().clone())
+    }
+
+    /// The same handle with a different time limit for each call, including its retries. Default 10 s; at most a day.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        let mut group = self.clone();
+        group.target.timeout = timeout.min(Retry::TIMEOUT_MAX);
+        group
+    }
+
+    /// The same handle with different limits for [`Group::execute_keyed`], and for commands from a host without a replica.
+    #[must_use]
+    pub fn with_named_limits(&self, limits: NamedLimits) -> Self {
+        let mut group = self.clone();
+        group.target.limits = limits;
+        group
+    }
+
+    fn opened_by(opener: Opener) -> Self {
+        let link = Arc::new(Link::for_node(opener));
+        Self::of(Target::in_service(link, GroupId::default()))
+    }
+
+    pub(crate) fn pinned(local: Local) -> Self {
+        Self::of(Target::pinned(local))
+    }
+
+    pub(super) fn of(target: Target) -> Self {
+        Self {
+            target,
+            state: PhantomData,
+        }
+    }
+
+    /// `None` unless the handle was made for a service with one group.
+    pub(crate) fn link(&self) -> Option<Arc<Link>> {
+        self.target.link.clone().filter(|link| !link.is_for_host)
+    }
+}
+
+impl<S> Clone for Group<S> {
+    fn clone(&self) -> Self {
+        Self::of(self.target.clone())
+    }
+}
+
+impl<S> fmt::Debug for Group<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Group").field(&self.id()).finish()
+    }
+}

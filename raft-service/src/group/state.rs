@@ -1,0 +1,96 @@
+//! The types that a handle takes from a state in memory or on disk.
+
+use std::any::Any;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::{PoisonError, RwLock};
+
+use raft_core::DurableStateMachine;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::replicated::Replicated;
+
+/// The state of a [`Group`](crate::Group): any [`Replicated`] type, or [`OnDisk`]. You cannot implement this trait; it is a
+/// bound for code that works with both.
+pub trait TypedState: sealed::Sealed + 'static {
+    /// The commands.
+    type Command: Serialize + DeserializeOwned;
+    /// The responses.
+    type Response: DeserializeOwned;
+    /// The argument of a [read](crate::Group::read): the state in memory, or the reader of the database.
+    type View;
+
+    /// Whether a command may exceed 1 MiB.
+    #[doc(hidden)]
+    const HAS_LARGE_COMMANDS: bool;
+    /// The command version from which every member has sessions. `None` if the commands need none.
+    #[doc(hidden)]
+    const USES_SESSIONS_FROM: Option<u16>;
+
+    /// The command of an earlier version that may take the place of this one.
+    #[doc(hidden)]
+    fn older_command(command: Self::Command) -> Option<Self::Command>;
+
+    #[doc(hidden)]
+    fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&Self::View) -> T) -> T;
+}
+
+/// The state of a [`Group`](crate::Group) whose machine `M` keeps it in a database. Reads get the `R` that was opened with
+/// the machine, such as a pool of connections.
+pub struct OnDisk<M, R>(PhantomData<fn() -> (M, R)>);
+
+impl<S: Replicated> TypedState for S {
+    type Command = S::Command;
+    type Response = S::Response;
+    type View = S;
+
+    const HAS_LARGE_COMMANDS: bool = S::LARGE_COMMANDS_SINCE.is_some();
+    const USES_SESSIONS_FROM: Option<u16> = match S::IDEMPOTENT {
+        true => None,
+        false => Some(S::SESSIONS_SINCE),
+    };
+
+    fn older_command(command: S::Command) -> Option<S::Command> {
+        let version = S::version_of(&command);
+        S::fallback(command).filter(|older| S::version_of(older) < version)
+    }
+
+    fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&S) -> T) -> T {
+        let state: &RwLock<S> = shared.downcast_ref().expect(SAME_TYPE);
+        // Only a panic in `apply` poisons the lock, and that stops the replica.
+        read(&state.read().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl<M: DurableStateMachine, R: 'static> TypedState for OnDisk<M, R> {
+    type Command = M::Command;
+    type Response = M::Response;
+    type View = R;
+
+    const HAS_LARGE_COMMANDS: bool = true;
+    const USES_SESSIONS_FROM: Option<u16> = Some(0);
+
+    fn older_command(_: M::Command) -> Option<M::Command> {
+        None
+    }
+
+    fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&R) -> T) -> T {
+        read(shared.downcast_ref().expect(SAME_TYPE))
+    }
+}
+
+impl<M, R> fmt::Debug for OnDisk<M, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("OnDisk")
+    }
+}
+
+const SAME_TYPE: &str = "the constructor of a handle has opened the state with the handle's type";
+
+mod sealed {
+    pub trait Sealed {}
+}
+
+impl<S: Replicated> sealed::Sealed for S {}
+impl<M, R> sealed::Sealed for OnDisk<M, R> {}

@@ -1,0 +1,65 @@
+//! The applied commands of a group, in their own type.
+
+use std::fmt;
+use std::marker::PhantomData;
+
+use raft_core::id::LogIndex;
+use raft_core::node::{self, SubscriptionError};
+use raft_core::{EntryMeta, codec};
+use serde::de::DeserializeOwned;
+
+/// The commands that a group has applied, in log order and without retries. See
+/// [`Group::subscribe`](crate::Group::subscribe).
+pub struct Subscription<C> {
+    encoded: node::Subscription,
+    /// The command that cannot be decoded, which must not be skipped.
+    failed: Option<(LogIndex, SubscriptionError)>,
+    commands: PhantomData<fn() -> C>,
+}
+
+impl<C: DeserializeOwned> Subscription<C> {
+    pub(super) fn new(encoded: node::Subscription) -> Self {
+        Self {
+            encoded,
+            failed: None,
+            commands: PhantomData,
+        }
+    }
+
+    /// Waits for the next command, and returns it with its entry. If the future is dropped, no command is lost.
+    ///
+    /// # Errors
+    /// [`SubscriptionError`]. It is final: every later call returns it again.
+    pub async fn next(&mut self) -> Result<(EntryMeta, C), SubscriptionError> {
+        if let Some((_, error)) = &self.failed {
+            return Err(error.clone());
+        }
+        let committed = self.encoded.next().await?;
+        let entry = EntryMeta {
+            id: committed.id,
+            time: committed.time,
+        };
+        match codec::decode_large("command", &committed.command) {
+            Ok(command) => Ok((entry, command)),
+            Err(error) => {
+                let error = SubscriptionError::Unreadable(format!("entry {}: {error}", entry.id));
+                self.failed = Some((entry.id.index, error.clone()));
+                Err(error)
+            }
+        }
+    }
+
+    /// The index from which a new subscription continues this one, on any member.
+    pub fn next_index(&self) -> LogIndex {
+        match &self.failed {
+            Some((index, _)) => *index,
+            None => self.encoded.next_index(),
+        }
+    }
+}
+
+impl<C> fmt::Debug for Subscription<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.encoded.fmt(f)
+    }
+}

@@ -1,0 +1,151 @@
+//! The HTTP API of a node or host: the application's routes, and the admin API.
+
+use std::sync::Arc;
+
+use axum::Router;
+use raft_admin::cluster::DirectoryOptions;
+use raft_admin::http::{Credentials, HttpLimits, HttpServer};
+use raft_admin::server::{Access, AdminOptions, CurrentAccess, HostAdmin, Right, router};
+use raft_core::{Host, Membership};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use super::guard::guard_host;
+use super::process::connections_max;
+use super::tuning::Tuning;
+use crate::config::ServiceConfig;
+use crate::group::remote_routes;
+use crate::replica::Replica;
+use crate::replicas::Replicas;
+use crate::service::Parts;
+
+/// The settings of the API. Clones share those that a reload changes.
+#[derive(Clone)]
+pub(super) struct Api {
+    credentials: Option<Arc<Credentials>>,
+    is_https: bool,
+    access: CurrentAccess,
+    limits: watch::Sender<HttpLimits>,
+}
+
+impl Api {
+    /// `limits` is given, because the HTTP server of an application outlasts a restart of its node.
+    pub(super) fn new(
+        parts: &Parts,
+        config: &ServiceConfig,
+        credentials: Option<Arc<Credentials>>,
+        limits: watch::Sender<HttpLimits>,
+    ) -> Self {
+        limits.send_replace(limits_of(config));
+        Self {
+            credentials,
+            is_https: config.https,
+            access: CurrentAccess::new(access_of(parts, config)),
+            limits,
+        }
+    }
+
+    /// Takes the settings that may change while the API is served.
+    pub(super) fn reload(&self, parts: &Parts, config: &ServiceConfig) {
+        self.access.set(access_of(parts, config));
+        self.limits.send_replace(limits_of(config));
+    }
+
+    pub(super) fn http_server(&self, listener: TcpListener) -> HttpServer {
+        let server = HttpServer::new(listener).current_limits(self.limits.subscribe());
+        match self.credentials.clone().filter(|_| self.is_https) {
+            Some(credentials) => server.tls(credentials),
+            None => server,
+        }
+    }
+
+    /// Starts the admin API of a node, and adds it to the guarded `routes` of its application.
+    pub(super) fn of_node(
+        &self,
+        parts: &Parts,
+        config: &ServiceConfig,
+        replica: &Replica,
+        routes: Router,
+    ) -> Router {
+        let options = self.admin_options(parts, config).fence(replica.fence());
+        // Only a node that was given no initial members asks.
+        let options = options.join(config.joins_at());
+        let admin = router(replica.node().clone(), (parts.admin)(options));
+        let access = self.access_to_routes(parts, config);
+        let routes = replica.guard_with(routes, access, Arc::clone(&parts.permission));
+        routes.nest("/raft", admin)
+    }
+
+    /// Starts the admin API of a host.
+    pub(super) fn replicas(
+        &self,
+        parts: &Parts,
+        config: &ServiceConfig,
+        host: Host,
+        directory: DirectoryOptions,
+    ) -> Replicas {
+        let options = self.admin_options(parts, config);
+        // Last, because the application may return entirely new options.
+        let options = (parts.admin)(options).directory(directory);
+        let admin = HostAdmin::new(host.clone(), options);
+        Replicas::new(host, admin, listed(config), parts.sessions)
+    }
+
+    /// Adds the admin API of a host to the guarded `routes` of its application.
+    pub(super) fn of_host(
+        &self,
+        parts: &Parts,
+        config: &ServiceConfig,
+        replicas: &Replicas,
+        tuning: &Arc<Tuning>,
+        routes: Router,
+    ) -> Router {
+        let access = self.access_to_routes(parts, config);
+        let routes = guard_host(routes, (replicas, Arc::clone(tuning)), access, parts);
+        let commands = replicas
+            .admin()
+            .guard(remote_routes(replicas.clone()), Right::Operate);
+        routes.nest("/raft", replicas.admin().router().merge(commands))
+    }
+
+    fn admin_options(&self, parts: &Parts, config: &ServiceConfig) -> AdminOptions {
+        let admin = |url: String| format!("{url}/raft");
+        AdminOptions::new(Access::Current(self.access.clone()))
+            .cluster_name(&config.cluster)
+            .version(parts.version.unwrap_or(env!("CARGO_PKG_VERSION")))
+            .others(config.other_urls().map(admin))
+            .url(admin(config.own_url()))
+            .credentials(self.credentials.clone())
+            .backups(config.backup.clone())
+            .autopilot(config.autopilot.clone())
+    }
+
+    /// `None` if anybody may use them.
+    fn access_to_routes(&self, parts: &Parts, config: &ServiceConfig) -> Option<Access> {
+        let is_guarded = !config.open || parts.access.is_some();
+        is_guarded.then(|| Access::Current(self.access.clone()))
+    }
+}
+
+fn access_of(parts: &Parts, config: &ServiceConfig) -> Access {
+    match &parts.access {
+        Some(rule) => rule(config),
+        None => config.client_access(),
+    }
+}
+
+fn limits_of(config: &ServiceConfig) -> HttpLimits {
+    let mut limits = config.limits.clone();
+    limits.connections_max = connections_max(limits.connections_max);
+    limits
+}
+
+/// The hosts of the file as voters. A file may list more hosts than a group can have, so the error is for later.
+fn listed(config: &ServiceConfig) -> Result<Membership, String> {
+    if !config.join.is_empty() {
+        return Err("Replicas::create needs [peers] instead of join: list the hosts, or let the directory place the group".into());
+    }
+    let own = (config.id, config.backends().network.advertise);
+    let all = config.other_raft_addresses().chain([own]);
+    Membership::of_voters(all).map_err(|error| error.to_string())
+}

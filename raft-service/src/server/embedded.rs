@@ -1,0 +1,163 @@
+//! A service within an application that has its own `main`, HTTP server and signals.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use raft_admin::failure::Failure;
+use raft_admin::http::HttpServer;
+use raft_admin::reload::Reloaded;
+use raft_admin::server::Problem;
+use serde::de::DeserializeOwned;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tower_service::Service as _;
+
+use super::api::Api;
+use super::reload::{ReloadReply, Reloads};
+use super::run::{Front, Serving};
+use crate::config::ServiceConfig;
+use crate::service::Service;
+
+/// A service that runs in the background of your application. See [`Service::start`].
+///
+/// If it is dropped, the service stops as after [`Embedded::shutdown`], and nobody waits for that.
+#[must_use = "the service stops when this is dropped"]
+pub struct Embedded {
+    config: Arc<ServiceConfig>,
+    api: Api,
+    serving: watch::Receiver<Option<Serving>>,
+    reloads: mpsc::Sender<ReloadReply>,
+    stop: watch::Sender<()>,
+    ended: watch::Receiver<Option<Result<(), String>>>,
+}
+
+impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
+    /// Starts the service within your application, and returns when its node or host runs.
+    ///
+    /// It takes backups, repairs itself and joins its cluster as with [`Service::run`], and raises the limit of open files. It
+    /// leaves the command line, the log, the signals and the HTTP port to you. Serve [`Embedded::router`] at the address `http`
+    /// of the file, because the other nodes and `raftctl` call it there.
+    ///
+    /// # Errors
+    /// [`Failure`] if the file is invalid, or the node cannot start.
+    pub async fn start(self, path: impl Into<PathBuf>) -> Result<Embedded, Failure> {
+        let path = path.into();
+        let (publish, mut serving) = watch::channel(None);
+        let (reloads, asked) = mpsc::channel(1);
+        let (stop, mut told) = watch::channel(());
+        let (end, ended) = watch::channel(None);
+        tokio::spawn(async move {
+            // Also ready when the handle is dropped.
+            let told_to_stop = async { drop(told.changed().await) };
+            let front = Front::Application(publish);
+            let served = self.supervise(&path, front, Reloads::Calls(asked), told_to_stop);
+            let served = Box::pin(served).await;
+            if let Err(failure) = &served {
+                tracing::error!("the service has stopped: {failure}");
+            }
+            end.send_replace(Some(served.map_err(|failure| failure.to_string())));
+        });
+        let first = serving.wait_for(Option::is_some).await.map(|it| it.clone());
+        let Ok(Some(Serving { config, api, .. })) = first else {
+            result_of(ended).await?;
+            return Err(Failure::new(
+                "the application has stopped the node during its start",
+            ));
+        };
+        Ok(Embedded {
+            config,
+            api,
+            serving,
+            reloads,
+            stop,
+            ended,
+        })
+    }
+}
+
+impl Embedded {
+    /// The routes of the service with their permissions and forwarding, and the admin API below `/raft`. Merge them into your
+    /// own router, at its root; they are its fallback. They respond with 503 while the node restarts, and after its stop.
+    ///
+    /// The permissions need the address or the certificate of each client. [`Embedded::http_server`] gives both, and
+    /// `axum::serve` gives the address with `into_make_service_with_connect_info::<SocketAddr>()`.
+    pub fn router(&self) -> Router {
+        Router::new()
+            .fallback(respond)
+            .with_state(self.serving.clone())
+    }
+
+    /// An HTTP server with `https` and `[limits]` of the file. With a different server, those are your task.
+    pub fn http_server(&self, listener: TcpListener) -> HttpServer {
+        self.api.http_server(listener)
+    }
+
+    /// The configuration with which the service has started.
+    pub fn config(&self) -> &ServiceConfig {
+        &self.config
+    }
+
+    /// Reads the file again, and uses the settings that may change while the service runs, as [`Service::run`] does at SIGHUP.
+    ///
+    /// # Errors
+    /// [`Failure`] if the file is invalid; the former settings then stay. Also if the node stops meanwhile.
+    pub async fn reload(&self) -> Result<Reloaded, Failure> {
+        let (reply, answer) = oneshot::channel();
+        // If the service has stopped, the reply is dropped.
+        drop(self.reloads.send(reply).await);
+        let stopped =
+            |_| Failure::new("the node has stopped, and reads the file at its next start");
+        answer.await.map_err(stopped)?
+    }
+
+    /// Waits until the service has stopped permanently. Watch it, and end your application after an error.
+    ///
+    /// # Errors
+    /// [`Failure`] if the node has stopped because going on was not safe, and cannot repair itself.
+    pub async fn stopped(&self) -> Result<(), Failure> {
+        result_of(self.ended.clone()).await
+    }
+
+    /// Transfers the leaderships, and returns when the stores are closed. Finish your requests first.
+    ///
+    /// # Errors
+    /// As [`Embedded::stopped`].
+    pub async fn shutdown(&self) -> Result<(), Failure> {
+        self.stop.send_replace(());
+        self.stopped().await
+    }
+}
+
+impl fmt::Debug for Embedded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Embedded")
+            .field("id", &self.config.id)
+            .finish_non_exhaustive()
+    }
+}
+
+async fn respond(
+    State(serving): State<watch::Receiver<Option<Serving>>>,
+    request: Request,
+) -> Response {
+    let routes = serving.borrow().as_ref().map(|it| it.routes.clone());
+    match routes {
+        Some(mut routes) => routes.call(request).await.into_response(),
+        None => {
+            Problem::unavailable(&"the node does not run: ask a different node").into_response()
+        }
+    }
+}
+
+async fn result_of(mut ended: watch::Receiver<Option<Result<(), String>>>) -> Result<(), Failure> {
+    match ended.wait_for(Option::is_some).await.as_deref() {
+        Ok(Some(result)) => result.clone().map_err(Failure::new),
+        Ok(None) | Err(_) => Err(Failure::new(
+            "the service has panicked, or its runtime has stopped",
+        )),
+    }
+}

@@ -1,0 +1,94 @@
+//! One start of the node or the host that a service runs.
+
+use std::sync::Arc;
+
+use raft_admin::failure::{Failure, OrFail};
+use raft_admin::reload::{Reloaded, reload};
+use raft_core::id::RecoveryEpoch;
+use raft_core::{Config, Node, StopReason};
+
+use super::repair::{End, corrupt_state_or, corrupt_stores_or};
+use super::tuning::Tuning;
+use crate::config::ServiceConfig;
+use crate::replicas::Replicas;
+use crate::service::Parts;
+
+pub(super) enum Instance {
+    Node(Node),
+    Host(Replicas, Arc<Tuning>),
+}
+
+/// The reason why an instance is served no longer.
+pub(super) enum Cause {
+    /// The service was told to stop, or its host has stopped.
+    Stop,
+    /// The node has no data, and its cluster has this recovery epoch.
+    LaterEpoch(RecoveryEpoch),
+    NodeStopped(StopReason),
+}
+
+impl Instance {
+    /// Does the background work until the instance cannot go on.
+    pub(super) async fn run(&self) -> Cause {
+        match self {
+            Self::Node(node) => match node.later_epoch().await {
+                Ok(epoch) => Cause::LaterEpoch(epoch),
+                Err(reason) => Cause::NodeStopped(reason),
+            },
+            Self::Host(replicas, tuning) => {
+                // Both end with the host.
+                tokio::select! {
+                    () = replicas.forget_stopped() => {}
+                    () = Box::pin(tuning.follow_starts()) => {}
+                }
+                Cause::Stop
+            }
+        }
+    }
+
+    /// Transfers the leaderships and closes the stores. Without an error, the service stops too.
+    pub(super) async fn stop(
+        self,
+        cause: Cause,
+        parts: &Parts,
+        config: &ServiceConfig,
+    ) -> Result<(), End> {
+        if let Cause::NodeStopped(reason) = &cause {
+            let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
+            return Err(match reason.corrupt_paths() {
+                Some(paths) => corrupt_state_or(config, paths, stopped),
+                None => corrupt_stores_or(parts, config, reason.is_damage(), stopped),
+            });
+        }
+        tracing::info!("node {} stops", config.id);
+        let stopped = match self {
+            Self::Node(node) => node.shutdown().await,
+            Self::Host(replicas, _) => {
+                let stopped = replicas.host().shutdown().await;
+                replicas.forget_all();
+                stopped
+            }
+        };
+        stopped.or_fail(|| format!("node {} did not stop cleanly", config.id))?;
+        match cause {
+            Cause::LaterEpoch(epoch) => Err(End::LaterEpoch(epoch)),
+            Cause::Stop | Cause::NodeStopped(_) => Ok(()),
+        }
+    }
+
+    pub(super) async fn reload(&self, file: &Config) -> Result<Reloaded, Failure> {
+        match self {
+            Self::Node(node) => reload(node, file)
+                .await
+                .map_err(|error| Failure::of(&error)),
+            Self::Host(_, tuning) => tuning.reload(file).await,
+        }
+    }
+
+    pub(super) fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
+        match self {
+            Self::Node(node) => node.set_snapshot_rate(bytes_per_second),
+            Self::Host(replicas, _) => replicas.host().set_snapshot_rate(bytes_per_second),
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Starts a node or a host from its configuration.
+
+use std::sync::Arc;
+
+use axum::Router;
+use raft_admin::cluster::DirectoryOptions;
+use raft_admin::failure::{Failure, OrFail};
+use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::store::HostStore;
+use raft_core::{Host, Node, Stores, Transport};
+
+use super::api::Api;
+use super::first_start::UnusedDirectory;
+use super::instance::Instance;
+use super::known_addresses::difference;
+use super::repair::{End, corrupt_state_or, corrupt_stores_or};
+use super::tuning::Tuning;
+use crate::app::App;
+use crate::config::ServiceConfig;
+use crate::group::Attachment;
+use crate::host_app::HostApp;
+use crate::replica::Replica;
+use crate::service::{Open, Parts};
+
+/// The things that one start needs.
+pub(super) struct Start<'a> {
+    pub(super) parts: &'a Parts,
+    pub(super) config: &'a ServiceConfig,
+    pub(super) api: &'a Api,
+    /// The recovery epoch that the node has learnt from its cluster.
+    pub(super) epoch: RecoveryEpoch,
+    pub(super) handles: &'a mut Option<Attachment>,
+}
+
+/// An instance, with the routes of its application and its admin API.
+type Started = (Instance, Router);
+
+impl Start<'_> {
+    /// The application is opened after the stores, whose lock keeps other nodes out of the directory.
+    pub(super) async fn run<A>(mut self, open: &Open<A>, settings: &A) -> Result<Started, End> {
+        let config = self.config;
+        config.backup.check().map_err(|error| Failure::of(&error))?;
+        let transport = self.parts.bind_transport(config)?;
+        let unused = UnusedDirectory::at(&config.raft.directory);
+        let started = match open {
+            Open::Node(open) => {
+                let stores = self.open_stores()?;
+                self.node(stores, transport, open(config, settings)).await
+            }
+            Open::Host(open) => {
+                let store = self.open_host_store()?;
+                self.host(store, transport, open(config, settings)).await
+            }
+        };
+        if let Err(End::Failed(_)) = started
+            && let Some(unused) = unused.filter(|_| self.parts.has_configured_store())
+        {
+            unused.restore();
+        }
+        started
+    }
+
+    fn open_stores(&self) -> Result<Stores, End> {
+        let config = self.config;
+        match &self.parts.stores {
+            Some(open) => Ok(open(config)?),
+            None => config.raft.open_stores().map_err(|error| {
+                let named = Failure::new(format!("node {}: {}", config.id, Failure::of(&error)));
+                corrupt_stores_or(self.parts, config, error.is_damage(), named)
+            }),
+        }
+    }
+
+    fn open_host_store(&self) -> Result<Box<dyn HostStore>, Failure> {
+        let config = self.config;
+        let store = config.raft.store_config();
+        let opened = match &self.parts.host_store {
+            Some(open) => return open(config),
+            None if config.repairs_itself() => store.open_or_rebuild_host(),
+            None => store.open_host(),
+        };
+        opened.or_fail(|| format!("node {}", config.id))
+    }
+
+    async fn node(
+        &mut self,
+        stores: Stores,
+        transport: Box<dyn Transport>,
+        app: Result<App, Failure>,
+    ) -> Result<Started, End> {
+        let config = self.config;
+        let app = app.map_err(|failure| match failure.corrupt_paths().map(<[_]>::to_vec) {
+            Some(paths) => corrupt_state_or(config, &paths, failure),
+            None => End::Failed(failure),
+        })?;
+        Attachment::renew(self.handles, app.link)?;
+        let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
+            .cluster(ClusterId::from_name(&config.cluster))
+            .config(config.raft.tuning.clone())
+            .recovery_epoch(self.epoch.max(RecoveryEpoch::new(config.recovery_epoch)));
+        if let Some(members) = config.membership()? {
+            builder = builder.initial_membership(members);
+        }
+        let node = builder.start().await.map_err(|error| {
+            let failure = Failure::of(&error);
+            let failure = Failure::new(format!("node {} cannot start: {failure}", config.id));
+            match error.corrupt_paths() {
+                Some(paths) => corrupt_state_or(config, paths, failure),
+                None => corrupt_stores_or(self.parts, config, error.is_damage(), failure),
+            }
+        })?;
+        // The configuration counts until the cluster has begun.
+        if config.founders.is_none()
+            && let Ok(status) = node.status().await
+            && status.raft.membership.founding().is_some()
+            && let Some(difference) = difference(config, &status.raft.membership)
+        {
+            tracing::warn!("node {}: {difference}", config.id);
+        }
+        let replica = Replica::with_limits(node.clone(), self.parts.sessions);
+        let routes = (app.routes)(replica.clone());
+        let routes = self.api.of_node(self.parts, config, &replica, routes);
+        Ok((Instance::Node(node), routes))
+    }
+
+    async fn host(
+        &mut self,
+        store: Box<dyn HostStore>,
+        transport: Box<dyn Transport>,
+        app: Result<HostApp, Failure>,
+    ) -> Result<Started, End> {
+        let config = self.config;
+        let app = app?;
+        Attachment::renew(self.handles, app.link)?;
+        let directory = DirectoryOptions::new(config.backends().network.advertise)
+            .peers(config.other_raft_addresses())
+            .placement(config.placement.clone());
+        let builder = Host::builder_boxed(config.id, store, transport, app.machines)
+            .cluster(ClusterId::from_name(&config.cluster))
+            .config(config.raft.tuning.clone())
+            .wait_for_slow_replicas(false)
+            .limits(config.raft.host.clone());
+        let host = directory.install(builder).start().await;
+        let host = host.or_fail(|| format!("node {} cannot start", config.id))?;
+        let tuning = Arc::new(Tuning::of(&host));
+        let replicas = self.api.replicas(self.parts, config, host, directory);
+        let routes = (app.routes)(replicas.clone());
+        let routes = self
+            .api
+            .of_host(self.parts, config, &replicas, &tuning, routes);
+        Ok((Instance::Host(replicas, tuning), routes))
+    }
+}

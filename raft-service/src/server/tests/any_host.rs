@@ -1,0 +1,161 @@
+//! Groups by name, at hosts with and without a replica.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::extract::{Path, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn};
+use axum::response::IntoResponse as _;
+use axum::routing::get;
+use axum::{Json, Router};
+use tokio::net::TcpListener;
+
+use super::application::{CounterFile, Filed};
+use super::{Cluster, DEADLINE, until};
+use crate::{Access, GroupId, Groups, IdempotencyKey, Service};
+
+const NAME: &str = "a b/ü";
+const PATH: &str = "/counters/a%20b%2F%C3%BC";
+
+fn handle() -> Groups<Filed> {
+    Groups::on_disk(CounterFile::open).with_timeout(DEADLINE)
+}
+
+fn service(groups: &Groups<Filed>) -> Service {
+    let read = async |groups: State<Groups<Filed>>, Path(name): Path<String>| {
+        let group = groups.get(&name).await?;
+        group.read(|path| Json(CounterFile::count(path))).await
+    };
+    let routes = Router::new().route("/counters/{name}", get(read));
+    let routes = routes.with_state(groups.clone());
+    Service::many_groups("test-counters", groups.clone(), routes).route_by_path("name")
+}
+
+#[tokio::test]
+async fn a_group_is_created_used_and_destroyed_by_name_at_any_host() {
+    let cluster = Cluster::with_elections(3, "placement.replicas = 1");
+    let hosts = [handle(), handle(), handle()];
+    let _applications = [
+        cluster.embed(1, service(&hosts[0])).await,
+        cluster.embed(2, service(&hosts[1])).await,
+        cluster
+            .embed(3, service(&hosts[2]).route_by(|_| Some(NAME.into())))
+            .await,
+    ];
+    let create = async |at: usize| hosts[at].get_or_create(NAME).await.unwrap();
+    let groups: [_; 3] = tokio::join!(create(0), create(1), create(2)).into();
+    let key = IdempotencyKey::new("first");
+    let mut files = Vec::new();
+    for (count, group) in (11..).zip(&groups) {
+        assert_eq!(group.execute_keyed(key, 10).await.unwrap(), 10);
+        assert_eq!(group.execute_keyed(key, 9).await.unwrap_err().status(), 422);
+        assert_eq!(group.execute(1).await.unwrap(), count);
+        match group.read(Clone::clone).await {
+            Ok(file) => files.push(file),
+            Err(problem) => assert_eq!(problem.status(), 503, "{problem}"),
+        }
+    }
+    assert_eq!(files.len(), 1);
+    for id in 1..=3 {
+        until(async || cluster.send(id, "GET", PATH).await == (200, "13".into())).await;
+    }
+    until(async || cluster.send(1, "GET", "/counters/none").await.0 == 404).await;
+    assert_eq!(
+        hosts[0].get_or_create("a\nb").await.unwrap_err().status(),
+        400
+    );
+
+    hosts[1].destroy(NAME).await.unwrap();
+    until(async || !files[0].parent().unwrap().exists()).await;
+    for group in &groups {
+        assert_eq!(group.execute(1).await.unwrap_err().status(), 404);
+    }
+    assert_eq!(create(1).await.execute(1).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_command_whose_answer_is_lost_between_two_hosts_is_applied_once() {
+    let cluster = Cluster::with_elections(2, "placement.replicas = 1");
+    let hosts = [handle(), handle()];
+    let is_lost = Arc::new(AtomicBool::new(false));
+    let mut services = Vec::new();
+    for (id, groups) in (1..).zip(&hosts) {
+        let is_lost = Arc::clone(&is_lost);
+        let lose_first = move |request: Request, next: Next| {
+            let loses = request.uri() == "/raft/commands" && !is_lost.swap(true, Ordering::Relaxed);
+            async move {
+                match next.run(request).await {
+                    _ if loses => StatusCode::BAD_GATEWAY.into_response(),
+                    answer => answer,
+                }
+            }
+        };
+        let service = service(groups).start(cluster.file(id)).await.unwrap();
+        let listener = TcpListener::bind(service.config().http.as_str())
+            .await
+            .unwrap();
+        let routes = service.router().layer(from_fn(lose_first));
+        tokio::spawn(
+            service
+                .http_server(listener)
+                .serve(routes, std::future::pending()),
+        );
+        services.push(service);
+    }
+    for (count, host) in (1..).zip(&hosts) {
+        let group = host.get_or_create(NAME).await.unwrap();
+        assert_eq!(group.execute(1).await.unwrap(), count);
+    }
+    assert!(is_lost.load(Ordering::Relaxed));
+}
+
+#[tokio::test]
+async fn a_read_at_a_voter_waits_for_its_replica() {
+    let cluster = Cluster::with_elections(1, "placement.replicas = 1");
+    let groups = handle();
+    let _application = cluster.embed(1, service(&groups)).await;
+    let group = groups.get_or_create(NAME).await.unwrap();
+    group.execute(7).await.unwrap();
+    group.node().await.unwrap().shutdown().await.unwrap();
+    let restart = async {
+        let impatient = group.with_timeout(Duration::from_millis(100));
+        let problem = impatient.read(|_| ()).await.unwrap_err();
+        assert!(problem.message.contains("does not run"), "{problem}");
+        let host = groups.host().await.unwrap();
+        host.restart(group.id()).await.unwrap();
+    };
+    let (count, ()) = tokio::join!(group.read(|path| CounterFile::count(path)), restart);
+    assert_eq!(count, Ok(7));
+}
+
+#[tokio::test]
+async fn only_hosts_and_operators_may_submit_encoded_commands() {
+    let cluster = Cluster::new(2, "open = true");
+    let tokens = raft_admin::server::Tokens {
+        operate: "secret".into(),
+        ..Default::default()
+    };
+    let guarded = service(&handle())
+        .permission(|_| None)
+        .access(move |_| Access::Tokens(tokens.clone()));
+    let _one = cluster.embed(1, guarded).await;
+    let _two = cluster.embed(2, service(&handle())).await;
+    assert_eq!(cluster.send(1, "POST", "/raft/commands").await.0, 401);
+    assert_eq!(cluster.send(2, "POST", "/raft/commands").await.0, 400);
+}
+
+#[tokio::test]
+async fn no_command_of_the_application_reaches_the_directory() {
+    let cluster = Cluster::with_elections(1, "");
+    let groups = handle();
+    let _application = cluster.embed(1, service(&groups)).await;
+    let directory = groups.directory().await.unwrap();
+    directory.ready().await.unwrap();
+    until(async || directory.report().await.group.is_some()).await;
+    let group = groups.by_id(GroupId::new(directory.report().await.group.unwrap()));
+    let impatient = group.with_timeout(Duration::from_secs(1));
+    assert!(impatient.execute(1).await.is_err());
+    assert!(group.node().await.is_err());
+}

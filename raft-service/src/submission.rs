@@ -1,0 +1,117 @@
+//! Applies an encoded command through a replica: in its session, as a named request, or as an idempotent command.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use raft_admin::server::Problem;
+use raft_core::node::{Outcome, ProposeError};
+use raft_core::sessions::{NamedLimits, SessionError};
+
+use crate::replica::{Replica, unless_too_new};
+
+/// A command, and the way in which its retries are made safe.
+pub(crate) struct Submission {
+    pub(crate) command: Bytes,
+    /// The hash of its idempotency key.
+    pub(crate) name: Option<u128>,
+    pub(crate) limits: NamedLimits,
+    /// The command version from which every member has sessions. `None` if the command is idempotent.
+    pub(crate) sessions_since: Option<u16>,
+    /// Whether the caller would rather try a command of an earlier version than wait for a member's upgrade.
+    pub(crate) has_fallback: bool,
+}
+
+/// The reason why a [`Submission`] has no response.
+pub(crate) struct Failed {
+    pub(crate) problem: Problem,
+    /// Whether the command of an earlier version may succeed, and is safe to submit.
+    pub(crate) needs_fallback: bool,
+}
+
+impl Submission {
+    /// Retries through elections for `timeout`.
+    pub(crate) async fn apply(&self, replica: Replica, timeout: Duration) -> Result<Bytes, Failed> {
+        let replica = replica.into_timeout(timeout);
+        let has_sessions = match self.sessions_since {
+            Some(version) => replica.log_has_version(version).await?,
+            None => false,
+        };
+        let call = self.execute(&replica, has_sessions);
+        let executed = match self.has_fallback {
+            true => unless_too_new(call).await?,
+            false => call.await?,
+        };
+        executed.map_err(|error| Failed {
+            needs_fallback: self.has_fallback && needs_fallback(&error, has_sessions),
+            problem: problem_of(error),
+        })
+    }
+
+    /// Whether a second attempt is harmless after one with an unknown outcome.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.name.is_some() || self.sessions_since.is_none()
+    }
+
+    /// After the outer error nothing was proposed.
+    async fn execute(
+        &self,
+        replica: &Replica,
+        has_sessions: bool,
+    ) -> Result<Result<Bytes, SessionError>, Problem> {
+        let command = self.command.clone();
+        if !has_sessions {
+            return Ok(replica.execute_idempotent(command).await);
+        }
+        let Some(name) = self.name else {
+            return Ok(replica.execute(command).await);
+        };
+        let requests = replica.named_requests(self.limits).await?;
+        Ok(requests.execute(name, command).await)
+    }
+}
+
+impl<E: Into<Problem>> From<E> for Failed {
+    fn from(error: E) -> Self {
+        Self {
+            problem: error.into(),
+            needs_fallback: false,
+        }
+    }
+}
+
+fn needs_fallback(error: &SessionError, has_sessions: bool) -> bool {
+    match error {
+        // This may be the retry of a request that was applied in its earlier form.
+        SessionError::NameReused => true,
+        SessionError::Unanswered {
+            outcome,
+            cause: ProposeError::TooNew { .. },
+        } => *outcome == Outcome::NeverApplied || !has_sessions,
+        _ => false,
+    }
+}
+
+fn problem_of(error: SessionError) -> Problem {
+    match error {
+        SessionError::NameReused => {
+            let text =
+                "this Idempotency-Key was used for a different request: give each its own key";
+            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "refused", &text)
+        }
+        // A client that retries on 503 would go on until the key is forgotten, and apply the command again.
+        SessionError::ResponseNotKept => Problem::new(StatusCode::GONE, "unknown", &error),
+        other => other.into(),
+    }
+}
+
+/// Whether the command may have been applied.
+pub(crate) fn is_unknown(problem: &Problem) -> bool {
+    problem.code == "unknown"
+}
+
+/// The error of two attempts. If the earlier one may have been applied, the later one must not deny that.
+pub(crate) fn of_both(earlier: Option<Problem>, later: Problem) -> Problem {
+    let unknown = earlier.filter(|earlier| is_unknown(earlier) && !is_unknown(&later));
+    unknown.unwrap_or(later)
+}
