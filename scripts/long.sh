@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages image diagnostics platforms versions rolling s3 complete loom seeds mutations mutants coverage simulation fuzz)
+steps=(advisories peers packages image diagnostics platforms versions rolling cluster s3 complete loom seeds mutations mutants coverage simulation fuzz)
 
 usage() {
   cat <<'END'
@@ -19,6 +19,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   platforms    the minimum Rust version, macOS and Windows
   versions     the lone nodes and the hosts of each release are upgraded one at a time
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
+  cluster      300 tenants under load: 3, 9 and 6 hosts; a zone, the directory and all machines are lost
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
   complete     every test with all features and without sampling: every disk fault, every flipped byte
   loom         the interleavings of the sequence lock behind published reads
@@ -74,6 +75,10 @@ step_versions() {
 
 step_rolling() {
   run_tests --run-ignored all -E 'test(/^rolling::/)'
+}
+
+step_cluster() {
+  RAFT_LONG=1 run_tests --run-ignored all -E 'test(/^tenants::disasters::/)'
 }
 
 step_s3() {

@@ -6,6 +6,7 @@
 //! | `src/bin/counter.rs` | the template for a service on [`raft_service`], with a configuration file, mTLS and the admin API |
 //! | `src/bin/locks/` | a lock service with leases and fencing tokens, and a rolling upgrade of its commands |
 //! | `src/bin/sqlite/` | a replicated SQLite database on `raft-sqlite`; needs the feature `sqlite` |
+//! | `src/bin/tenants/` | a SQLite database for each tenant, on a cluster that places them; needs the feature `sqlite` |
 //! | `src/bin/shards/` | a range-sharded key-value store, with many groups on a [`raft_core::Host`] |
 //! | `src/rocks.rs` | a state machine on RocksDB, with checkpoints; needs the feature `rocksdb` |
 //! | [`own`] | a store and a transport of your own |
@@ -13,6 +14,8 @@
 //! This package also builds the programs `kv` and `bench`, whose code is in [`raft_kv`] and [`raft_bench`].
 
 mod deprecated;
+#[doc(hidden)]
+pub mod local_demo;
 pub mod own;
 #[cfg(doctest)]
 mod pages;

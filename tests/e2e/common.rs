@@ -173,6 +173,22 @@ pub(crate) fn bash(place: &Path, script: &str) -> Command {
     command
 }
 
+/// Runs commands of a page with free ports, and returns their output. They must succeed.
+pub(crate) fn run_page(place: &Path, commands: &[&str]) -> String {
+    let commands = on_free_ports(&commands.join("\n"));
+    // A page's loops wait without limit, so `sleep` enforces one.
+    let script = format!(
+        "trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
+        waited=0
+        sleep() {{ [ $((waited += $1)) -le 120 ] || exit 1; command sleep $1; }}
+        {commands}"
+    );
+    let mut bash = bash(place, &script);
+    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/guide");
+    bash.env("RAFT", concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    succeeds(&bash.env("CARGO_TARGET_DIR", target).output().unwrap())
+}
+
 pub(crate) fn free_address() -> Address {
     let port = free_ports(1).unwrap()[0];
     format!("127.0.0.1:{port}").parse().unwrap()

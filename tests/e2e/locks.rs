@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::common::{
-    Killed, bash, free_address, http, mentions, on_free_ports, repeat, succeeds, texts,
+    Killed, bash, free_address, http, mentions, repeat, run_page, succeeds, texts,
 };
 
 const GUIDE: &str = include_str!("../../docs/getting-started.md");
@@ -104,28 +104,12 @@ fn block(words: &str) -> &'static str {
     block.split_once('\n').unwrap().1
 }
 
-/// Runs commands of the guide with free ports, and returns their output. They must succeed.
-fn run(place: &Path, commands: &[&str]) -> String {
-    let commands = on_free_ports(&commands.join("\n"));
-    // The guide's loops wait without limit, so `sleep` enforces one.
-    let script = format!(
-        "trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT
-        waited=0
-        sleep() {{ [ $((waited += $1)) -le 120 ] || exit 1; command sleep $1; }}
-        {commands}"
-    );
-    let mut bash = bash(place, &script);
-    let target = concat!(env!("CARGO_TARGET_TMPDIR"), "/guide");
-    bash.env("RAFT", concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    succeeds(&bash.env("CARGO_TARGET_DIR", target).output().unwrap())
-}
-
 /// Creates the guide's certificates and configuration files, with these backends.
 pub(crate) fn set_up(place: &Path, store: StoreKind, transport: TransportKind) {
     let commands = block("raftctl certs")
         .replace("\"wal\"", &format!("\"{store}\""))
         .replace("\"tls\"", &format!("\"{transport}\""));
-    run(place, &[&commands]);
+    run_page(place, &[&commands]);
 }
 
 #[test]
@@ -138,7 +122,7 @@ fn the_guide_runs_three_nodes_with_a_dashboard_and_kills_one() {
         block("kill -9"),
         block("rm -r data"),
     ];
-    let said = run(place.path(), &commands);
+    let said = run_page(place.path(), &commands);
     for expected in [
         "healthy, can lose 1 more node",
         "<title>Raft cluster</title>",
@@ -161,7 +145,7 @@ fn the_template_counts_on_three_nodes() {
     let (install, usage) = block("bin/counter").split_once('\n').unwrap();
     assert!(install.starts_with("cargo install"), "{install}");
     let usage = usage.replace("bin/counter", "counter");
-    let said = run(place.path(), &[block("raftctl certs"), &usage]);
+    let said = run_page(place.path(), &[block("raftctl certs"), &usage]);
     assert!(said.ends_with("\n40\n42\n42\n"), "{said}");
 }
 
@@ -179,7 +163,7 @@ fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
         &save,
         block("bin/counter"),
     ];
-    let said = run(place.path(), &commands);
+    let said = run_page(place.path(), &commands);
     assert!(said.ends_with("\n40\n42\n42\n"), "{said}");
 }
 
@@ -262,7 +246,7 @@ fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
     }
     let text = format!("join = [{:?}]\n{text}", servers[0].http);
     std::fs::write(place.path().join("4.toml"), &text).unwrap();
-    run(
+    run_page(
         place.path(),
         &["raftctl certs --cluster demo --node 4 --directory certs"],
     );

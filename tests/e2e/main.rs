@@ -58,5 +58,7 @@ mod service;
 mod shards;
 #[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]
 mod sqlite;
+#[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]
+mod tenants;
 #[cfg(feature = "tcp")]
 mod two_builds;

@@ -9,12 +9,13 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use raft_core::id::GroupId;
 use raft_core::memory::MemoryHostStores;
-use raft_core::{Config, Network, NodeId};
+use raft_core::{Config, Host, Network, NodeId};
 use tokio::sync::Notify;
 
 use super::store::api::{Error, Reply, Request};
 use super::store::client::{Client, Hosts};
 use super::store::range::Key;
+use super::store::replicas::Replicas;
 use super::store::server::Server;
 
 #[derive(Default)]
@@ -46,8 +47,12 @@ impl Cluster {
         config.heartbeat_interval = Duration::from_millis(25);
         // So that restarts and moves use snapshots too.
         (config.snapshot_entries, config.trailing_entries) = (16, 4);
-        let server = Server::start(id, store, self.network.transport(id), config).await;
-        self.servers.borrow_mut().insert(id, server.unwrap());
+        let replicas = Replicas::default();
+        let builder = Host::builder(id, store, self.network.transport(id), replicas.clone());
+        let host = builder.config(config).start().await.unwrap();
+        self.servers
+            .borrow_mut()
+            .insert(id, Server { host, replicas });
     }
 
     /// Cuts the power of these hosts at the same time.
@@ -86,19 +91,25 @@ impl Cluster {
     }
 }
 
+pub(super) fn member(id: u64) -> (NodeId, String) {
+    (NodeId::new(id), format!("host-{id}"))
+}
+
 impl Hosts for &Cluster {
     fn ids(&self) -> Vec<NodeId> {
         self.stores.borrow().keys().copied().collect()
     }
 
-    fn raft_address(&self, host: NodeId) -> String {
-        format!("host-{host}")
-    }
-
-    async fn call(&self, host: NodeId, request: &Request) -> Result<Reply, Error> {
+    async fn call(&self, mut host: NodeId, request: &Request) -> Result<Reply, Error> {
+        let mut placed = request.clone();
+        // These hosts have no directory, so host 1 creates every range on the first three.
+        if let Request::Create { voters, .. } = &mut placed {
+            host = NodeId::new(1);
+            voters.extend([1, 2, 3].map(member));
+        }
         let server = self.servers.borrow().get(&host).cloned();
         let server = server.ok_or_else(|| Error::rejected("the host is down"))?;
-        let mut answer = Box::pin(server.answer(request.clone()));
+        let mut answer = Box::pin(server.answer(placed));
         if !matches!(request, Request::Create { .. } | Request::Propose { .. }) {
             return answer.await;
         }

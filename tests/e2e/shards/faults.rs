@@ -5,7 +5,7 @@ use raft_core::NodeId;
 use raft_test_support::sampled;
 
 use super::check::{history::History, load::Load};
-use super::cluster::{Cluster, Moment};
+use super::cluster::{Cluster, Moment, member};
 use super::store::api::{Error, Request, SCAN_VALUES_MAX, VALUE_BYTES_MAX};
 use super::store::balancer::Balancer;
 use super::store::client::Client;
@@ -38,8 +38,7 @@ impl<'a> Store<'a> {
                 hot: (0..keys).collect(),
             },
         };
-        let voters = [1, 2, 3].map(NodeId::new);
-        store.balancer().create(0, Key::MAX, &voters).await.unwrap();
+        store.balancer().create(0, Key::MAX).await.unwrap();
         store.write_every_key().await;
         store
     }
@@ -185,13 +184,11 @@ async fn splits_and_moves_under_partitions_and_crashes_keep_every_key_linearizab
             let both = tokio::join!(balancer.split(parent, at), balancer.split(parent, at));
             assert!(matches!(both, (Ok(()), Ok(()))), "{both:?}");
         }
-        // A leader that is cut off may describe its range as it was before the splits.
-        let mut moves = Vec::new();
-        while moves.len() < 3 {
-            moves = balancer.plan_moves(NodeId::new(4)).await.unwrap();
-        }
-        for one in moves {
-            balancer.carry_out(one).await.unwrap();
+        for (range, from) in [(0, 3), (4, 2), (8, 1)] {
+            let from = NodeId::new(from);
+            let to = member(4);
+            let request = Request::Move { range, from, to };
+            store.client.send(&request).await.unwrap();
         }
         balancer.spread_leaders().await.unwrap();
         for (parent, at) in [(0, 2), (12, 14)] {

@@ -1,4 +1,5 @@
-//! Hosts of a release are upgraded one at a time under writes, while groups are created, moved and destroyed.
+//! Hosts of a release are upgraded one at a time under writes, while groups are created, moved and destroyed. Then they
+//! have a directory.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -73,6 +74,38 @@ impl Upgrade {
                 self.await_health().await;
             }
         }
+        self.use_directory().await;
+    }
+
+    /// The upgraded hosts form a directory that has every group where it was, and that places a new one.
+    async fn use_directory(&self) {
+        let mut expected = Vec::new();
+        for (id, mut group) in self.groups.borrow().clone() {
+            group.voters.sort_unstable();
+            expected.push(json!([id, group.voters, null]));
+        }
+        let has_all_pinned = |list: &Value| {
+            let records = list["groups"].as_array().unwrap().iter();
+            let live = records.filter(|record| record["state"] == "live");
+            let found = live.map(|it| json!([it["id"], it["voters"], it["replicas"]]));
+            list["is_current"] == true && Vec::from_iter(found) == expected
+        };
+        let is_calm = |report: &Value| report["state"] == "ready" && report["moves"] == 0;
+        for host in HOSTS {
+            self.hosts
+                .until(host, "/raft/directory/groups", has_all_pinned)
+                .await;
+            self.hosts.until(host, "/raft/directory", is_calm).await;
+        }
+        self.request(&HOSTS, &json!({ "create": { "range": 0 } }))
+            .await;
+        let is_placed = |record: &Value| record["replicas"] == 3;
+        self.hosts
+            .until(1, "/raft/directory/groups/0", is_placed)
+            .await;
+        let path = "/raft/directory/groups/0/destroy";
+        self.hosts.send(1, path, Some(&json!({}))).await.unwrap();
+        self.await_health().await;
     }
 
     /// The host misses writes and a destruction while it is away.

@@ -5,18 +5,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use futures_util::{StreamExt as _, stream};
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::signals::stop_signal;
-use raft_admin::terminal::{Table, progress, say, thousands};
+use raft_admin::terminal::{Table, say, thousands};
 use raft_core::NodeId;
+use raft_examples::local_demo::{self, for_each, pause};
 use raft_kv::local::{NodeProcess, free_ports};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::check::{history::History, load::Load};
 use crate::http::{HostConfig, HttpHosts, admin_url};
 use crate::store::balancer::Balancer;
-use crate::store::client::{Client, DEADLINE};
+use crate::store::client::Client;
 use crate::store::range::Key;
 
 #[derive(Args)]
@@ -45,43 +44,24 @@ struct Demo<'a> {
 const RANGE_KEYS: Key = 1_000;
 /// The keys in the first range that take half of the load.
 const HOT_KEYS: Key = 64;
-/// The number of requests that a step has under way.
-const CONCURRENCY: usize = 64;
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FIRST_HOSTS: [NodeId; 3] = [NodeId::new(1), NodeId::new(2), NodeId::new(3)];
 const ADDED_HOST: NodeId = NodeId::new(4);
 const KILLED_HOST: NodeId = NodeId::new(1);
 
 /// Runs the demo. Its processes always end with it. Its files are kept only after a failure.
 pub(crate) async fn run(options: &Options) -> Result<(), Failure> {
-    let interrupted = stop_signal().or_fail(|| "cannot install the signal handlers".into())?;
-    tokio::pin!(interrupted);
-    let directory = tempfile::Builder::new().prefix("raft-shards-").tempdir();
-    let directory = directory.or_fail(|| "cannot make a temporary directory".into())?;
-    let (client, history) = (Client::new(HttpHosts::default()), History::default());
-    let mut demo = Demo {
-        directory: directory.path(),
-        client: &client,
-        history: &history,
-        processes: BTreeMap::new(),
-        summary: Table::plain(),
+    let demo = async |directory: &Path| {
+        let mut demo = Demo {
+            directory,
+            client: &Client::new(HttpHosts::default()),
+            history: &History::default(),
+            processes: BTreeMap::new(),
+            summary: Table::plain(),
+        };
+        Box::pin(demo.run(options)).await?;
+        Ok(demo.processes)
     };
-    let result = tokio::select! {
-        result = Box::pin(demo.run(options)) => result,
-        () = &mut interrupted => {
-            return Err(Failure::new("interrupted: the hosts are stopped, and their data is removed"));
-        }
-    };
-    if result.is_ok() && options.hold {
-        say(format_args!("\nthe hosts run until you press Ctrl-C"));
-        interrupted.await;
-    }
-    drop(demo);
-    result.map_err(|failure| {
-        let kept = directory.keep();
-        let kept = kept.display();
-        Failure::new(format!("{failure}\nthe hosts' data and logs are in {kept}"))
-    })
+    local_demo::run("shards", options.hold, demo).await
 }
 
 impl Demo<'_> {
@@ -90,6 +70,7 @@ impl Demo<'_> {
         for host in FIRST_HOSTS {
             self.start_host(host).await?;
         }
+        self.await_placement().await?;
         self.create_ranges(options.groups).await?;
         let cold = (1..options.groups).flat_map(|n| [n * RANGE_KEYS, (n + 1) * RANGE_KEYS - 1]);
         let load = Load {
@@ -131,17 +112,8 @@ impl Demo<'_> {
         let path = config.directory.with_extension("toml");
         let cannot_write = || format!("cannot write {}", path.display());
         let text = toml::to_string(&config).or_fail(cannot_write)?;
-        std::fs::write(&path, text).or_fail(cannot_write)?;
-        let program = std::env::current_exe().or_fail(|| "cannot find this program".into())?;
-        let mut process = NodeProcess::start(&program, &path, path.with_extension("log"))?;
         configs.borrow_mut().insert(id, config);
-        let has_started = tokio::select! {
-            counts = self.client.count(id) => counts.is_ok(),
-            _ = process.wait(DEADLINE) => false,
-        };
-        if !has_started {
-            return Err(process.failed("did not start"));
-        }
+        let process = local_demo::start_host(&path, &text, Box::pin(self.client.count(id))).await?;
         self.processes.insert(id, process);
         let url = admin_url(http_port);
         say(format_args!("host {id} runs; its web UI is at {url}"));
@@ -158,10 +130,7 @@ impl Demo<'_> {
             } else {
                 first + RANGE_KEYS - 1
             };
-            // The first voter creates the group, and leads it.
-            let mut voters = FIRST_HOSTS;
-            voters.rotate_left((n % 3) as usize);
-            let created = balancer.create(first, last, &voters).await;
+            let created = balancer.create(first, last).await;
             created.or_fail(|| format!("cannot create range {first}"))
         };
         let took = for_each("creating the ranges", (0..groups).collect(), create).await?;
@@ -188,18 +157,29 @@ impl Demo<'_> {
         self.start_host(ADDED_HOST).await?;
         let balancer = Balancer::new(self.client);
         let cannot_move = || format!("cannot move replicas to host {ADDED_HOST}");
-        let moves = balancer.plan_moves(ADDED_HOST).await.or_fail(cannot_move)?;
-        let (count, began) = (moves.len() as u64, Instant::now());
-        let carry_out = async |one| balancer.carry_out(one).await.or_fail(cannot_move);
-        for_each("moving replicas", moves, carry_out).await?;
+        say(format_args!(
+            "the cluster moves replicas to host {ADDED_HOST}"
+        ));
+        let began = Instant::now();
+        self.await_placement().await?;
         let ranges = self.client.all_ranges().await.or_fail(cannot_move)?.len();
         let moved = Instant::now();
         while self.replicas().await? != 3 * ranges {
             pause(moved, "the old hosts have not deleted their replicas").await?;
         }
         let what = format!("replicas moved to host {ADDED_HOST}");
-        self.record(&what, count, began.elapsed());
+        let counts = self.client.count(ADDED_HOST).await.or_fail(cannot_move)?;
+        self.record(&what, counts.total() as u64, began.elapsed());
         (balancer.spread_leaders().await).or_fail(|| "cannot spread the leaders".into())
+    }
+
+    async fn await_placement(&self) -> Result<(), Failure> {
+        let report = async || {
+            let report = self.client.hosts.directory(FIRST_HOSTS[0]).await;
+            report.or_fail(|| "cannot read the directory".into())
+        };
+        local_demo::await_placement(self.processes.len(), report).await?;
+        Ok(())
     }
 
     async fn kill_host(&mut self) -> Result<(), Failure> {
@@ -257,30 +237,4 @@ impl Demo<'_> {
         let took = format!("in {:.1} s", took.as_secs_f64());
         self.summary.row([what, &thousands(count), &took]);
     }
-}
-
-/// Works on several items at once, with a progress bar. Returns the time that it took.
-async fn for_each<T, F: Future<Output = Result<(), Failure>>>(
-    what: &'static str,
-    items: Vec<T>,
-    work: impl Fn(T) -> F,
-) -> Result<Duration, Failure> {
-    say(format_args!("{what}"));
-    let (bar, began) = (progress("", items.len() as u64), Instant::now());
-    let mut results = stream::iter(items).map(work).buffer_unordered(CONCURRENCY);
-    while let Some(result) = results.next().await {
-        result?;
-        bar.inc(1);
-    }
-    bar.finish_and_clear();
-    Ok(began.elapsed())
-}
-
-/// Waits before the next look at a condition, or fails with `problem` if that is overdue.
-async fn pause(began: Instant, problem: &str) -> Result<(), Failure> {
-    if began.elapsed() > DEADLINE {
-        return Err(Failure::new(format!("{problem} within {DEADLINE:?}")));
-    }
-    sleep(POLL_INTERVAL).await;
-    Ok(())
 }

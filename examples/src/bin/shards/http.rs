@@ -11,21 +11,21 @@ use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, Router, routing::post};
+use raft_admin::cluster::{Directory, DirectoryReport, NewPlacedGroup};
 use raft_admin::failure::{Failure, OrFail};
-use raft_admin::http::{HttpClient, HttpServer};
-use raft_admin::server::{Access, AdminOptions, host_router};
-use raft_admin::signals::stop_signal;
-use raft_core::units::HumanDuration;
-use raft_core::{Config, Host, NodeId};
-use raft_store_wal::WalConfig;
-use raft_transport_tcp::{TcpTransport, TransportConfig};
+use raft_admin::http::HttpClient;
+use raft_core::NodeId;
+use raft_examples::local_demo::{TIMEOUTS, end_of_parent};
+use raft_service::{GroupId, HostApp, Service};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use crate::store::api::{Error, Reply, Request};
 use crate::store::client::Hosts;
-use crate::store::server::Server;
+use crate::store::range::Key;
+use crate::store::replicas::Replicas;
+use crate::store::server::{Server, label_of};
 
 /// The configuration file of a host.
 #[derive(Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub(crate) struct HostConfig {
     /// The one port of all groups.
     pub(crate) raft_port: u16,
     pub(crate) http_port: u16,
-    /// The admin API finds the other hosts through these.
+    /// The host finds its cluster through these.
     pub(crate) other_http_ports: Vec<u16>,
 }
 
@@ -47,60 +47,53 @@ pub(crate) struct HttpHosts {
     pub(crate) configs: RefCell<BTreeMap<NodeId, HostConfig>>,
 }
 
-/// Long enough for a debug build on a busy machine.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than a host works on a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// Runs a host until a signal stops it.
 pub(crate) async fn serve(path: &Path, stop_with_parent: bool) -> Result<(), Failure> {
+    let service: Service = Service::open_host("shards", |_, _| {
+        let replicas = Replicas::default();
+        Ok(HostApp::new(replicas.clone(), |started| {
+            let host = started.host().clone();
+            let state = (Server { host, replicas }, started.directory().clone());
+            Router::new()
+                .route("/request", post(answer))
+                .with_state(state)
+        }))
+    });
+    let service = service.configuration(service_config);
+    service.serve(path, end_of_parent(stop_with_parent)).await
+}
+
+/// Translates a [`HostConfig`] into the configuration of a service.
+fn service_config(path: &Path) -> Result<String, Failure> {
     let cannot_read = || format!("cannot read --config {}", path.display());
     let text = std::fs::read_to_string(path).or_fail(cannot_read)?;
     let file: HostConfig = toml::from_str(&text).or_fail(cannot_read)?;
-    let signal = stop_signal().or_fail(|| "cannot install the signal handlers".into())?;
-
-    let store = raft_store_wal::open_host(&file.directory, &WalConfig::default())
-        .or_fail(|| format!("cannot open {}", file.directory.display()))?;
-    // A connection that is given up can end the link between two hosts, so these grow with the election timeout.
-    let mut network = TransportConfig::default();
-    network.answer_timeout = HumanDuration(ELECTION_TIMEOUT);
-    network.connect_timeout = HumanDuration(ELECTION_TIMEOUT);
-    let transport = TcpTransport::bind_plaintext(&address(file.raft_port), network)
-        .or_fail(|| format!("cannot listen on raft_port {}", file.raft_port))?;
-    let listener = (TcpListener::bind(address(file.http_port)).await)
-        .or_fail(|| format!("cannot listen on http_port {}", file.http_port))?;
-    let mut config = Config::default();
-    config.election_timeout = ELECTION_TIMEOUT;
-    config.heartbeat_interval = ELECTION_TIMEOUT / 10;
-    config.disk_stall_timeout = 10 * ELECTION_TIMEOUT;
-    let server = Server::start(file.id, store, transport, config).await;
-    let server = server.or_fail(|| "cannot start the host".into())?;
-
-    let host = Host::clone(&server.host);
-    let admin = AdminOptions::new(Access::Loopback)
-        .url(admin_url(file.http_port))
-        .others(file.other_http_ports.into_iter().map(admin_url));
-    let routes = Router::new()
-        .route("/request", post(answer))
-        .with_state(server)
-        .nest("/raft", host_router(host.clone(), admin));
-    let stop = async {
-        tokio::select! {
-            () = signal => {}
-            () = end_of_input(), if stop_with_parent => {}
-            _ = host.stopped() => {}
-        }
-    };
-    HttpServer::new(listener).serve(routes, stop).await;
-    (host.shutdown().await).or_fail(|| "the host has failed".into())
+    // It is relative to the working directory, unlike the paths of a service.
+    let directory = std::path::absolute(&file.directory).or_fail(cannot_read)?;
+    let directory = toml::Value::try_from(directory).or_fail(cannot_read)?;
+    let id = file.id;
+    let http = address(file.http_port);
+    let listen = address(file.raft_port);
+    let others = Vec::from_iter(file.other_http_ports.into_iter().map(address));
+    // The file does not tell whether every range has a quorum without this host, which a repair needs.
+    Ok(format!(
+        "cluster = 'default'\nid = {id}\nhttp = '{http}'\njoin = {others:?}\nself_repair = false\n\
+         [raft]\nstore = 'wal'\ntransport = 'tcp'\nlisten = '{listen}'\ndirectory = {directory}\n{TIMEOUTS}"
+    ))
 }
 
 async fn answer(
-    State(server): State<Server>,
+    State((server, directory)): State<(Server, Directory)>,
     Json(request): Json<Request>,
 ) -> (StatusCode, Json<Result<Reply, Error>>) {
-    let result = server.answer(request).await;
+    let result = match request {
+        Request::Create { range, voters } if voters.is_empty() => place(&directory, range).await,
+        request => server.answer(request).await,
+    };
     let status = match result {
         Ok(_) => StatusCode::OK,
         Err(Error::Invalid(_)) => StatusCode::BAD_REQUEST,
@@ -109,25 +102,46 @@ async fn answer(
     (status, Json(result))
 }
 
-/// The standard input ends when the parent process does, in any way.
-async fn end_of_input() {
-    let _ = tokio::io::copy(&mut tokio::io::stdin(), &mut tokio::io::sink()).await;
+/// Creates the group of a range on the hosts that the cluster chooses, unless it exists.
+async fn place(directory: &Directory, range: Key) -> Result<Reply, Error> {
+    let new = NewPlacedGroup::with_id(GroupId::new(range), label_of(range));
+    match directory.create(new).await {
+        Ok(_) => Ok(Reply::Done),
+        Err(problem) if problem.status().is_server_error() => Err(Error::unknown(problem)),
+        Err(problem) => Err(Error::Invalid(problem.message)),
+    }
 }
 
 impl HttpHosts {
+    /// The hosts and the moves of the cluster, as this host knows them.
+    pub(crate) async fn directory(&self, host: NodeId) -> Result<DirectoryReport, Error> {
+        let request = axum::http::Request::get(admin_url(self.port(host)?) + "/directory");
+        self.send(request.body(Body::empty()).map_err(Error::rejected)?)
+            .await
+    }
+
+    fn port(&self, host: NodeId) -> Result<u16, Error> {
+        let port = self.configs.borrow().get(&host).map(|it| it.http_port);
+        port.ok_or_else(|| Error::rejected(format!("host {host} is not known")))
+    }
+
     async fn post(&self, port: u16, request: &Request) -> Result<Reply, Error> {
         let json = serde_json::to_vec(request).map_err(Error::rejected)?;
         let request = axum::http::Request::post(format!("http://{}/request", address(port)))
             .header("content-type", "application/json")
             .body(Body::from(json))
             .map_err(Error::rejected)?;
+        self.send(request).await?
+    }
+
+    async fn send<T: DeserializeOwned>(&self, request: axum::extract::Request) -> Result<T, Error> {
         let response = match self.http.send(request).await {
             Ok(response) => response,
             Err(error) if error.is_unsent => return Err(Error::rejected(error)),
             Err(error) => return Err(Error::unknown(error)),
         };
         let body = to_bytes(response.into_body(), REPLY_BYTES_MAX).await;
-        serde_json::from_slice(&body.map_err(Error::unknown)?).map_err(Error::unknown)?
+        serde_json::from_slice(&body.map_err(Error::unknown)?).map_err(Error::unknown)
     }
 }
 
@@ -136,15 +150,8 @@ impl Hosts for HttpHosts {
         self.configs.borrow().keys().copied().collect()
     }
 
-    fn raft_address(&self, host: NodeId) -> String {
-        let port = self.configs.borrow().get(&host).map(|it| it.raft_port);
-        port.map(address).unwrap_or_default()
-    }
-
     async fn call(&self, host: NodeId, request: &Request) -> Result<Reply, Error> {
-        let port = self.configs.borrow().get(&host).map(|it| it.http_port);
-        let port = port.ok_or_else(|| Error::rejected(format!("host {host} is not known")))?;
-        let reply = timeout(REQUEST_TIMEOUT, self.post(port, request)).await;
+        let reply = timeout(REQUEST_TIMEOUT, self.post(self.port(host)?, request)).await;
         reply.map_err(Error::unknown)?
     }
 }

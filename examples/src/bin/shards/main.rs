@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `store` | the state machine, the server, the client and the balancer. Begin with `range.rs` and `server.rs` |
-//! | `http` | a host as a process, with the WAL, TCP and the admin API; and the client's way to it |
+//! | `http` | a host as a `Service`, and the client's way to it |
 //! | `demo`, `check` | the demo, its clients, and the check of their history |
 
 mod check;
@@ -15,9 +15,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use raft_admin::failure::OrFail as _;
 use raft_service::logging::{Log, LogFormat};
-use tokio::runtime::Builder;
 
 /// A range-sharded key-value store with one Raft group for each range.
 #[derive(Parser)]
@@ -36,20 +34,16 @@ enum Cli {
     },
 }
 
-fn main() -> ExitCode {
-    let (cli, log) = (Cli::parse(), Log::start(LogFormat::Text));
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let result = (runtime.or_fail(|| "cannot start".into())).and_then(|runtime| {
-        let result = match cli {
-            Cli::Demo(options) => runtime.block_on(demo::run(&options)),
-            Cli::Serve {
-                config,
-                stop_with_parent,
-            } => runtime.block_on(http::serve(&config, stop_with_parent)),
-        };
-        // A thread may still wait for the standard input.
-        runtime.shutdown_background();
-        result
-    });
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let cli = Cli::parse();
+    let log = Log::start(LogFormat::Text);
+    let result = match cli {
+        Cli::Demo(options) => demo::run(&options).await,
+        Cli::Serve {
+            config,
+            stop_with_parent,
+        } => http::serve(&config, stop_with_parent).await,
+    };
     log.finish("shards", result.map(|()| ExitCode::SUCCESS))
 }

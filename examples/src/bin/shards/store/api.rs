@@ -22,9 +22,10 @@ pub(crate) enum Request {
     Put { key: Key, value: String },
     /// Reads a key, linearizably.
     Get { key: Key },
-    /// Creates the group of a range on these voters, which are given with their addresses.
+    /// Creates the group of a range where the cluster places it. With voters and their addresses, it is pinned to those.
     Create {
         range: Key,
+        #[serde(default)]
         voters: Vec<(NodeId, String)>,
     },
     /// Applies a step of a split.
@@ -33,7 +34,7 @@ pub(crate) enum Request {
     Scan { range: Key, from: Key },
     /// Describes a range, linearizably.
     Describe { range: Key },
-    /// Replaces the voter `from` by `to`. Only the leader does this.
+    /// Replaces the voter `from` of a pinned range by `to`. Only the leader does this.
     Move {
         range: Key,
         from: NodeId,

@@ -1,10 +1,8 @@
-//! Decides where ranges begin and which hosts have them. The library leaves placement to the application.
+//! Decides where ranges begin. The cluster decides which hosts have them.
 //!
 //! The balancer is a client, and stores nothing. It may crash at any moment, and a different one finishes its splits.
 
 use std::collections::BTreeMap;
-
-use raft_core::NodeId;
 
 use super::api::{Error, Request};
 use super::client::{Client, Hosts};
@@ -14,13 +12,6 @@ pub(crate) struct Balancer<'a, H> {
     client: &'a Client<H>,
     /// The writes of each range when the current sample began.
     writes: BTreeMap<Key, u64>,
-}
-
-/// One replica that changes its host.
-pub(crate) struct Move {
-    range: Key,
-    from: NodeId,
-    to: NodeId,
 }
 
 /// A range is hot if it takes more than one in so many writes of the store.
@@ -35,13 +26,8 @@ impl<'a, H: Hosts> Balancer<'a, H> {
     }
 
     /// Creates one of the ranges with which a new store begins.
-    pub(crate) async fn create(
-        &self,
-        first: Key,
-        last: Key,
-        voters: &[NodeId],
-    ) -> Result<(), Error> {
-        self.create_group(first, voters).await?;
+    pub(crate) async fn create(&self, first: Key, last: Key) -> Result<(), Error> {
+        self.create_group(first).await?;
         self.propose(first, Command::Activate { last }).await
     }
 
@@ -71,7 +57,7 @@ impl<'a, H: Hosts> Balancer<'a, H> {
 
     /// Splits a range before the key `at`, or finishes the split that it has begun. [`super::range`] has the protocol.
     pub(crate) async fn split(&self, parent: Key, at: Key) -> Result<(), Error> {
-        let voters = self.client.describe(parent).await?.voters;
+        let voters = Vec::new();
         self.propose(parent, Command::Plan { at, voters }).await?;
         // A different plan may have been first.
         let Some(split) = self.client.describe(parent).await?.split else {
@@ -79,8 +65,8 @@ impl<'a, H: Hosts> Balancer<'a, H> {
         };
         let (at, last) = (split.at, split.last);
         if split.stage == Stage::Planned {
-            // The first election needs every voter. While one is down, the split waits here, and the keys are still served.
-            self.create_group(at, &split.voters).await?;
+            // While the group cannot be created, the split waits here, and the keys are still served.
+            self.create_group(at).await?;
             self.client.describe(at).await?;
             self.propose(parent, Command::Freeze { at }).await?;
         }
@@ -92,34 +78,6 @@ impl<'a, H: Hosts> Balancer<'a, H> {
         self.propose(parent, Command::Drop { at }).await
     }
 
-    /// The moves that give a new host its share of the replicas. Each takes one from the fullest host that has the range.
-    pub(crate) async fn plan_moves(&self, to: NodeId) -> Result<Vec<Move>, Error> {
-        let ranges = self.client.all_ranges().await?;
-        let mut counts = BTreeMap::from([(to, 0_usize)]);
-        for voter in ranges.iter().flat_map(|range| &range.voters) {
-            *counts.entry(*voter).or_default() += 1;
-        }
-        let mut moves = Vec::new();
-        for range in ranges.iter().filter(|range| !range.voters.contains(&to)) {
-            let count = |host: &NodeId| counts.get(host).copied().unwrap_or(0);
-            let fullest = range.voters.iter().copied().max_by_key(count);
-            if let Some(from) = fullest.filter(|from| count(from) > count(&to) + 1) {
-                counts.entry(from).and_modify(|count| *count -= 1);
-                counts.entry(to).and_modify(|count| *count += 1);
-                let range = range.first;
-                moves.push(Move { range, from, to });
-            }
-        }
-        Ok(moves)
-    }
-
-    /// Moves a replica. The range serves its keys meanwhile.
-    pub(crate) async fn carry_out(&self, Move { range, from, to }: Move) -> Result<(), Error> {
-        let to = (to, self.client.hosts.raft_address(to));
-        let request = Request::Move { range, from, to };
-        self.client.send(&request).await.map(drop)
-    }
-
     /// Spreads the leaders evenly over the hosts, all of which must run.
     pub(crate) async fn spread_leaders(&self) -> Result<(), Error> {
         for host in self.client.hosts.ids() {
@@ -128,13 +86,10 @@ impl<'a, H: Hosts> Balancer<'a, H> {
         Ok(())
     }
 
-    async fn create_group(&self, range: Key, voters: &[NodeId]) -> Result<(), Error> {
-        // A group is created on one voter, so every attempt goes to the same one.
-        let creator = voters.get(..1).unwrap_or_default();
-        let with_address = |voter: &NodeId| (*voter, self.client.hosts.raft_address(*voter));
-        let voters = voters.iter().map(with_address).collect();
+    async fn create_group(&self, range: Key) -> Result<(), Error> {
+        let voters = Vec::new();
         let request = Request::Create { range, voters };
-        self.client.send_to(creator, &request).await.map(drop)
+        self.client.send(&request).await.map(drop)
     }
 
     async fn copy(&self, parent: Key, child: Key) -> Result<(), Error> {

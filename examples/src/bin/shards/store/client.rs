@@ -17,8 +17,6 @@ use super::range::Key;
 pub(crate) trait Hosts {
     /// The hosts, running or not.
     fn ids(&self) -> Vec<NodeId>;
-    /// The address at which other hosts reach this one.
-    fn raft_address(&self, host: NodeId) -> String;
     /// Sends a request once.
     async fn call(&self, host: NodeId, request: &Request) -> Result<Reply, Error>;
 }

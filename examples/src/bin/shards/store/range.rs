@@ -66,7 +66,7 @@ pub(crate) struct Split {
     pub(crate) at: Key,
     /// The child's last key.
     pub(crate) last: Key,
-    /// The child's initial voters. Every attempt to create it must name the same ones.
+    /// Unused. Logs and snapshots of release 0.1.2 have the child's initial voters here.
     pub(crate) voters: Vec<NodeId>,
     pub(crate) stage: Stage,
 }

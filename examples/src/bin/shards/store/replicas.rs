@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use raft_core::host::GroupInfo;
-use raft_core::typed::TypedStateMachines;
-use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedAdapter, TypedStateMachine};
+use raft_core::host::{GroupInfo, StateMachines};
+use raft_core::{
+    EntryMeta, SnapshotView, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
+};
 
 use super::range::{Command, Key, Range, Response};
 
@@ -39,14 +40,12 @@ impl Replicas {
     }
 }
 
-impl TypedStateMachines for Replicas {
-    type Machine = TypedAdapter<Replica>;
-
-    fn open(&self, group: &GroupInfo) -> Result<Self::Machine, StateMachineError> {
+impl StateMachines for Replicas {
+    fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
         let first = group.id.get();
         let replica = Replica(Arc::new(Mutex::new(Range::new(first))));
         lock(&self.0).insert(first, replica.clone());
-        Ok(TypedAdapter(replica))
+        Ok(Box::new(TypedAdapter(replica)))
     }
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {

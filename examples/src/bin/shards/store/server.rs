@@ -1,15 +1,13 @@
-//! Answers requests on one [`Host`](raft_core::Host). All calls of the library's API for many groups are here.
+//! Answers requests on one [`Host`].
+//!
+//! The ranges have no sessions, which hosts of release 0.1.2 could not read. So this uses `Node`, and not `raft_service::Group`.
 
 use std::time::Duration;
 
 use raft_core::host::{GroupError, GroupQuery, GroupState, GroupSummary};
 use raft_core::id::GroupId;
-use raft_core::node::{Outcome, ProposeOptions, StartError};
-use raft_core::store::HostStore;
-use raft_core::typed::TypedHost;
-use raft_core::{
-    Config, Membership, MembershipChange, NodeId, ReadMode, Transport, TypedAdapter, TypedNode,
-};
+use raft_core::node::{Outcome, ProposeOptions};
+use raft_core::{Host, Membership, MembershipChange, Node, NodeId, ReadMode, codec};
 use tokio::time::timeout;
 
 use super::api::{Description, Error, Reply, Request, SCAN_VALUES_MAX, VALUE_BYTES_MAX};
@@ -18,24 +16,11 @@ use super::replicas::{Replica, Replicas};
 
 #[derive(Clone)]
 pub(crate) struct Server {
-    pub(crate) host: TypedHost<TypedAdapter<Replica>>,
+    pub(crate) host: Host,
     pub(crate) replicas: Replicas,
 }
 
 impl Server {
-    /// Starts a host, with every replica that its store has.
-    pub(crate) async fn start(
-        id: NodeId,
-        store: impl HostStore,
-        transport: impl Transport,
-        config: Config,
-    ) -> Result<Self, StartError> {
-        let replicas = Replicas::default();
-        let builder = TypedHost::builder(id, store, transport, replicas.clone());
-        let host = builder.config(config).start().await?;
-        Ok(Self { host, replicas })
-    }
-
     pub(crate) async fn answer(&self, request: Request) -> Result<Reply, Error> {
         // A host that is cut off must not keep its clients from trying a different one.
         let answer = timeout(self.deadline(), self.carry_out(request)).await;
@@ -97,7 +82,7 @@ impl Server {
         let members = Membership::of_voters(voters);
         let members = members.map_err(|error| Error::Invalid(error.to_string()))?;
         let create = self.host.create(GroupId::new(range), members);
-        match create.label(format!("keys from {range}")).await {
+        match create.label(label_of(range)).await {
             // An earlier attempt has created the group, which may have moved away since.
             Ok(_) | Err(GroupError::Exists(_) | GroupError::Deleted(_)) => Ok(Reply::Done),
             Err(GroupError::InvalidMembership(reason)) => Err(Error::Invalid(reason)),
@@ -108,9 +93,14 @@ impl Server {
     async fn propose(&self, range: Key, command: &Command) -> Result<Reply, Error> {
         // A follower forwards the command, so clients need not know the leader.
         let options = ProposeOptions::new().forward();
+        let command = codec::encode_command(command, false).map_err(Error::rejected)?;
         match self.node(range)?.propose_with(command, options).await {
-            Ok((_, Response::Done)) => Ok(Reply::Done),
-            Ok((_, Response::NotServed)) => Err(Error::rejected(SPLITTING)),
+            Ok(applied) => {
+                match codec::decode_response(&applied.response).map_err(Error::unknown)? {
+                    Response::Done => Ok(Reply::Done),
+                    Response::NotServed => Err(Error::rejected(SPLITTING)),
+                }
+            }
             Err(error) if error.outcome() == Outcome::NeverApplied => Err(Error::rejected(error)),
             Err(error) => Err(Error::unknown(error)),
         }
@@ -147,7 +137,7 @@ impl Server {
         range.ok_or_else(|| Error::rejected(format!("no range on this host serves key {key}")))
     }
 
-    fn node(&self, range: Key) -> Result<TypedNode<TypedAdapter<Replica>>, Error> {
+    fn node(&self, range: Key) -> Result<Node, Error> {
         let node = self.host.node(GroupId::new(range));
         node.ok_or_else(|| missing(range))
     }
@@ -169,6 +159,10 @@ fn describe(group: &GroupSummary, replica: &Replica) -> Option<Description> {
         split: range.split.clone(),
         voters: members.voters().iter().copied().collect(),
     })
+}
+
+pub(crate) fn label_of(range: Key) -> String {
+    format!("keys from {range}")
 }
 
 fn missing(range: Key) -> Error {

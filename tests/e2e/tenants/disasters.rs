@@ -1,0 +1,235 @@
+//! A cluster of processes under load grows, shrinks, and loses a zone, its directory, and at last every machine.
+
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::process::Command;
+
+use axum::http::Method;
+use raft_admin::cluster::{DirectoryReport, DirectoryState};
+use raft_examples::local_demo::{TIMEOUTS, await_placement, for_each};
+use raft_test_support::sampled;
+use serde_json::{Value, json};
+
+use super::TENANTS;
+use super::clients::Clients;
+use crate::common::succeeds;
+use crate::processes::Processes;
+
+struct Cluster {
+    processes: Processes,
+    clients: Clients,
+    tenants: Vec<u64>,
+}
+
+#[tokio::test]
+#[ignore = "takes minutes; scripts/long.sh runs it"]
+async fn no_payment_is_lost_with_hosts_a_zone_the_directory_or_all_machines() {
+    let cluster = Cluster {
+        processes: Processes::unstarted(15),
+        clients: Clients::default(),
+        tenants: (1..=sampled(48, 300)).collect(),
+    };
+    let clients = &cluster.clients;
+    cluster.bootstrap(1..=3).await;
+    for_each("creating", cluster.tenants.clone(), |it| clients.create(it))
+        .await
+        .unwrap();
+    let changes = async {
+        cluster.grow_and_shrink().await;
+        cluster.lose_zone().await;
+        cluster.lose_directory().await;
+        Ok(())
+    };
+    clients.pay_during(Box::pin(changes)).await.unwrap();
+    cluster.verify().await;
+
+    println!("every machine is lost");
+    let place = tempfile::tempdir().unwrap();
+    let backup = place.path().join("backup").display().to_string();
+    cluster.raftctl(&["backup", &backup]).await;
+    for id in cluster.running() {
+        cluster.destroy(id);
+    }
+    cluster.bootstrap(12..=15).await;
+    cluster.raftctl(&["restore", &backup, "--yes"]).await;
+    cluster.verify().await;
+    clients.pay_during(async { Ok(()) }).await.unwrap();
+    cluster.raftctl(&["verify"]).await;
+}
+
+impl Cluster {
+    async fn grow_and_shrink(&self) {
+        println!("3 hosts become 9");
+        for id in 4..=9 {
+            self.join(id).await;
+        }
+        self.stays_calm().await;
+        println!("9 hosts become 6");
+        self.raftctl(&["hosts", "remove", "1", "2", "3"]).await;
+        for id in 1..=3 {
+            self.destroy(id);
+        }
+        self.stays_calm().await;
+    }
+
+    async fn lose_zone(&self) {
+        println!("a zone is lost");
+        self.destroy(4);
+        self.destroy(7);
+        self.await_payments().await;
+        self.clients.create(NEW_TENANTS[0]).await.unwrap();
+        self.join(10).await;
+        self.raftctl(&["hosts", "remove", "4", "7"]).await;
+        self.stays_calm().await;
+    }
+
+    async fn lose_directory(&self) {
+        println!("the directory is lost");
+        let before = self.clients.directory().await.unwrap();
+        let placed = self.placement().await;
+        let discard = format!(
+            "/raft/groups/{}/discard?accept_loss=true",
+            before.group.unwrap()
+        );
+        let body = json!({});
+        let discards = before
+            .voters
+            .iter()
+            .map(|id| self.processes.send(*id, &discard, Some(&body)));
+        futures_util::future::try_join_all(discards).await.unwrap();
+        for id in self.running() {
+            let is_lost = |report: &Value| report["state"] != json!(DirectoryState::Ready);
+            self.processes.until(id, "/raft/directory", is_lost).await;
+        }
+        self.await_payments().await;
+        self.raftctl(&["hosts", "rebuild"]).await;
+        self.stays_calm().await;
+        assert_eq!(self.placement().await, placed);
+        self.clients.create(NEW_TENANTS[1]).await.unwrap();
+    }
+
+    /// Waits until every host has exactly its share. Then no group changes its members, for longer than `move_delay`.
+    async fn stays_calm(&self) {
+        let report = async || self.clients.directory().await;
+        let report: DirectoryReport = await_placement(self.running().len(), report).await.unwrap();
+        assert!(
+            report.zones.iter().all(|zone| zone.at_risk.count == 0),
+            "{report:?}"
+        );
+        for id in self.running() {
+            let share = report.shares.iter().find(|share| share.id == id).unwrap();
+            assert!(
+                share.replicas > 0 && share.replicas == share.target,
+                "{report:?}"
+            );
+            let has_share =
+                |list: &Value| list["groups"].as_array().unwrap().len() == share.replicas;
+            self.processes
+                .until(id, "/raft/groups?limit=1000", has_share)
+                .await;
+        }
+        self.raftctl(&["wait", "--within", "2m"]).await;
+        let placed = self.placement().await;
+        for _ in 0..5 {
+            self.await_payments().await;
+            assert_eq!(self.placement().await, placed);
+        }
+    }
+
+    /// The name and the members of every group.
+    async fn placement(&self) -> Vec<Value> {
+        let list = self
+            .clients
+            .send(Method::GET, "/raft/directory/groups", None)
+            .await
+            .unwrap();
+        let groups = list["groups"].as_array().unwrap().iter();
+        groups
+            .map(|it| json!([it["name"], it["replicas"], it["voters"], it["learners"]]))
+            .collect()
+    }
+
+    /// Waits for about two payments of each tenant.
+    async fn await_payments(&self) {
+        let enough = self.clients.payments() + 2 * self.tenants.len() as u64;
+        let attempt = async || match self.clients.payments() >= enough {
+            true => Ok(()),
+            false => Err("the payments have stopped".to_owned()),
+        };
+        self.processes.repeat(attempt).await;
+    }
+
+    async fn verify(&self) {
+        let all = [&self.tenants[..], &NEW_TENANTS].concat();
+        for_each("verifying", all, |it| self.clients.verify(it))
+            .await
+            .unwrap();
+    }
+
+    async fn bootstrap(&self, ids: RangeInclusive<u64>) {
+        let peer = |id| {
+            let raft = self.processes.raft_address(id);
+            format!(
+                "peers.{id} = {{ raft = '{raft}', http = '{}' }}\n",
+                self.http(id)
+            )
+        };
+        let peers: String = ids.clone().map(peer).collect();
+        for id in ids {
+            self.start(id, &peers).await;
+        }
+        self.raftctl(&["wait", "--within", "2m"]).await;
+    }
+
+    async fn join(&self, id: u64) {
+        let join = format!("join = ['{}']", self.http(self.running()[0]));
+        self.start(id, &join).await;
+    }
+
+    async fn start(&self, id: u64, others: &str) {
+        let text = format!(
+            "cluster = 'tenants'\nid = {id}\nhttp = '{}'\n{others}\n\
+             placement = {{ zone = 'zone-{}', move_delay = '1s' }}\n\
+             [raft]\ntransport = 'tcp'\nlisten = '{}'\ndirectory = '{id}'\n{TIMEOUTS}",
+            self.http(id),
+            id % 3,
+            self.processes.raft_address(id),
+        );
+        let mut command = Command::new(TENANTS);
+        command.args(["serve", "--stop-with-parent", "--config"]);
+        self.processes.spawn(id, command, &text);
+        self.processes.until(id, "/raft/healthz", |_| true).await;
+        self.clients
+            .urls
+            .borrow_mut()
+            .insert(id, self.processes.url(id));
+    }
+
+    fn destroy(&self, id: u64) {
+        self.clients.urls.borrow_mut().remove(&id);
+        self.processes.kill(id);
+        std::fs::remove_dir_all(self.processes.data_directory(id)).unwrap();
+    }
+
+    fn running(&self) -> Vec<u64> {
+        self.clients.urls.borrow().keys().copied().collect()
+    }
+
+    fn http(&self, id: u64) -> String {
+        format!("127.0.0.1:{}", self.processes.http_ports[&id])
+    }
+
+    /// The clients go on meanwhile.
+    async fn raftctl(&self, words: &[&str]) {
+        let newest = *self.running().last().unwrap();
+        let mut command = Command::new(Path::new(TENANTS).with_file_name("raftctl"));
+        command
+            .env("RAFT_NODES", self.processes.url(newest) + "/raft")
+            .args(words);
+        let output = tokio::task::spawn_blocking(move || command.output());
+        succeeds(&output.await.unwrap().unwrap());
+    }
+}
+
+/// These are created after the loss of a zone, and after that of the directory.
+const NEW_TENANTS: [u64; 2] = [1_001, 1_002];
