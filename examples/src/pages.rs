@@ -12,6 +12,9 @@ mod comparison {}
 #[doc = include_str!("../../docs/getting-started.md")]
 mod getting_started {}
 
+#[doc = include_str!("../../docs/handle.md")]
+mod handle {}
+
 #[doc = include_str!("../../docs/many-groups.md")]
 mod many_groups {}
 
