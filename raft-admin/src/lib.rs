@@ -46,7 +46,6 @@ pub mod backup;
 mod cli;
 #[cfg(feature = "server")]
 pub mod cluster;
-#[cfg(feature = "server")]
 mod group_name;
 #[cfg(feature = "server")]
 pub mod health;

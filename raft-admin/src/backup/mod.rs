@@ -10,9 +10,16 @@ pub(crate) mod archive;
 mod config;
 #[cfg(feature = "server")]
 pub(crate) mod destination;
+pub(crate) mod document;
 pub(crate) mod file;
+#[cfg(feature = "client")]
+pub(crate) mod folder;
 #[cfg(test)]
 mod fuzzing;
+#[cfg(feature = "server")]
+pub(crate) mod manifest;
+#[cfg(feature = "server")]
+pub(crate) mod manifest_writer;
 #[cfg(feature = "server")]
 mod name;
 #[cfg(feature = "server")]

@@ -20,10 +20,8 @@ pub(super) struct Name {
 
 impl Name {
     pub(super) fn with(self, prefix: &str) -> String {
-        let time = UNIX_EPOCH + Duration::from_secs(self.time.min(TIME_MAX));
         // Windows allows no colon in a name.
-        let time = humantime::format_rfc3339_seconds(time).to_string();
-        let time = time.replace(':', "-");
+        let time = rfc3339(self.time).replace(':', "-");
         let (node, epoch, index) = (self.node, self.epoch, self.index);
         format!("{prefix}_{time}_n{node}_e{epoch}_i{index}.backup")
     }
@@ -43,6 +41,19 @@ impl Name {
         };
         (name.with(prefix) == text).then_some(name)
     }
+
+    /// As [`Name::parse`], with any prefix.
+    #[cfg(feature = "client")]
+    pub(super) fn of_any_group(text: &str) -> Option<Self> {
+        const PARTS: usize = 4;
+        Self::parse(text, text.rsplitn(PARTS + 1, '_').last()?)
+    }
+}
+
+/// Formats a time in seconds since 1970.
+pub(super) fn rfc3339(time: u64) -> String {
+    let time = UNIX_EPOCH + Duration::from_secs(time.min(TIME_MAX));
+    humantime::format_rfc3339_seconds(time).to_string()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The commands of `raftctl`, which any service can add to its own command line.
 
 mod backup_input;
+mod bulk;
 pub mod failure;
 pub(crate) mod offline;
 #[cfg(feature = "client")]

@@ -1,7 +1,7 @@
 //! Backs a group up to a file or to standard output, and restores it from a file or from standard input.
 
 use std::io::{self, BufReader, IsTerminal as _, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -12,6 +12,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use indicatif::ProgressBar;
 use raft_core::store::publish;
 use serde_json::json;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::client::Session;
@@ -25,12 +26,11 @@ use crate::cli::private_file;
 use crate::cli::terminal::{complain, progress_of_bytes, say_text, show_text, thousands};
 use crate::health::ClusterReport;
 
+const RECEIVING: &str = "receiving the backup";
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A backup is described without a comparison if no node responds in this time.
 const COMPARE_WITHIN: Duration = Duration::from_secs(5);
 
-/// Writes the backup to another name, verifies and syncs it, and renames it. So a file with this name is always
-/// complete. Only its owner may read it.
 pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Failure> {
     if is_standard_stream(file) {
         return to_standard_output(session).await;
@@ -38,24 +38,36 @@ pub(super) async fn backup(session: &Session<'_>, file: &Path) -> Result<(), Fai
     if file.exists() {
         return Err(Failure::new(format!("{} already exists", file.display())));
     }
-    let part = std::path::absolute(file).or_fail(|| file.display().to_string())?;
-    let mut part = part.into_os_string();
-    part.push(".part");
-    let part = Path::new(&part);
-    let cannot = || format!("cannot write {}", part.display());
-    let to_part = async |answer| {
-        // The rest of an earlier attempt may have other permissions. If it stays, the next call says so.
-        let _ = std::fs::remove_file(part);
-        let out = private_file::create(part).or_fail(cannot)?;
-        receive(answer, out, cannot).await
-    };
-    let bytes = session.download("/backup", to_part).await?;
-    let published = publish(part, &part.with_extension(""));
-    published.or_fail(|| format!("cannot write {}", file.display()))?;
+    let bar = progress_of_bytes(RECEIVING, 0);
+    let to_file = async |answer| receive_file(answer, file, &bar).await;
+    session.download("/backup", to_file).await?;
+    let bytes = bar.position();
     session.tell(
         &json!({ "file": file, "bytes": bytes }),
         &format_args!("wrote {} ({} bytes)", file.display(), thousands(bytes)),
     )
+}
+
+/// Writes the backup to another name, verifies and syncs it, and renames it. So a file with this name is always
+/// complete. Only its owner may read it.
+pub(super) async fn receive_file(
+    answer: Response,
+    file: &Path,
+    bar: &ProgressBar,
+) -> Result<Header, Failure> {
+    let part = std::path::absolute(file).or_fail(|| file.display().to_string())?;
+    let mut part = part.into_os_string();
+    part.push(".part");
+    let part = PathBuf::from(part);
+    let cannot = || format!("cannot write {}", part.display());
+    // The rest of an earlier attempt may have other permissions. If it stays, the next call says so.
+    let _ = std::fs::remove_file(&part);
+    let out = private_file::create(&part).or_fail(cannot)?;
+    let header = receive(answer, out, bar, cannot).await?;
+    let cannot = || format!("cannot write {}", file.display());
+    let published = spawn_blocking(move || publish(&part, &part.with_extension(""))).await;
+    published.or_fail(cannot)?.or_fail(cannot)?;
+    Ok(header)
 }
 
 /// The result goes to standard error, so that standard output has nothing but the backup.
@@ -66,8 +78,10 @@ async fn to_standard_output(session: &Session<'_>) -> Result<(), Failure> {
         return Err(Failure::new(text));
     }
     let cannot = || "cannot write to standard output".to_owned();
-    let to_output = async |answer| receive(answer, io::stdout(), cannot).await;
-    let bytes = session.download("/backup", to_output).await?;
+    let bar = progress_of_bytes(RECEIVING, 0);
+    let to_output = async |answer| receive(answer, io::stdout(), &bar, cannot).await;
+    session.download("/backup", to_output).await?;
+    let bytes = bar.position();
     match session.is_for_program() {
         true => complain(format_args!("{}", json!({ "file": "-", "bytes": bytes }))),
         false => complain(format_args!("wrote {} bytes", thousands(bytes))),
@@ -75,16 +89,17 @@ async fn to_standard_output(session: &Session<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Copies the body of the answer to `out`, verifies it, and returns its size in bytes.
+/// Copies the body of the answer to `out`, and verifies it. `bar` counts the bytes.
 async fn receive(
     answer: Response,
     mut out: impl Write + Send + 'static,
+    bar: &ProgressBar,
     cannot_write: impl Fn() -> String,
-) -> Result<u64, Failure> {
+) -> Result<Header, Failure> {
     let invalid = || "the download failed verification, so repeat it".to_owned();
     let total = answer.headers().get(CONTENT_LENGTH);
     let total = total.and_then(|total| total.to_str().ok()?.parse().ok());
-    let bar = progress_of_bytes("receiving the backup", total.unwrap_or_default());
+    bar.set_length(total.unwrap_or_default());
     let mut verifier = Verifier::default();
     let mut data = answer.into_body().into_data_stream();
     while let Some(piece) = data.next().await {
@@ -94,8 +109,7 @@ async fn receive(
         out = write_piece(out, piece).await.or_fail(&cannot_write)?;
     }
     bar.finish_and_clear();
-    verifier.finish().or_fail(invalid)?;
-    Ok(bar.position())
+    verifier.finish().or_fail(invalid)
 }
 
 pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {

@@ -16,6 +16,7 @@ use clap::Args;
 use futures_util::StreamExt as _;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::flags::ExtraFlags;
+use crate::api::directory::{RecordList, RecordState};
 use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{say, say_text};
@@ -68,12 +70,17 @@ pub struct ClientProof {
 }
 
 /// A client that is ready to send requests.
+#[derive(Clone)]
 pub(super) struct Session<'a> {
     options: &'a AdminClient,
     /// The URLs to ask: those that were given, or those of the chosen group on its hosts.
     nodes: Vec<String>,
+    /// The chosen group, if the nodes are hosts.
+    pub(super) group: Option<u64>,
     http: HttpClient,
     token: Option<HeaderValue>,
+    /// Whether `--within` limits each request that changes something.
+    has_timeout: bool,
 }
 
 /// The group as all the given nodes see it.
@@ -114,14 +121,22 @@ pub(super) enum Miss {
     NoReplica(Failure),
     /// No node will carry out the request.
     Refused(Failure),
+    /// The request may have been carried out, or may still be.
+    Unknown(Failure),
 }
 
 impl Miss {
+    /// Whether an idempotent request may succeed if it is repeated later.
+    pub(super) fn is_transient(&self) -> bool {
+        !matches!(self, Self::Refused(_))
+    }
+
     pub(super) fn failure(self) -> Failure {
         let (Self::Elsewhere(failure)
         | Self::Down(failure)
         | Self::NoReplica(failure)
-        | Self::Refused(failure)) = self;
+        | Self::Refused(failure)
+        | Self::Unknown(failure)) = self;
         failure
     }
 }
@@ -158,15 +173,17 @@ impl AdminClient {
     /// Addresses one group of the hosts, as `--group` does.
     #[must_use]
     pub fn group(mut self, group: GroupId) -> Self {
-        self.flags.group = Some(group.get());
+        self.flags.group = Some(group.to_string());
         self
     }
 
     /// Opens a session with the given nodes, or with the chosen group on their hosts.
     pub(super) async fn open(&self) -> Result<Session<'_>, Failure> {
         let mut session = self.session()?;
-        if let Some(group) = self.flags.group {
+        if let Some(group) = &self.flags.group {
+            let group = session.id_of(group).await?;
             session.nodes = session.urls_of_group(group).await;
+            session.group = Some(group);
         }
         Ok(session)
     }
@@ -192,6 +209,8 @@ impl AdminClient {
         Ok(Session {
             options: self,
             nodes: self.nodes.clone(),
+            group: None,
+            has_timeout: true,
             http: self.proof.http()?,
             token: self.proof.authorization()?,
         })
@@ -297,6 +316,16 @@ impl Session<'_> {
         Ok(survey)
     }
 
+    /// As [`Self::is_for_hosts`], and fails if the answer is no although a flag needs hosts. A dry run must not become real.
+    pub(super) async fn is_for_many_groups(&self) -> Result<bool, Failure> {
+        match (self.is_for_hosts().await, self.overrides().only_for_hosts()) {
+            (false, Some(flag)) => Err(Failure::new(format!(
+                "nothing was done: {flag} needs hosts with many groups that answer, and no --group"
+            ))),
+            (is_for_hosts, _) => Ok(is_for_hosts),
+        }
+    }
+
     /// Whether the command is for whole hosts. The first node that responds decides, so a frozen one delays nothing.
     pub(super) async fn is_for_hosts(&self) -> bool {
         let asked = self
@@ -341,6 +370,49 @@ impl Session<'_> {
         Ok(HostsReport::new(views.into_iter().map(|(_, view)| view).collect()).hosts)
     }
 
+    /// A session with the given hosts themselves, also if a group is chosen.
+    pub(super) fn with_whole_hosts(&self) -> Result<Session<'_>, Failure> {
+        self.options.session()
+    }
+
+    /// The same session, for a caller that limits the time of its changes itself.
+    pub(super) fn without_timeout(&self) -> Self {
+        Self {
+            has_timeout: false,
+            ..self.clone()
+        }
+    }
+
+    /// The id of the group that a command line gives by its id, its name, or `name=TEXT`.
+    pub(super) async fn id_of(&self, group: &str) -> Result<u64, Failure> {
+        if let Ok(id) = group.parse() {
+            return Ok(id);
+        }
+        let name = group.strip_prefix("name=").unwrap_or(group);
+        let path = format!(
+            "/directory/groups?name={}",
+            utf8_percent_encode(name, NON_ALPHANUMERIC)
+        );
+        let mut reason = "`groups` lists them".to_owned();
+        for node in &self.nodes {
+            match self.read::<RecordList>(node, &path).await {
+                Ok(list) => {
+                    if let Some(group) = list
+                        .groups
+                        .iter()
+                        .find(|it| it.state != RecordState::Destroyed)
+                    {
+                        return Ok(group.id);
+                    }
+                }
+                Err(failure) => reason = failure.to_string(),
+            }
+        }
+        Err(Failure::new(format!(
+            "found no group with the name {name:?}: {reason}"
+        )))
+    }
+
     /// The URLs of a group on the given hosts that run it, or else on the other hosts that do. If none does, they are those
     /// on all hosts, so that the command can wait for the group, or report their errors.
     async fn urls_of_group(&self, group: u64) -> Vec<String> {
@@ -367,8 +439,8 @@ impl Session<'_> {
     }
 
     /// The flags that only some commands have.
-    pub(super) fn overrides(&self) -> ExtraFlags {
-        self.options.flags
+    pub(super) fn overrides(&self) -> &ExtraFlags {
+        &self.options.flags
     }
 
     /// Whether the results are for a program.
@@ -390,6 +462,11 @@ impl Session<'_> {
     /// The timeout, if the command line has one.
     pub(super) fn within(&self) -> Option<Duration> {
         self.options.within.map(|HumanDuration(within)| within)
+    }
+
+    /// The time for which a command waits without progress, for instance for a leader.
+    pub(super) fn wait_max(&self) -> Duration {
+        self.within().unwrap_or(LEADER_WITHIN)
     }
 
     /// The URLs of the nodes that were given.
@@ -434,7 +511,7 @@ impl Session<'_> {
     }
 
     /// Sends a request that changes something, and waits for the whole answer.
-    async fn change<T: DeserializeOwned>(
+    pub(super) async fn change<T: DeserializeOwned>(
         &self,
         node: &str,
         request: Builder,
@@ -445,7 +522,7 @@ impl Session<'_> {
             json(node, answer).await.map_err(Miss::Refused)
         };
         // A new member may need hours for all data.
-        let Some(HumanDuration(within)) = self.options.within else {
+        let Some(within) = self.within().filter(|_| self.has_timeout) else {
             return exchange.await;
         };
         let answer = timeout(within, exchange).await;
@@ -486,6 +563,30 @@ impl Session<'_> {
         let (node, answer) = self.at_the_leader(begin).await?;
         let received = while_alive(&self.http, &node, receive(answer)).await;
         received.or_fail(|| "the response was interrupted".into())?
+    }
+
+    /// As [`Self::download`], from one node. A failure of `receive` is final.
+    pub(super) async fn download_from<T>(
+        &self,
+        node: &str,
+        path: &str,
+        receive: impl AsyncFnOnce(Response) -> Result<T, Failure>,
+    ) -> Answer<T> {
+        let answer = self.send(node, Request::get(path), Body::empty()).await?;
+        match while_alive(&self.http, node, receive(answer)).await {
+            Ok(received) => received.map_err(Miss::Refused),
+            Err(frozen) => Err(Miss::Down(Failure::of(&frozen))),
+        }
+    }
+
+    /// As [`Self::look`], for an answer that may wait for a quorum. It has no timeout while the node responds.
+    pub(super) async fn read<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        path: &str,
+    ) -> Result<T, Failure> {
+        let answer = self.send(node, Request::get(path), Body::empty()).await;
+        json(node, answer.map_err(Miss::failure)?).await
     }
 
     /// Returns what one node shows.
@@ -555,14 +656,14 @@ impl Session<'_> {
         mut act: impl AsyncFnMut(&str) -> Answer<T>,
     ) -> Result<T, Failure> {
         let began = Instant::now();
-        let within = self.within().unwrap_or(LEADER_WITHIN);
+        let within = self.wait_max();
         loop {
             let mut last = None;
             let mut no_replica = None;
             for node in self.nodes_of_newest_epoch().await? {
                 match act(node).await {
                     Ok(value) => return Ok(value),
-                    Err(Miss::Refused(failure)) => return Err(failure),
+                    Err(Miss::Refused(failure) | Miss::Unknown(failure)) => return Err(failure),
                     Err(Miss::NoReplica(failure)) => no_replica = Some(failure),
                     Err(miss) => last = Some(miss.failure()),
                 }
@@ -606,7 +707,7 @@ impl Session<'_> {
         };
         Err(match only_reads {
             true => Miss::Elsewhere(lost),
-            false => Miss::Refused(Failure::new(format!("{lost}. {MAY_BE_DONE}"))),
+            false => Miss::Unknown(Failure::new(format!("{lost}. {MAY_BE_DONE}"))),
         })
     }
 }
@@ -621,11 +722,19 @@ async fn refusal(node: &str, answer: Response, only_reads: bool) -> Miss {
         true => Miss::Elsewhere,
         false => Miss::Refused,
     };
-    let had_no_effect = |code: &str| matches!(code, "not_leader" | "stopped" | "unavailable");
+    let had_no_effect = |code: &str| {
+        matches!(
+            code,
+            "not_leader" | "stopped" | "unavailable" | "no_directory"
+        )
+    };
     match json::<Problem>(node, answer).await {
         Ok(problem) if had_no_effect(&problem.code) => Miss::Elsewhere(Failure::of(&problem)),
         Ok(problem) if problem.code == "no_replica" && !only_reads => {
             Miss::NoReplica(Failure::of(&problem))
+        }
+        Ok(problem) if problem.code == "unknown" && !only_reads => {
+            Miss::Unknown(Failure::of(&problem))
         }
         Ok(problem) => failed(Failure::of(&problem)),
         Err(_) => {

@@ -8,9 +8,11 @@ use raft_core::membership::Priority;
 
 use super::client::{AdminClient, NEEDS_GROUP, Session, block_on};
 use super::flags::ExtraFlags;
+use super::hosts::many;
 use super::settings::{self, Among, NewSetting};
 use super::{actions, backup, events, hosts, status};
 use crate::api::{ChangeRequest, NewMember};
+use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::Failure;
 
 /// The options of a change of the membership.
@@ -61,7 +63,7 @@ pub enum OnlineCommand {
     },
     /// Replace a member with a new one, in one change. On hosts, without --group: move all replicas of a host, which may
     /// be dead. Repeat the command after an interruption.
-    #[command(arg = ExtraFlags::of_replace(), arg = ExtraFlags::of_group())]
+    #[command(args = ExtraFlags::of_replace())]
     Replace {
         /// The member to remove.
         old: u64,
@@ -153,10 +155,10 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Show the settings of a node, or change some while it runs.
+    /// Show the settings of a node, or change some while it runs. On hosts, without --group: of all replicas of all groups.
     ///
     /// A change lasts until the node restarts, unless its configuration file is changed, too.
-    #[command(arg = ExtraFlags::of_group())]
+    #[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
     Settings {
         /// New values, as in the configuration file: election_timeout=500ms. Optional ones can be `off`.
         #[arg(value_name = "NAME=VALUE")]
@@ -175,19 +177,22 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Write the state of the group to a file.
-    #[command(arg = ExtraFlags::of_group())]
+    /// Write the state of the group to a file. On hosts, without --group: write all groups and a manifest to a
+    /// folder. Repeat that command after an interruption.
+    #[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
     Backup {
-        /// The file, which must not exist yet, or - for standard output.
+        /// The file or folder, which must not exist yet, or - for standard output.
         file: PathBuf,
         /// The nodes to ask.
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Replace the state of the group with a backup. Without --yes, only verify the file and describe it.
-    #[command(args = ExtraFlags::of_restore(), arg = ExtraFlags::of_group())]
+    /// Replace the state of the group with a backup. Without --yes, only verify the file and describe it. On hosts,
+    /// without --group: restore the folder of a cluster, and create the groups that do not exist.
+    #[command(args = ExtraFlags::of_restore(), args = ExtraFlags::of_many())]
+    #[command(arg = ExtraFlags::of_journal())]
     Restore {
-        /// The file, or - for standard input.
+        /// The file or folder, or - for standard input.
         file: PathBuf,
         /// Confirm the command. Everything that was written since the backup is lost.
         #[arg(long)]
@@ -197,8 +202,8 @@ pub enum OnlineCommand {
         client: AdminClient,
     },
     /// Print the last events of all nodes: elections with their reasons, changes of the members, faults, and the
-    /// autopilot's decisions.
-    #[command(arg = ExtraFlags::of_group())]
+    /// autopilot's decisions. On hosts: failures of groups, backups and links.
+    #[command(args = ExtraFlags::of_events())]
     Events {
         /// Also print the events to come, until you interrupt the command.
         #[arg(short, long)]
@@ -221,8 +226,8 @@ impl OnlineCommand {
     async fn carry_out(&self) -> Result<(), Failure> {
         let (client, unchanged_since) = self.client();
         let session = &client.open().await?;
-        if session.is_for_hosts().await {
-            return self.carry_out_on_hosts(session, unchanged_since).await;
+        if session.is_for_many_groups().await? {
+            return Box::pin(self.carry_out_on_hosts(session, unchanged_since)).await;
         }
         match self {
             Self::Replace { new, address, .. } if address.is_empty() => {
@@ -245,7 +250,10 @@ impl OnlineCommand {
             Self::Snapshot { .. } => actions::snapshot(session).await,
             Self::Backup { file, .. } => backup::backup(session, file).await,
             Self::Restore { file, yes, .. } => backup::restore(session, file, *yes).await,
-            Self::Events { follow, .. } => events::events(session, *follow).await,
+            Self::Events { follow, .. } if session.group.is_some() => {
+                events::of_hosts(session, *follow).await
+            }
+            Self::Events { follow, .. } => events::of_nodes(session, *follow).await,
             _ => {
                 let (change, done) = self.change(unchanged_since);
                 actions::change(session, &change, &done).await
@@ -264,7 +272,15 @@ impl OnlineCommand {
             Self::Drain { id, .. } => hosts::drain(session, *id).await,
             Self::Replace {
                 old, new, address, ..
-            } if unchanged_since.is_none() => hosts::replace(session, (*old, *new), address).await,
+            } if unchanged_since.is_none() => many::replace(session, *old, *new, address).await,
+            Self::Backup { file, .. } => many::backup(session, file).await,
+            Self::Restore { file, yes, .. }
+                if !session.overrides().is_raw && !is_standard_stream(file) =>
+            {
+                many::restore(session, file, *yes).await
+            }
+            Self::Settings { changes, .. } => many::settings(session, changes).await,
+            Self::Events { follow, .. } => events::of_hosts(session, *follow).await,
             _ => Err(Failure::new(NEEDS_GROUP)),
         }
     }

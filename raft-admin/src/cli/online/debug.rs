@@ -7,9 +7,10 @@ use clap::Args;
 use futures_util::future::{join_all, join3};
 use serde_json::{Value, json};
 
-use super::client::{AdminClient, NEEDS_GROUP, Session, block_on};
+use super::client::{AdminClient, Session, block_on};
 use super::flags::ExtraFlags;
-use crate::api::{NodeReport, now};
+use super::hosts::many;
+use crate::api::{Extended, NodeReport, now};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
 use crate::cli::terminal::say_text;
@@ -18,8 +19,11 @@ use crate::cli::terminal::say_text;
 ///
 /// The file has no token, key, certificate, log entry or application data. It has host names and addresses. The
 /// command needs only the read permission, and works without a quorum.
+///
+/// On hosts, without --group: the hosts and all groups, with their names and labels. The single replicas are described for
+/// up to 100 groups with a problem, or for those of --groups.
 #[derive(Clone, Debug, Args)]
-#[command(arg = ExtraFlags::of_group())]
+#[command(args = ExtraFlags::of_many())]
 pub struct DebugBundle {
     /// The file, which must not exist yet, or - for the standard output.
     file: PathBuf,
@@ -39,10 +43,20 @@ impl DebugBundle {
 
     async fn write(&self) -> Result<(), Failure> {
         let session = self.client.open().await?;
-        if session.is_for_hosts().await {
-            return Err(Failure::new(NEEDS_GROUP));
+        if !session.is_for_many_groups().await? {
+            return self.save(&session, collect(&session).await?);
         }
-        let bundle = without_credentials(&format!("{:#}", collect(&session).await?));
+        let (parts, summary) = many::collect_debug(&session).await?;
+        self.save(&session, parts)?;
+        summary.check()
+    }
+
+    fn save(&self, session: &Session<'_>, parts: Value) -> Result<(), Failure> {
+        let bundle = json!(Extended {
+            base: json!({ "created": now(), "raftctl_version": env!("CARGO_PKG_VERSION") }),
+            more: parts,
+        });
+        let bundle = without_credentials(&format!("{bundle:#}"));
         if self.file.as_os_str() == "-" {
             say_text(&bundle);
             return Ok(());
@@ -75,8 +89,6 @@ async fn collect(session: &Session<'_>) -> Result<Value, Failure> {
     }
     let nodes = urls.into_iter().map(|(id, url)| of_node(session, id, url));
     Ok(json!({
-        "created": now(),
-        "raftctl_version": env!("CARGO_PKG_VERSION"),
         "nodes": join_all(nodes).await,
         "status": survey.overview(),
         "errors": errors,

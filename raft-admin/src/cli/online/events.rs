@@ -1,4 +1,4 @@
-//! Prints the events of a group.
+//! Prints the events of a group, or of hosts.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
@@ -7,9 +7,10 @@ use humantime::format_rfc3339_millis;
 use tokio::time::sleep;
 
 use super::client::Session;
+use super::hosts::many::HostEvents;
 use crate::api::EventReport;
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::terminal::say;
+use crate::cli::terminal::{complain, say};
 use crate::printable;
 
 /// An event that several nodes may have reported.
@@ -18,26 +19,58 @@ struct Line {
     nodes: Vec<u64>,
 }
 
-/// Prints the last events of all nodes. With `follow`, also those to come, and then it has no end.
-pub(super) async fn events(session: &Session<'_>, follow: bool) -> Result<(), Failure> {
-    // The events of each node at its last answer.
-    let mut known: BTreeMap<u64, Vec<EventReport>> = BTreeMap::new();
-    loop {
-        let (cluster, failures) = session.cluster().await?;
-        if cluster.newest().is_none() && known.is_empty() {
-            let first = failures.into_iter().next();
-            return Err(first.map_or_else(|| Failure::new("no node answers"), |(_, first)| first));
+/// The last events of each node that has answered.
+type Events = BTreeMap<u64, Vec<EventReport>>;
+
+pub(super) async fn of_nodes(session: &Session<'_>, follow: bool) -> Result<(), Failure> {
+    print_from(session, follow, async || read_members(session).await).await
+}
+
+pub(super) async fn of_hosts(session: &Session<'_>, follow: bool) -> Result<(), Failure> {
+    let whole_hosts = session.with_whole_hosts()?;
+    let mut hosts = HostEvents::new(&whole_hosts, session.group).await?;
+    let read = async || {
+        let mut events = hosts.read().await?;
+        if session.group.is_some() {
+            // Some members may be lone nodes. A group that runs nowhere may still have events on the hosts.
+            match read_members(session).await {
+                Ok(members) => events.extend(members.into_iter().filter(|(_, it)| !it.is_empty())),
+                Err(failure) if events.values().all(Vec::is_empty) => return Err(failure),
+                Err(_) => {}
+            }
         }
+        Ok(events)
+    };
+    print_from(session, follow, read).await
+}
+
+async fn read_members(session: &Session<'_>) -> Result<Events, Failure> {
+    let (cluster, failures) = session.cluster().await?;
+    if cluster.newest().is_none() {
+        let first = failures.into_iter().next();
+        return Err(first.map_or_else(|| Failure::new("no node answers"), |(_, first)| first));
+    }
+    Ok(cluster
+        .nodes
+        .into_iter()
+        .map(|node| (node.id, node.events))
+        .collect())
+}
+
+/// Prints the last events. With `follow`, also those to come, and then it has no end.
+async fn print_from(
+    session: &Session<'_>,
+    follow: bool,
+    mut read: impl AsyncFnMut() -> Result<Events, Failure>,
+) -> Result<(), Failure> {
+    let mut known = Events::new();
+    let mut latest = read().await?;
+    let mut is_failing = false;
+    loop {
         let mut new = Vec::new();
-        for node in cluster
-            .nodes
-            .into_iter()
-            .filter(|node| !node.events.is_empty())
-        {
-            let old = known.insert(node.id, node.events.clone());
-            let old = old.unwrap_or_default();
-            let is_new = |event: &EventReport| !old.contains(event);
-            new.extend(node.events.into_iter().filter(is_new));
+        for (node, events) in latest.into_iter().filter(|(_, events)| !events.is_empty()) {
+            let old = known.insert(node, events.clone()).unwrap_or_default();
+            new.extend(events.into_iter().filter(|event| !old.contains(event)));
         }
         new.sort_by_key(|event| event.at);
         match session.is_for_program() {
@@ -48,6 +81,13 @@ pub(super) async fn events(session: &Session<'_>, follow: bool) -> Result<(), Fa
             return Ok(());
         }
         sleep(LOOK_EVERY).await;
+        // The nodes may be restarting.
+        let answer = read().await;
+        if let Some(failure) = answer.as_ref().err().filter(|_| !is_failing) {
+            complain(format_args!("warning: {failure}"));
+        }
+        is_failing = answer.is_err();
+        latest = answer.unwrap_or_default();
     }
 }
 

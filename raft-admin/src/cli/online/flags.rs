@@ -1,13 +1,17 @@
 //! The flags for which the variants of [`OnlineCommand`](super::OnlineCommand) have no fields.
 
+use std::path::PathBuf;
+
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use raft_core::node::BackupDescription;
 
+use crate::cli::bulk::{SELECTION_HELP, Selection, Selector};
+
 /// `OnlineCommand` is exhaustive, so its variants cannot get more fields. A variant declares the arguments, and its
 /// `AdminClient` reads them. For all other commands they are off.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ExtraFlags {
-    any_cluster: bool,
+    pub(super) any_cluster: bool,
     any_kind: bool,
     pub(super) accepts_loss: bool,
     erases: bool,
@@ -17,7 +21,10 @@ pub(super) struct ExtraFlags {
     pub(super) watch: bool,
     concurrency: Option<u16>,
     /// A program that flattens `AdminClient` may have its own `--group`, so the client does not declare it either.
-    pub(super) group: Option<u64>,
+    pub(super) group: Option<String>,
+    pub(super) selection: Selection,
+    pub(super) is_dry_run: bool,
+    pub(super) journal: Option<PathBuf>,
 }
 
 const ANY_CLUSTER: &str = "any-cluster";
@@ -28,6 +35,9 @@ const RAW: &str = "raw";
 const ABOVE: &str = "above";
 const CONCURRENCY: &str = "concurrency";
 const GROUP: &str = "raft-group";
+const GROUPS: &str = "raft-groups";
+const DRY_RUN: &str = "raft-dry-run";
+const JOURNAL: &str = "raft-journal";
 const WATCH: &str = "watch";
 
 impl ExtraFlags {
@@ -73,7 +83,7 @@ impl ExtraFlags {
     }
 
     /// The overrides as the query of a request, with its `?`. Empty if none is set.
-    pub(super) fn query(self) -> &'static str {
+    pub(super) fn query(&self) -> &'static str {
         match (self.accepts_loss, self.erases) {
             (false, false) => "",
             (true, false) => "?accept_loss=true",
@@ -88,29 +98,81 @@ impl ExtraFlags {
         )
     }
 
-    pub(super) fn of_replace() -> Arg {
+    /// The options of a command that works on one group, or on many.
+    pub(super) fn of_many() -> [Arg; 3] {
+        [
+            Self::of_group(),
+            Self::of_selection().conflicts_with(GROUP),
+            Self::of_concurrency(),
+        ]
+    }
+
+    pub(super) fn of_selection() -> Arg {
+        Arg::new(GROUPS)
+            .long("groups")
+            .value_name("SELECTION")
+            .action(ArgAction::Append)
+            .value_parser(value_parser!(Selector))
+            .help(SELECTION_HELP)
+    }
+
+    pub(super) fn of_replace() -> [Arg; 3] {
+        [Self::of_group(), Self::of_concurrency(), Self::of_dry_run()]
+    }
+
+    pub(super) fn of_events() -> [Arg; 2] {
+        [Self::of_group(), Self::of_selection().conflicts_with(GROUP)]
+    }
+
+    pub(super) fn of_dry_run() -> Arg {
+        flag(DRY_RUN)
+            .long("dry-run")
+            .help("On hosts, without --group: show the work for each group, and change nothing")
+    }
+
+    pub(super) fn of_journal() -> Arg {
+        Arg::new(JOURNAL)
+            .long("journal")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf))
+            .conflicts_with(GROUP)
+            .help("For a cluster: the file that lists the restored groups until all are done. Default: restore.journal in the backup's folder")
+    }
+
+    /// A flag that was given, and that means nothing for a single group.
+    pub(super) fn only_for_hosts(&self) -> Option<&'static str> {
+        let flags = [
+            ("--dry-run", self.is_dry_run),
+            ("--groups", self.selection.is_given()),
+            ("--journal", self.journal.is_some()),
+        ];
+        flags
+            .into_iter()
+            .find_map(|(name, is_given)| is_given.then_some(name))
+    }
+
+    fn of_concurrency() -> Arg {
         Arg::new(CONCURRENCY)
             .long(CONCURRENCY)
             .value_name("GROUPS")
             .value_parser(value_parser!(u16).range(1..=256))
-            .help("For a host: the number of groups that are changed at the same time. Default: 32")
+            .help("On hosts: the number of groups that are worked on at the same time. Default: 32")
     }
 
     pub(super) fn of_group() -> Arg {
         Arg::new(GROUP)
             .long("group")
             .value_name("ID")
-            .value_parser(value_parser!(u64))
-            .help("The group, if the nodes are hosts with many groups. Any host finds its members")
+            .help("The id or the name of a group, if the nodes are hosts with many groups. Any host finds its members")
     }
 
-    /// The number of groups that `replace` changes at the same time.
-    pub(super) fn concurrency(self) -> usize {
+    /// The number of groups that a command works on at the same time.
+    pub(super) fn concurrency(&self) -> usize {
         self.concurrency.unwrap_or(32).into()
     }
 
     /// Marks the checks that `restore` is to skip.
-    pub(super) fn apply(self, mut backup: BackupDescription) -> BackupDescription {
+    pub(super) fn apply(&self, mut backup: BackupDescription) -> BackupDescription {
         if self.any_cluster {
             backup = backup.for_any_cluster();
         }
@@ -137,7 +199,17 @@ impl FromArgMatches for ExtraFlags {
             raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),
             concurrency: matches.try_get_one(CONCURRENCY).ok().flatten().copied(),
-            group: matches.try_get_one(GROUP).ok().flatten().copied(),
+            group: matches.try_get_one(GROUP).ok().flatten().cloned(),
+            selection: Selection::of(
+                matches
+                    .try_get_many(GROUPS)
+                    .ok()
+                    .flatten()
+                    .into_iter()
+                    .flatten(),
+            ),
+            is_dry_run: is_set(DRY_RUN),
+            journal: matches.try_get_one(JOURNAL).ok().flatten().cloned(),
         })
     }
 

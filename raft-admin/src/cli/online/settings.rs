@@ -79,24 +79,12 @@ pub(super) async fn change(
     among: Among,
     settings: &[NewSetting],
 ) -> Result<(), Failure> {
-    let settings = settings
-        .iter()
-        .map(|new| (new.name.clone(), new.value.clone()));
-    let settings: SettingValues = settings.collect();
+    let settings = values_of(settings);
     let mut nodes = reports(session, among).await?;
     if among == Among::All {
         let (cluster, _) = session.cluster().await?;
         let leader = cluster.leader().map(|leader| leader.id);
-        let leads = |report: &SettingsReport| Some(report.node) == leader;
-        // A leader must not send fewer heartbeats than its followers expect at any time.
-        let becomes_slower = nodes.iter().any(|(_, report)| {
-            let present = value(report, HEARTBEAT).and_then(duration);
-            leads(report) && settings.get(HEARTBEAT).and_then(duration) > present
-        });
-        match becomes_slower {
-            true => nodes.sort_by_key(|(_, report)| leads(report)),
-            false => nodes.sort_by_key(|(_, report)| Reverse(leads(report))),
-        }
+        sort_for_change(&mut nodes, leader, &settings);
     }
     let (mut done, mut refusals) = (Vec::new(), Vec::new());
     for (url, SettingsReport { node, .. }) in &nodes {
@@ -119,6 +107,31 @@ pub(super) async fn change(
     match refusals.is_empty() {
         true => Ok(()),
         false => Err(Failure::new(refusals.join("; "))),
+    }
+}
+
+pub(super) fn values_of(settings: &[NewSetting]) -> SettingValues {
+    let values = settings
+        .iter()
+        .map(|new| (new.name.clone(), new.value.clone()));
+    values.collect()
+}
+
+/// Puts the members of a group into the order in which they may get these settings.
+pub(super) fn sort_for_change(
+    nodes: &mut [(String, SettingsReport)],
+    leader: Option<u64>,
+    settings: &SettingValues,
+) {
+    let leads = |report: &SettingsReport| Some(report.node) == leader;
+    // A leader must not send fewer heartbeats than its followers expect at any time.
+    let becomes_slower = nodes.iter().any(|(_, report)| {
+        let present = value(report, HEARTBEAT).and_then(duration);
+        leads(report) && settings.get(HEARTBEAT).and_then(duration) > present
+    });
+    match becomes_slower {
+        true => nodes.sort_by_key(|(_, report)| leads(report)),
+        false => nodes.sort_by_key(|(_, report)| Reverse(leads(report))),
     }
 }
 
@@ -175,7 +188,7 @@ fn duration(value: &Value) -> Option<HumanDuration> {
 }
 
 /// As [`NewSetting`] reads it.
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     match value {
         Value::Null => "off".to_owned(),
         Value::String(text) => text.clone(),

@@ -5,7 +5,7 @@ use raft_core::node::Verification;
 
 use super::client::{AdminClient, block_on};
 use super::flags::ExtraFlags;
-use super::hosts;
+use super::hosts::many;
 use crate::cli::failure::Failure;
 
 /// Compare the states of all members at one log index. Fails unless all are known to be equal. On hosts, without
@@ -14,7 +14,7 @@ use crate::cli::failure::Failure;
 /// Each member reads its whole state. One that differs from the majority then gives no backups or snapshots, and hands
 /// the leadership over.
 #[derive(Clone, Debug, Args)]
-#[command(arg = ExtraFlags::of_group())]
+#[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
 pub struct Verify {
     /// The nodes to ask.
     #[command(flatten)]
@@ -37,8 +37,8 @@ impl Verify {
             Some(within) => format!("/verify?within={}ms", within.as_millis() * 9 / 10),
             None => "/verify".to_owned(),
         };
-        if session.is_for_hosts().await {
-            return hosts::verify(&session, &route).await;
+        if session.is_for_many_groups().await? {
+            return many::verify(&session, &route).await;
         }
         let found: Verification = session.command(&route, &()).await.map_err(explain)?;
         if found.is_unanimous() || session.is_for_program() {

@@ -8,6 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::now;
 use crate::backup::BackupConfig;
+use crate::backup::manifest::{Layout, Manifest};
+use crate::backup::manifest_writer::ManifestWriter;
 use crate::backup::schedule::{Round, Schedule};
 use crate::replicas::Replicas;
 use crate::server::state::Admin;
@@ -20,6 +22,7 @@ const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
 
 pub(super) async fn run(admin: Weak<Admin>, config: BackupConfig) {
     let mut schedule = None;
+    let mut manifests = None;
     let mut failures = 0_u32;
     while let Some(admin) = when_it_may_lead(&admin).await {
         let began = now();
@@ -27,7 +30,12 @@ pub(super) async fn run(admin: Weak<Admin>, config: BackupConfig) {
         let Some(round) = admin.while_running(round).await else {
             return;
         };
-        failures = match report(&admin, round, began / 1000) {
+        let backups = report(&admin, round, began / 1000);
+        let manifest = Box::pin(write_manifest(&admin, &config, &mut manifests));
+        let Some(manifest) = admin.while_running(manifest).await else {
+            return;
+        };
+        failures = match backups.and(manifest.map_err(|error| error.to_string())) {
             Ok(()) => 0,
             Err(error) => {
                 tracing::warn!(node = %admin.id, %error, "a scheduled backup failed, and will be retried");
@@ -70,6 +78,27 @@ async fn round(
         }
     };
     schedule.round(&admin.replicas, || now() / 1000).await
+}
+
+async fn write_manifest(
+    admin: &Admin,
+    config: &BackupConfig,
+    writer: &mut Option<ManifestWriter>,
+) -> io::Result<()> {
+    let Some(directory) = &admin.directory else {
+        return Ok(());
+    };
+    let writer = match writer {
+        Some(writer) => writer,
+        None => writer.insert(ManifestWriter::new(config)?),
+    };
+    let empty = Manifest::new(
+        admin.cluster.to_string(),
+        admin.cluster_name.clone(),
+        Layout::Scheduled,
+        now() / 1000,
+    );
+    writer.update(directory, admin.id.get(), empty).await
 }
 
 /// Records a round that `began` at this time, in seconds since 1970. The error describes its failures.

@@ -7,6 +7,7 @@ use indicatif::ProgressBar;
 use raft_backends::StoreConfig;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::INTERNAL_LABEL;
 use raft_core::internal::unnamed_loss;
 use raft_core::recover::Remains;
 use raft_core::store::{ReadOnlyHostStore, ReadOnlyStores, StoreError};
@@ -236,7 +237,8 @@ impl fmt::Display for HostReport {
             });
             let cells = [line.group.to_string(), state.to_owned()].into_iter();
             let cells = cells.chain(stored.unwrap_or_default());
-            table.row(cells.chain([line.label.clone()]));
+            let label = line.label.replace(INTERNAL_LABEL, "(directory)");
+            table.row(cells.chain([label]));
         }
         if !self.groups.is_empty() {
             writeln!(f, "\n{table}")?;

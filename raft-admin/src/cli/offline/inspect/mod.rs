@@ -1,6 +1,8 @@
 //! `inspect`: reads the directory of a stopped node or a backup file, and changes nothing there.
 
 mod backup;
+#[cfg(feature = "client")]
+mod cluster_backup;
 pub(super) mod entries;
 mod groups;
 mod report;
@@ -31,7 +33,7 @@ use raft_backends::{OpenError, StoreConfig, StoreKind};
 #[derive(Clone, Debug, Args)]
 pub struct InspectOptions {
     /// The directory of a node or a host, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start
-    /// while this runs. Or a backup file, which is verified; - reads one from standard input. Or the copy of a
+    /// while this runs. Or a backup file or folder, which is verified; - reads a file from standard input. Or the copy of a
     /// deleted replica (set-aside/7-1), also while its host runs.
     pub directory: PathBuf,
     /// The store backend. Default: detected from the directory's files.
@@ -59,6 +61,12 @@ pub struct InspectOptions {
 /// intact data is printed all the same.
 pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
     let directory = &options.directory;
+    #[cfg(feature = "client")]
+    if StoreConfig::detect(directory).is_none()
+        && crate::backup::folder::BackupFolder::is_at(directory)
+    {
+        return cluster_backup::inspect(directory, options.json);
+    }
     if is_standard_stream(directory) || directory.metadata().is_ok_and(|it| !it.is_dir()) {
         return match options.entries.is_some() || options.store.is_some() || options.group != 0 {
             true => Err(Failure::new(

@@ -4,6 +4,7 @@ use clap::Subcommand;
 
 use super::copies::{DropCopy, ListCopies, NamedCopy};
 use super::groups::{CreateGroup, DeleteGroup, ListGroups, RestartGroup};
+use super::many::{ForgetGroup, PinGroups, PlaceGroups, RosterCommand};
 use super::{leaders, status};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, block_on};
@@ -15,10 +16,14 @@ use crate::cli::online::flags::ExtraFlags;
 #[non_exhaustive]
 pub enum HostCommand {
     /// Show the hosts, their leaders and their links, and what is leaderless or behind. Fails if a replica knows no
-    /// leader.
+    /// leader. The subcommands add and remove hosts.
     #[command(visible_alias = "host")]
+    #[command(subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
     #[non_exhaustive]
     Hosts {
+        /// The subcommand. `None` shows the hosts.
+        #[command(subcommand)]
+        command: Option<Box<RosterCommand>>,
         /// The hosts to ask.
         #[command(flatten)]
         client: AdminClient,
@@ -60,6 +65,12 @@ pub enum HostCommand {
     BringBack(NamedCopy),
     /// Erase a copy that was set aside, before it expires. Without --yes, only describe it.
     DropCopy(DropCopy),
+    /// Let the cluster choose the hosts of groups, or change their number of replicas. Waits for the moves.
+    Place(PlaceGroups),
+    /// Keep groups on their current hosts, until an operator changes their members.
+    Pin(PinGroups),
+    /// Stop reporting a group whose replicas are lost, and free its name. Deletes no data. Without --yes, only describe it.
+    ForgetGroup(ForgetGroup),
 }
 
 impl HostCommand {
@@ -73,7 +84,14 @@ impl HostCommand {
 
     async fn carry_out(&self) -> Result<(), Failure> {
         match self {
-            Self::Hosts { client } => status::show(&client.open_hosts()?).await,
+            Self::Place(command) => command.run().await,
+            Self::Pin(command) => command.run().await,
+            Self::ForgetGroup(command) => command.run().await,
+            Self::Hosts {
+                command: Some(command),
+                ..
+            } => command.run().await,
+            Self::Hosts { client, .. } => status::show(&client.open_hosts()?).await,
             Self::Groups(command) => command.run().await,
             Self::Resume { id, client } => leaders::resume(&client.open_hosts()?, *id).await,
             Self::Rebalance { client } => leaders::rebalance(&client.open_hosts()?).await,

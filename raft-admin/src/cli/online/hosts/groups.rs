@@ -60,8 +60,8 @@ pub struct CreateGroup {
 /// The options of `restart-group`.
 #[derive(Clone, Debug, Args)]
 pub struct RestartGroup {
-    /// The group.
-    id: u64,
+    /// The id or the name of the group.
+    id: String,
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: u64,
@@ -72,8 +72,8 @@ pub struct RestartGroup {
 /// The options of `discard-group` and `destroy-group`.
 #[derive(Clone, Debug, Args)]
 pub struct DeleteGroup {
-    /// The group.
-    id: u64,
+    /// The id or the name of the group.
+    id: String,
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: Option<u64>,
@@ -86,6 +86,7 @@ pub struct DeleteGroup {
 
 /// The replica that gets a request to delete.
 struct Target {
+    group: u64,
     host: u64,
     url: String,
     /// The group with its label, for people.
@@ -262,7 +263,9 @@ impl CreateGroup {
 
 impl RestartGroup {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let (session, id, host) = (self.client.open_hosts()?, self.id, self.host);
+        let session = self.client.open_hosts()?;
+        let id = session.id_of(&self.id).await?;
+        let host = self.host;
         let (fleet, path) = (
             Fleet::survey(&session).await?,
             format!("/groups/{id}/restart"),
@@ -310,7 +313,7 @@ impl DeleteGroup {
     }
 
     async fn find(&self, session: &Session<'_>) -> Result<Target, Failure> {
-        let id = self.id;
+        let id = session.id_of(&self.id).await?;
         let fleet = survey_of(session, self.host).await?;
         let mut found = replicas(session, &fleet, id).await?;
         // A replica that runs can tell the other members.
@@ -319,6 +322,7 @@ impl DeleteGroup {
             return Err(not_found(session, &fleet, id).await);
         };
         Ok(Target {
+            group: id,
             host: *host,
             url: fleet.host(*host)?.1.to_owned(),
             name: format!("group {id} (label {label:?})"),
@@ -340,7 +344,11 @@ impl DeleteGroup {
         target: &Target,
         route: &str,
     ) -> Result<Deleted, Failure> {
-        let path = format!("/groups/{}/{route}{}", self.id, session.overrides().query());
+        let path = format!(
+            "/groups/{}/{route}{}",
+            target.group,
+            session.overrides().query()
+        );
         session.post(&target.url, &path, &()).await
     }
 }

@@ -6,13 +6,10 @@ mod copies;
 mod fleet;
 mod groups;
 mod leaders;
-mod replace;
+pub(super) mod many;
 mod status;
-mod verify;
 
 pub(super) use can_stop::can_stop;
 pub use commands::HostCommand;
 pub(super) use leaders::drain;
-pub(super) use replace::replace;
 pub(super) use status::{health, show as show_status, watch as watch_status};
-pub(super) use verify::verify;

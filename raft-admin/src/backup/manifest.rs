@@ -1,0 +1,140 @@
+//! The list of groups in the backup of a cluster. It names no hosts, so that it can be restored onto any.
+
+use serde::{Deserialize, Serialize};
+
+use super::document::Document;
+use crate::api::directory::{GroupRecord, RecordState};
+
+/// The beginning of the name of every manifest.
+pub(crate) const PREFIX: &str = "manifest";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    /// The id of the cluster, as hexadecimal digits.
+    pub(crate) cluster: String,
+    pub(crate) cluster_name: Option<String>,
+    /// The time at which the backup began, in RFC 3339. For a schedule, the time of this list.
+    pub(crate) created_at: String,
+    pub(crate) layout: Layout,
+    /// False while the command runs, after it has failed for a group, and if the list may lack groups.
+    pub(crate) is_complete: bool,
+    pub(crate) groups: Vec<SavedGroup>,
+    pub(crate) destroyed: Vec<SavedGroup>,
+}
+
+/// The place of each group's backup, beside the manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Layout {
+    /// The file `g7.backup`.
+    Files,
+    /// The newest file in the folder `g7` that has the group's bootstrap id.
+    Scheduled,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedGroup {
+    pub(crate) id: u64,
+    pub(crate) name: Option<String>,
+    pub(crate) label: String,
+    /// The number of voters. `None` if it is not known.
+    pub(crate) replicas: Option<u8>,
+    pub(crate) is_pinned: bool,
+    pub(crate) bootstrap_id: Option<String>,
+    /// The CRC-32C of the state. `None` for a schedule, and until the file is written.
+    pub(crate) state_checksum: Option<u32>,
+}
+
+impl Document for Manifest {
+    const KIND: &'static str = "manifest of a cluster backup";
+    const FORMAT: u64 = 1;
+}
+
+impl Manifest {
+    /// An incomplete manifest without groups. `now` is in seconds since 1970.
+    pub(crate) fn new(
+        cluster: String,
+        cluster_name: Option<String>,
+        layout: Layout,
+        now: u64,
+    ) -> Self {
+        Self {
+            cluster,
+            cluster_name,
+            created_at: super::name::rfc3339(now),
+            layout,
+            is_complete: false,
+            groups: Vec::new(),
+            destroyed: Vec::new(),
+        }
+    }
+
+    /// Lists a group of the directory. One that is still being created has no data.
+    pub(crate) fn add(&mut self, record: &GroupRecord) {
+        match record.state {
+            RecordState::Creating => {}
+            RecordState::Live => self.groups.push(SavedGroup::of(record)),
+            RecordState::Destroyed => self.destroyed.push(SavedGroup::of(record)),
+        }
+    }
+}
+
+impl SavedGroup {
+    pub(crate) fn of(record: &GroupRecord) -> Self {
+        Self {
+            id: record.id,
+            name: record.name.clone(),
+            label: record.label.clone(),
+            replicas: record.replicas.or(replicas_for(record.voters.len())),
+            is_pinned: record.replicas.is_none(),
+            bootstrap_id: record.bootstrap_id.clone(),
+            state_checksum: None,
+        }
+    }
+}
+
+/// The number of replicas with which a pinned group is restored.
+pub(crate) fn replicas_for(voters: usize) -> Option<u8> {
+    const REPLICAS_MAX: usize = 9;
+    u8::try_from(voters.min(REPLICAS_MAX))
+        .ok()
+        .filter(|it| *it > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use super::*;
+
+    fn sample() -> Manifest {
+        let mut manifest = Manifest::new("ab".into(), None, Layout::Files, 0);
+        manifest.groups.push(SavedGroup {
+            id: u64::MAX,
+            label: "a\"\u{202e}".into(),
+            ..SavedGroup::default()
+        });
+        manifest
+    }
+
+    #[test]
+    fn every_flipped_bit_and_every_cut_is_noticed() {
+        let intact = sample().encode().unwrap();
+        assert_eq!(Manifest::decode(&intact).unwrap(), sample());
+        for bit in 0..intact.len() * 8 {
+            let mut bytes = intact.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(Manifest::decode(&bytes).is_err(), "bit {bit}");
+            assert!(Manifest::decode(&intact[..bit / 8]).is_err());
+        }
+    }
+
+    #[test]
+    fn a_later_format_is_not_taken_for_corruption() {
+        let later = br#"{"kind": "manifest of a cluster backup", "format": 2, "groups": 7}"#;
+        assert_eq!(
+            Manifest::decode(later).unwrap_err().kind(),
+            ErrorKind::Unsupported
+        );
+    }
+}

@@ -1,0 +1,103 @@
+//! Keeps a current manifest beside the scheduled backups of a cluster.
+
+use std::io::{self, Cursor};
+
+use raft_core::id::GroupId;
+use tokio::task::spawn_blocking;
+
+use super::config::BackupConfig;
+use super::destination::{Destination, open};
+use super::document::Document as _;
+use super::manifest::{Manifest, PREFIX};
+use super::stream::{BackupStream, pieces};
+use crate::cluster::Directory;
+
+const PAGE: usize = 10_000;
+
+pub(crate) struct ManifestWriter {
+    destination: Box<dyn Destination>,
+    /// The last file that this host has written, with its name.
+    last: Option<(String, Manifest)>,
+}
+
+impl ManifestWriter {
+    pub(crate) fn new(config: &BackupConfig) -> io::Result<Self> {
+        Ok(Self {
+            destination: open(config)?,
+            last: None,
+        })
+    }
+
+    /// Fills an empty manifest and stores it, if this `host` leads the directory and the groups have changed.
+    pub(crate) async fn update(
+        &mut self,
+        directory: &Directory,
+        host: u64,
+        mut manifest: Manifest,
+    ) -> io::Result<()> {
+        let report = directory.report().await;
+        let Some(id) = report.group.filter(|_| report.leader == Some(host)) else {
+            self.last = None;
+            return Ok(());
+        };
+        fill(&mut manifest, directory).await;
+        // The new cluster that is about to be restored from this destination has no groups.
+        if !manifest.is_complete || (manifest.groups.is_empty() && manifest.destroyed.is_empty()) {
+            return Ok(());
+        }
+        let series = format!("{PREFIX}_{}_{id}_", manifest.cluster);
+        let stored = self.store(&series, manifest).await;
+        stored.map_err(|error| {
+            io::Error::other(format!(
+                "cannot write the manifest to {}: {error}",
+                self.destination
+            ))
+        })
+    }
+
+    /// Replaces the files that begin with `series`.
+    async fn store(&mut self, series: &str, manifest: Manifest) -> io::Result<()> {
+        let name = format!("{series}{}.json", manifest.created_at.replace(':', "-"));
+        let earlier = self.destination.list(series).await?;
+        let is_current = self.last.as_ref().is_some_and(|(name, last)| {
+            earlier.contains(name)
+                && last.groups == manifest.groups
+                && last.destroyed == manifest.destroyed
+        });
+        if is_current || earlier.contains(&name) {
+            return Ok(());
+        }
+        let copy = manifest.clone();
+        let bytes = spawn_blocking(move || copy.encode()).await??;
+        let file = BackupStream {
+            length: bytes.len() as u64,
+            pieces: pieces(Cursor::new(bytes)),
+        };
+        self.destination.write(&name, file, 0).await?;
+        self.last = Some((name, manifest));
+        for name in earlier {
+            self.destination.delete(&name).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The manifest stays incomplete if the directory is not ready, which the status reports.
+async fn fill(manifest: &mut Manifest, directory: &Directory) {
+    let mut after = None;
+    while let Some(page) = directory
+        .groups(after, PAGE)
+        .await
+        .ok()
+        .filter(|it| it.is_current)
+    {
+        for record in &page.groups {
+            manifest.add(record);
+        }
+        after = page.next.map(GroupId::new);
+        if after.is_none() {
+            manifest.is_complete = true;
+            return;
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! The groups that `--groups` selects.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use raft_core::id::GroupId;
+use raft_core::internal::INTERNAL_LABEL;
+
+use crate::cli::failure::Failure;
+use crate::group_name::is_name_of;
+
+pub(in crate::cli) const SELECTION_HELP: &str = "On hosts: all, ids such as 7,100-199, name=TEXT or label=TEXT. A * at the end of TEXT \
+     matches any rest. May be given several times";
+
+/// One value of `--groups`.
+#[derive(Clone, Debug)]
+pub(in crate::cli) struct Selector(Vec<Term>);
+
+/// The groups that any of some selectors matches. Without a selector, all groups.
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct Selection(Vec<Term>);
+
+/// The properties by which a group is selected.
+#[derive(Clone, Copy)]
+pub(in crate::cli) struct Candidate<'a> {
+    pub(in crate::cli) id: u64,
+    label: &'a str,
+}
+
+#[derive(Clone, Debug)]
+enum Term {
+    All,
+    Ids(RangeInclusive<u64>),
+    Name(String),
+    Label(String),
+}
+
+impl Selection {
+    pub(in crate::cli) fn of<'a>(selectors: impl IntoIterator<Item = &'a Selector>) -> Self {
+        let terms = selectors.into_iter().flat_map(|selector| &selector.0);
+        Self(terms.cloned().collect())
+    }
+
+    /// Whether the command line has `--groups`.
+    #[cfg(feature = "client")]
+    pub(in crate::cli) fn is_given(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    pub(in crate::cli) fn is_all(&self) -> bool {
+        self.0.is_empty() || self.0.iter().any(|term| matches!(term, Term::All))
+    }
+
+    /// Whether a term is exactly the id or the name of this group.
+    #[cfg(feature = "client")]
+    pub(in crate::cli) fn singles_out(&self, group: Candidate<'_>) -> bool {
+        self.0.iter().any(|term| match term {
+            Term::Ids(range) => *range == (group.id..=group.id),
+            Term::Name(name) => group.name() == Some(name),
+            Term::All | Term::Label(_) => false,
+        })
+    }
+
+    /// The ids of the selected groups. Fails if a term matches none, because a typo must not pass for finished work.
+    pub(in crate::cli) fn choose<'a>(
+        &self,
+        groups: impl IntoIterator<Item = Candidate<'a>>,
+    ) -> Result<BTreeSet<u64>, Failure> {
+        let groups = Vec::from_iter(groups);
+        let all: BTreeSet<u64> = groups.iter().map(|group| group.id).collect();
+        if self.is_all() {
+            return Ok(all);
+        }
+        let having = |pattern: &str, text: fn(&Candidate<'a>) -> Option<&'a str>| {
+            let fits = |group: &&Candidate<'a>| text(group).is_some_and(|it| is_match(pattern, it));
+            Vec::from_iter(groups.iter().filter(fits).map(|group| group.id))
+        };
+        let mut chosen = BTreeSet::new();
+        for term in &self.0 {
+            let found = match term {
+                Term::All => all.iter().copied().collect(),
+                Term::Ids(range) => all.range(range.clone()).copied().collect(),
+                Term::Name(pattern) => having(pattern, |group| group.name()),
+                Term::Label(pattern) => having(pattern, |group| Some(group.label)),
+            };
+            if found.is_empty() {
+                return Err(Failure::new(format!(
+                    "nothing was done: no group matches {term}. Correct --groups"
+                )));
+            }
+            chosen.extend(found);
+        }
+        Ok(chosen)
+    }
+}
+
+impl<'a> Candidate<'a> {
+    pub(in crate::cli) fn new(id: u64, label: &'a str) -> Self {
+        Self { id, label }
+    }
+
+    /// `None` unless the group was created by name.
+    pub(in crate::cli) fn name(self) -> Option<&'a str> {
+        is_name_of(GroupId::new(self.id), self.label).then_some(self.label)
+    }
+
+    /// The words that stand for the group in place of its long id.
+    pub(super) fn title(self) -> Option<String> {
+        match self.label == INTERNAL_LABEL {
+            true => Some("(directory)".into()),
+            false => self.name().map(|name| format!("{name:?}")),
+        }
+    }
+}
+
+impl FromStr for Selector {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let terms = match text.split_once('=') {
+            Some(("name", pattern)) => Some(vec![Term::Name(pattern.to_owned())]),
+            Some(("label", pattern)) => Some(vec![Term::Label(pattern.to_owned())]),
+            None if text == "all" => Some(vec![Term::All]),
+            _ => text.split(',').map(ids).collect(),
+        };
+        terms
+            .map(Self)
+            .ok_or("write all, ids such as 7,100-199, name=TEXT or label=TEXT")
+    }
+}
+
+impl std::fmt::Display for Term {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::All => f.write_str("all"),
+            Self::Ids(range) if range.start() == range.end() => range.start().fmt(f),
+            Self::Ids(range) => write!(f, "{}-{}", range.start(), range.end()),
+            Self::Name(pattern) => write!(f, "name={pattern}"),
+            Self::Label(pattern) => write!(f, "label={pattern}"),
+        }
+    }
+}
+
+fn ids(text: &str) -> Option<Term> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let range = first.parse().ok()?..=last.parse().ok()?;
+    (!range.is_empty()).then_some(Term::Ids(range))
+}
+
+fn is_match(pattern: &str, text: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => text.starts_with(prefix),
+        None => text == pattern,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(values: &[&str]) -> Result<Vec<u64>, Failure> {
+        let groups = [(0, "a,b=c"), (7, "acme"), (8, "acme-test"), (u64::MAX, "")];
+        let groups = groups.map(|(id, label)| Candidate::new(id, label));
+        let selectors: Vec<Selector> = values.iter().map(|it| it.parse().unwrap()).collect();
+        Selection::of(&selectors).choose(groups).map(Vec::from_iter)
+    }
+
+    #[test]
+    fn a_selection_is_the_union_of_its_terms() {
+        assert_eq!(chosen(&[]).unwrap(), [0, 7, 8, u64::MAX]);
+        assert_eq!(chosen(&["all"]).unwrap().len(), 4);
+        assert_eq!(
+            chosen(&["0,8-18446744073709551615"]).unwrap(),
+            [0, 8, u64::MAX]
+        );
+        assert_eq!(chosen(&["label=acme", "label=a,b=c"]).unwrap(), [0, 7]);
+        assert_eq!(chosen(&["label=acme*"]).unwrap(), [7, 8]);
+    }
+
+    #[test]
+    fn a_term_that_matches_nothing_is_an_error() {
+        let error = chosen(&["7,9"]).unwrap_err().to_string();
+        assert!(error.contains("no group matches 9."), "{error}");
+        assert!(chosen(&["name=acme"]).is_err(), "a label is not a name");
+        for invalid in ["", "7,", "9-7", "-1", "acme", "zone=a"] {
+            assert!(invalid.parse::<Selector>().is_err(), "{invalid}");
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Backs up many groups into a folder with a manifest.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use indicatif::ProgressBar;
+use raft_core::store::create_directory;
+
+use super::each::at_leaders;
+use super::inventory::{Group, Inventory, Leader};
+use crate::api::directory::RecordState;
+use crate::api::now;
+use crate::backup::document::Document as _;
+use crate::backup::folder::{BackupFolder, MANIFEST};
+use crate::backup::manifest::{Layout, Manifest, SavedGroup, replicas_for};
+use crate::cli::backup_input::is_standard_stream;
+use crate::cli::bulk::{Outcome, Summary};
+use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::online::backup::receive_file;
+use crate::cli::online::client::Session;
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::terminal::complain;
+
+/// The manifest is written first, and marked as complete last. A repeated run keeps the intact files of an incomplete backup.
+pub(in crate::cli::online) async fn backup(
+    session: &Session<'_>,
+    path: &Path,
+) -> Result<(), Failure> {
+    if is_standard_stream(path) {
+        return Err(Failure::new(
+            "the backup of a cluster is a folder: name one, or choose one group with --group",
+        ));
+    }
+    let mut inventory = Inventory::selected(session).await?;
+    let mut manifest = manifest_of(&inventory)?;
+    if let Some(began) = earlier_run(path, &manifest)? {
+        complain(format_args!("continuing the backup that began at {began}"));
+        manifest.created_at = began;
+    }
+    let save = |manifest: &Manifest| {
+        if session.overrides().is_dry_run {
+            return Ok(());
+        }
+        let cannot = || format!("cannot write the manifest in {}", path.display());
+        create_directory(path).or_fail(cannot)?;
+        manifest.save(&path.join(MANIFEST)).or_fail(cannot)
+    };
+    save(&manifest)?;
+    let folder = BackupFolder::new(path, &manifest);
+    let tally = inventory.tally("groups backed up");
+    let mut checksums = BTreeMap::new();
+    for group in &manifest.groups {
+        if let Ok(earlier) = folder.verify(group) {
+            checksums.insert(group.id, earlier.header.backup.snapshot.checksum);
+            inventory.groups.remove(&group.id);
+            tally.record(group.id, Ok(Outcome::Already));
+        }
+    }
+    let checksums = RefCell::new(checksums);
+    let download = async |_: &Fleet, group: &Group, leader: Leader| {
+        let file = folder.file_of(group.id);
+        let to_file = async |answer| receive_file(answer, &file, &ProgressBar::hidden()).await;
+        let header = session
+            .download_from(&leader.url, "/backup", to_file)
+            .await?;
+        checksums
+            .borrow_mut()
+            .insert(group.id, header.backup.snapshot.checksum);
+        Ok(Outcome::Done)
+    };
+    let summary = at_leaders(&inventory, tally, "would be backed up", download).await;
+    record_results(&mut manifest, &checksums.into_inner(), &summary);
+    manifest.is_complete = summary.failed.is_empty() && inventory.check_complete().is_ok();
+    save(&manifest)?;
+    summary.conclude(session.is_for_program())?;
+    inventory.check_complete()
+}
+
+fn manifest_of(inventory: &Inventory<'_>) -> Result<Manifest, Failure> {
+    let (host, _) = inventory
+        .fleet
+        .answering()
+        .next()
+        .ok_or_else(|| Failure::new("no host answers"))?;
+    let mut manifest = Manifest::new(
+        host.cluster.clone(),
+        host.cluster_name.clone(),
+        Layout::Files,
+        now() / 1000,
+    );
+    let records = &inventory.records.groups;
+    for group in inventory.groups.values() {
+        let members = inventory
+            .listed
+            .get(&group.id)
+            .into_iter()
+            .flat_map(|it| &it.report.members);
+        let unrecorded = || SavedGroup {
+            id: group.id,
+            name: group.candidate().name().map(str::to_owned),
+            label: group.label.clone(),
+            replicas: replicas_for(members.filter(|it| it.voter).count()),
+            is_pinned: true,
+            ..SavedGroup::default()
+        };
+        let live = records
+            .get(&group.id)
+            .filter(|it| it.state != RecordState::Destroyed);
+        manifest.groups.push(SavedGroup {
+            // The checksum identifies the file, also if the directory is out of date.
+            bootstrap_id: None,
+            ..live.map_or_else(unrecorded, SavedGroup::of)
+        });
+    }
+    if inventory.session.overrides().selection.is_all() {
+        for record in records
+            .values()
+            .filter(|it| !inventory.groups.contains_key(&it.id))
+        {
+            manifest.add(record);
+        }
+    }
+    Ok(manifest)
+}
+
+/// The time at which an incomplete backup in the folder began. Fails if the folder has anything else.
+fn earlier_run(path: &Path, new: &Manifest) -> Result<Option<String>, Failure> {
+    let cannot = || format!("cannot use {}", path.display());
+    let problem = match Manifest::load(&path.join(MANIFEST)) {
+        Ok(old) if old.is_complete => "already has a complete backup",
+        Ok(old) if old.cluster != new.cluster => "has a backup of a different cluster",
+        Ok(old) => return Ok(Some(old.created_at)),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let mut names = path
+                .read_dir()
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|it| it.file_name());
+            if names.all(|name| name == "lost+found" || name == "manifest.json.part") {
+                return Ok(None);
+            }
+            "is not empty"
+        }
+        Err(error) => return Err(error).or_fail(cannot),
+    };
+    Err(Failure::new(format!(
+        "nothing was done: {} {problem}. Name a new folder",
+        path.display()
+    )))
+}
+
+/// A group with neither a file nor a failure was destroyed during the backup.
+fn record_results(manifest: &mut Manifest, checksums: &BTreeMap<u64, u32>, summary: &Summary) {
+    for mut group in std::mem::take(&mut manifest.groups) {
+        group.state_checksum = checksums.get(&group.id).copied();
+        match group.state_checksum.is_some() || summary.failed.contains_key(&group.id) {
+            true => manifest.groups.push(group),
+            false => manifest.destroyed.push(group),
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Runs a step for each of many groups: a few at a time, with retries, and with an account of the outcomes.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use tokio::time::{Instant, sleep};
+
+use super::inventory::{Group, Inventory, Leader};
+use crate::cli::bulk::{Outcome, Summary, Tally};
+use crate::cli::online::client::{Miss, PAUSE, Session};
+use crate::cli::online::hosts::fleet::Fleet;
+
+/// A [transient](Miss::is_transient) error makes the group wait for the next round. Any other one is final.
+pub(super) type Attempt = Result<Outcome, Miss>;
+
+/// A shorter wait, such as for an election, is not worth a message.
+pub(super) const TELL_AFTER: Duration = Duration::from_secs(3);
+/// One round may last longer than the timeout.
+const ATTEMPTS_MIN: usize = 3;
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Runs the idempotent `step` until each group has an outcome.
+///
+/// A group that waits gives up its place, and is tried again in the next round. So all waits overlap, and any number of
+/// unavailable groups costs one timeout.
+pub(super) async fn for_each<T>(
+    session: &Session<'_>,
+    fleet: &Fleet,
+    tally: &Tally,
+    groups: impl IntoIterator<Item = (u64, T)>,
+    step: impl AsyncFn(&Fleet, &T) -> Attempt,
+) {
+    let pending = groups.into_iter().map(|(id, item)| Pending {
+        id,
+        item,
+        attempts: 0,
+        waits_since: None,
+    });
+    let mut pending = Vec::from_iter(pending);
+    let mut newer_fleet = None;
+    let mut pause = PAUSE;
+    loop {
+        let fleet = newer_fleet.as_ref().unwrap_or(fleet);
+        let attempts = stream::iter(pending).map(async |group| {
+            let attempt = Box::pin(step(fleet, &group.item)).await;
+            group.after(attempt, tally, session.wait_max())
+        });
+        let left: Vec<_> = attempts
+            .buffer_unordered(session.overrides().concurrency())
+            .collect()
+            .await;
+        pending = left.into_iter().flatten().collect();
+        if pending.is_empty() {
+            return;
+        }
+        sleep(pause).await;
+        pause = PAUSE_MAX.min(2 * pause);
+        newer_fleet = Fleet::survey(session).await.ok().or(newer_fleet);
+    }
+}
+
+/// Runs `step` at the leader of each group. A dry run finds the leaders, and reports `work` for each.
+pub(super) async fn at_leaders(
+    inventory: &Inventory<'_>,
+    tally: Tally,
+    work: &str,
+    step: impl AsyncFn(&Fleet, &Group, Leader) -> Attempt,
+) -> Summary {
+    let session = inventory.session;
+    let is_dry_run = session.overrides().is_dry_run;
+    let at_leader = async |fleet: &Fleet, group: &&Group| match group.leader(session, fleet).await {
+        Ok(_) if is_dry_run => Ok(Outcome::Planned(work.to_owned())),
+        Ok(leader) => step(fleet, group, leader).await,
+        Err(_) if inventory.is_destroyed(group.id).await => Ok(Outcome::Already),
+        Err(miss) if is_dry_run => Err(Miss::Refused(miss.failure())),
+        Err(miss) => Err(miss),
+    };
+    let groups = inventory.groups.values().map(|group| (group.id, group));
+    for_each(session, &inventory.fleet, &tally, groups, at_leader).await;
+    tally.finish()
+}
+
+struct Pending<T> {
+    id: u64,
+    item: T,
+    attempts: usize,
+    waits_since: Option<Instant>,
+}
+
+impl<T> Pending<T> {
+    /// Records the outcome, or returns the group for the next round.
+    fn after(mut self, attempt: Attempt, tally: &Tally, wait_max: Duration) -> Option<Self> {
+        self.attempts += 1;
+        let waited = self.waits_since.get_or_insert_with(Instant::now).elapsed();
+        match attempt {
+            Err(miss)
+                if miss.is_transient() && (waited < wait_max || self.attempts < ATTEMPTS_MIN) =>
+            {
+                if waited >= TELL_AFTER {
+                    tally.waits(self.id, &miss.failure().to_string());
+                }
+                Some(self)
+            }
+            outcome => {
+                tally.record(self.id, outcome.map_err(Miss::failure));
+                None
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::failure::Failure;
+    use crate::cli::online::client::{AdminClient, ClientProof};
+
+    #[tokio::test(start_paused = true)]
+    async fn all_groups_that_wait_share_one_timeout() {
+        let timeout = Duration::from_secs(30);
+        let client = AdminClient::new(Vec::new(), ClientProof::default(), timeout);
+        let tally = Tally::new("groups", 3_000);
+        let began = Instant::now();
+        let step = async |_: &Fleet, id: &u64| match id % 3 {
+            0 if began.elapsed() > timeout / 2 => Ok(Outcome::Done),
+            1 => Err(Miss::Refused(Failure::new(format!(
+                "{:?}",
+                began.elapsed()
+            )))),
+            _ => Err(Miss::Elsewhere(Failure::new("no leader"))),
+        };
+        let groups = (0..3_000).map(|id| (id, id));
+        for_each(
+            &client.open_hosts().unwrap(),
+            &Fleet(Vec::new()),
+            &tally,
+            groups,
+            step,
+        )
+        .await;
+        assert!(began.elapsed() <= timeout + PAUSE_MAX);
+        let summary = tally.finish();
+        assert_eq!(summary.done, 1_000);
+        assert_eq!(summary.failed[&2_998], "0ns", "a rejection is final");
+        assert_eq!(summary.failed[&2_999], "no leader");
+    }
+}

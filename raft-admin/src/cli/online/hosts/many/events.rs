@@ -1,0 +1,93 @@
+//! Reads the events of all hosts. A host keeps one list for all its groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::inventory::Inventory;
+use crate::api::EventReport;
+use crate::cli::bulk::some_of;
+use crate::cli::failure::Failure;
+use crate::cli::online::client::Session;
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::terminal::complain;
+
+pub(in crate::cli::online) struct HostEvents<'a> {
+    session: &'a Session<'a>,
+    /// `None` for all events, also those of the hosts themselves.
+    groups: Option<BTreeSet<u64>>,
+    /// The hosts that did not answer the last time.
+    silent: Vec<u64>,
+}
+
+impl<'a> HostEvents<'a> {
+    /// The events of `group`, or else those of the selection. The session is one with whole hosts.
+    pub(in crate::cli::online) async fn new(
+        session: &'a Session<'a>,
+        group: Option<u64>,
+    ) -> Result<Self, Failure> {
+        let groups = match group {
+            Some(group) => Some(BTreeSet::from([group])),
+            None if session.overrides().selection.is_all() => None,
+            None => Some(
+                Inventory::selected(session)
+                    .await?
+                    .groups
+                    .into_keys()
+                    .collect(),
+            ),
+        };
+        Ok(Self {
+            session,
+            groups,
+            silent: Vec::new(),
+        })
+    }
+
+    /// The last events of each host that answers.
+    pub(in crate::cli::online) async fn read(
+        &mut self,
+    ) -> Result<BTreeMap<u64, Vec<EventReport>>, Failure> {
+        let fleet = Fleet::survey(self.session).await?;
+        let silent = Vec::from_iter(fleet.silent().map(|host| host.id));
+        if !silent.is_empty() && silent != self.silent {
+            complain(format_args!(
+                "warning: these hosts do not answer, so their events are missing: {}",
+                some_of(&silent)
+            ));
+        }
+        self.silent = silent;
+        let is_selected = |event: &&EventReport| {
+            self.groups
+                .as_ref()
+                .is_none_or(|groups| groups_in(&event.text).any(|id| groups.contains(&id)))
+        };
+        let hosts = fleet.answering().map(|(host, _)| {
+            (
+                host.id,
+                host.events.iter().filter(is_selected).cloned().collect(),
+            )
+        });
+        Ok(hosts.collect())
+    }
+}
+
+/// An event has no field for its group, and hosts of earlier releases would not fill one.
+fn groups_in(text: &str) -> impl Iterator<Item = u64> {
+    let mentions = text.split("group ").skip(1);
+    mentions.filter_map(|rest| {
+        rest.split(|it: char| !it.is_ascii_digit())
+            .next()?
+            .parse()
+            .ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_is_of_the_groups_that_it_names() {
+        let text = "failed: 3, such as group 31: the group has stopped, like group 7";
+        assert_eq!(Vec::from_iter(groups_in(text)), [31, 7]);
+    }
+}

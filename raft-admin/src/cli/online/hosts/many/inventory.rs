@@ -1,0 +1,180 @@
+//! The groups of a cluster: those of its directory, and those that its hosts list.
+
+use std::collections::BTreeMap;
+
+use super::directory::{DirectoryClient, Records};
+use crate::api::NodeReport;
+use crate::api::directory::{GroupRecord, RecordState};
+use crate::cli::bulk::{Candidate, Tally, some_of};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::health::listed::Listed;
+
+pub(super) struct Inventory<'a> {
+    pub(super) session: &'a Session<'a>,
+    pub(super) fleet: Fleet,
+    pub(super) directory: Option<DirectoryClient<'a>>,
+    /// Empty without a directory.
+    pub(super) records: Records,
+    pub(super) listed: BTreeMap<u64, Listed>,
+    /// The groups that exist, also those without a replica that answers.
+    pub(super) groups: BTreeMap<u64, Group>,
+}
+
+/// A group, and where to look for its leader.
+#[derive(Clone)]
+pub(super) struct Group {
+    pub(super) id: u64,
+    pub(super) label: String,
+    /// The likeliest first.
+    pub(super) hosts: Vec<u64>,
+    /// A leader of an earlier term is deposed, or a recovery has given it up.
+    term: u64,
+}
+
+pub(super) struct Leader {
+    pub(super) report: NodeReport,
+    /// The URL of the group on the leader's host.
+    pub(super) url: String,
+}
+
+impl<'a> Inventory<'a> {
+    /// Lists the groups that `--groups` selects.
+    pub(super) async fn selected(session: &'a Session<'a>) -> Result<Self, Failure> {
+        let mut inventory = Self::whole(session).await?;
+        let all = inventory.groups.values().map(Group::candidate);
+        let chosen = session.overrides().selection.choose(all)?;
+        inventory.groups.retain(|id, _| chosen.contains(id));
+        Ok(inventory)
+    }
+
+    pub(super) async fn whole(session: &'a Session<'a>) -> Result<Self, Failure> {
+        let fleet = Fleet::survey(session).await?;
+        let listed = fleet.list(session, "").await?;
+        let directory = DirectoryClient::find(session, &fleet, &[]).await;
+        let records = match &directory {
+            Some(directory) => directory.records().await?,
+            None => Records::default(),
+        };
+        let existing = listed
+            .iter()
+            .filter(|(_, it)| it.report.state != "deleting");
+        let mut groups = BTreeMap::from_iter(existing.map(|(id, it)| (*id, Group::of_list(it))));
+        for (id, record) in &records.groups {
+            match record.state {
+                RecordState::Live => {
+                    groups
+                        .entry(*id)
+                        .or_insert_with(|| Group::of_record(record));
+                }
+                // Replicas that have a leader serve clients, whatever the directory says.
+                _ if listed.get(id).is_some_and(|it| it.report.leader.is_some()) => {}
+                RecordState::Creating | RecordState::Destroyed => {
+                    groups.remove(id);
+                }
+            }
+        }
+        Ok(Self {
+            session,
+            fleet,
+            directory,
+            records,
+            listed,
+            groups,
+        })
+    }
+
+    pub(super) fn tally(&self, title: &'static str) -> Tally {
+        Tally::of(title, self.groups.values().map(Group::candidate))
+    }
+
+    /// Fails if all groups were asked for, and some may be unknown.
+    pub(super) fn check_complete(&self) -> Result<(), Failure> {
+        let silent = Vec::from_iter(self.fleet.silent().map(|host| host.id));
+        if silent.is_empty()
+            || self.records.is_current
+            || !self.session.overrides().selection.is_all()
+        {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "these hosts do not answer, and may have further groups: {}. Repeat the command when they run, or name the groups \
+             with --groups",
+            some_of(&silent)
+        )))
+    }
+
+    /// Whether the group was destroyed since it was listed.
+    pub(super) async fn is_destroyed(&self, group: u64) -> bool {
+        let Some(directory) = self.directory.as_ref().filter(|_| self.records.is_current) else {
+            return false;
+        };
+        let record = directory
+            .look::<GroupRecord>(&format!("/groups/{group}"))
+            .await;
+        record.is_ok_and(|it| it.state == RecordState::Destroyed)
+    }
+}
+
+impl Group {
+    pub(super) fn of_list(listed: &Listed) -> Self {
+        Self {
+            id: listed.report.id,
+            label: listed.report.label.clone(),
+            hosts: listed.hosts.clone(),
+            term: listed.report.term,
+        }
+    }
+
+    pub(super) fn of_record(record: &GroupRecord) -> Self {
+        Self {
+            id: record.id,
+            label: record.label.clone(),
+            hosts: record.voters.clone(),
+            term: 0,
+        }
+    }
+
+    pub(super) fn candidate(&self) -> Candidate<'_> {
+        Candidate::new(self.id, &self.label)
+    }
+
+    /// The URL of the group on a host. Fails if the host does not answer.
+    pub(super) fn url(&self, fleet: &Fleet, host: u64) -> Result<String, Failure> {
+        Ok(format!("{}/groups/{}", fleet.host(host)?.1, self.id))
+    }
+
+    /// Asks the known hosts, and the members that those name. If none has a replica, the group has moved, and all are asked.
+    pub(super) async fn leader(
+        &self,
+        session: &Session<'_>,
+        fleet: &Fleet,
+    ) -> Result<Leader, Miss> {
+        let mut hosts = self.hosts.clone();
+        let mut asked = 0;
+        let mut has_replica = false;
+        while let Some(host) = hosts.get(asked).copied() {
+            asked += 1;
+            let mut further = Vec::new();
+            if let Ok(url) = self.url(fleet, host)
+                && let Ok(report) = session.look::<NodeReport>(&url, "/status").await
+            {
+                if report.role == "leader" && report.term >= self.term {
+                    return Ok(Leader { report, url });
+                }
+                has_replica = true;
+                further.extend(report.members.iter().map(|member| member.id));
+            }
+            if !has_replica && asked == self.hosts.len() {
+                further.extend(fleet.answering().map(|(host, _)| host.id));
+            }
+            further.retain(|host| !hosts.contains(host));
+            hosts.extend(further);
+        }
+        Err(Miss::Elsewhere(Failure::new(match has_replica {
+            true => "no leader answers: see `status --group`",
+            false => "no replica runs on a host that answers: see `status`",
+        })))
+    }
+}

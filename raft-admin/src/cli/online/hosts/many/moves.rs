@@ -1,0 +1,94 @@
+//! Foresees and follows the moves that the cluster makes by itself.
+
+use std::collections::BTreeSet;
+
+use tokio::time::{Instant, sleep};
+
+use super::directory::DirectoryClient;
+use super::each::TELL_AFTER;
+use crate::api::directory::{GroupRecord, HostRecord, MoveReport};
+use crate::cli::bulk::{Candidate, Outcome, Tally, some_of};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::PAUSE;
+use crate::cluster::target;
+
+/// The move of a group on these hosts. `None` if it stays.
+pub(super) fn foresee(hosts: &[HostRecord], group: &GroupRecord) -> Option<MoveReport> {
+    let now = BTreeSet::from_iter(group.voters.iter().copied());
+    let then = BTreeSet::from_iter(target(hosts, group));
+    (now != then).then(|| MoveReport {
+        group: group.id,
+        label: group.label.clone(),
+        from: now.difference(&then).copied().collect(),
+        to: then.difference(&now).copied().collect(),
+        waits: None,
+    })
+}
+
+pub(super) fn planned(next: &MoveReport) -> Outcome {
+    let from = some_of(&next.from);
+    let to = some_of(&next.to);
+    Outcome::Planned(match (from.is_empty(), to.is_empty()) {
+        (true, _) => format!("would get a replica on host {to}"),
+        (_, true) => format!("would leave host {from}"),
+        _ => format!("would move from host {from} to host {to}"),
+    })
+}
+
+/// Waits for the moves that are `wanted`. Gives up after `--within`, or else if all of them have waited for a while. The cluster
+/// goes on with them all the same. Returns the groups that it has added to `tally`.
+pub(super) async fn follow(
+    directory: &DirectoryClient<'_>,
+    tally: &Tally,
+    wanted: impl Fn(&MoveReport) -> bool,
+) -> Result<BTreeSet<u64>, Failure> {
+    let session = directory.session;
+    let mut pending = BTreeSet::new();
+    let mut counted = BTreeSet::new();
+    let mut since = Instant::now();
+    loop {
+        let asked = Instant::now();
+        let mut moves = match directory.moves().await {
+            Ok(moves) => moves,
+            Err(_) if since.elapsed() < session.wait_max() => {
+                sleep(PAUSE).await;
+                continue;
+            }
+            Err(failure) => return Err(failure),
+        };
+        // The wanted ones may be in line behind the others.
+        let mut has_progress = moves.iter().any(|it| it.waits.is_none());
+        moves.retain(&wanted);
+        let left = BTreeSet::from_iter(moves.iter().map(|it| it.group));
+        for arrived in pending.difference(&left) {
+            tally.record(*arrived, Ok(Outcome::Done));
+            has_progress = true;
+        }
+        if has_progress && session.within().is_none() {
+            since = Instant::now();
+        }
+        let waited = since.elapsed();
+        let gives_up = waited >= session.wait_max();
+        for next in &moves {
+            if !pending.contains(&next.group) {
+                counted.insert(next.group);
+                tally.expect(Candidate::new(next.group, &next.label));
+            }
+            if gives_up {
+                let reason = next
+                    .waits
+                    .as_deref()
+                    .unwrap_or("the move is still under way");
+                tally.record(next.group, Err(Failure::new(reason)));
+            } else if let Some(reason) = next.waits.as_ref().filter(|_| waited >= TELL_AFTER) {
+                tally.waits(next.group, reason);
+            }
+        }
+        if gives_up || left.is_empty() {
+            return Ok(counted);
+        }
+        pending = left;
+        // However many moves there are, listing them takes at most a fifth of the time.
+        sleep(PAUSE.max(4 * asked.elapsed())).await;
+    }
+}

@@ -1,0 +1,133 @@
+//! Changes the directory's records of groups: `place`, `pin` and `forget-group`.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, value_parser};
+use serde_json::{Value, json};
+
+use super::directory::DirectoryClient;
+use super::moves::{follow, foresee, planned};
+use crate::api::directory::{GroupRecord, NewPlacement, RecordState};
+use crate::cli::bulk::{Candidate, Outcome, Tally};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{AdminClient, Session};
+use crate::cli::online::flags::ExtraFlags;
+
+/// The limit of the route.
+const GROUPS_PER_REQUEST: usize = 10_000;
+
+/// The options of `place`.
+#[derive(Clone, Debug, Args)]
+#[command(arg = ExtraFlags::of_selection().required(true), arg = ExtraFlags::of_dry_run())]
+pub struct PlaceGroups {
+    /// The number of voters of each group.
+    #[arg(long, value_parser = value_parser!(u8).range(1..=9))]
+    replicas: u8,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `pin`.
+#[derive(Clone, Debug, Args)]
+#[command(arg = ExtraFlags::of_selection().required(true), arg = ExtraFlags::of_dry_run())]
+pub struct PinGroups {
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `forget-group`.
+#[derive(Clone, Debug, Args)]
+pub struct ForgetGroup {
+    /// The ids or the names of the groups.
+    #[arg(required = true)]
+    ids: Vec<String>,
+    /// Confirm the command.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+impl PlaceGroups {
+    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+        set_replicas(&self.client.open_hosts()?, Some(self.replicas)).await
+    }
+}
+
+impl PinGroups {
+    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+        set_replicas(&self.client.open_hosts()?, None).await
+    }
+}
+
+impl ForgetGroup {
+    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+        let session = self.client.open_hosts()?;
+        let directory = DirectoryClient::require(&session, &[]).await?;
+        // The route would also accept a mistyped id, and block it permanently.
+        let mut groups = BTreeMap::<u64, GroupRecord>::new();
+        for group in &self.ids {
+            let id = session.id_of(group).await?;
+            groups.insert(id, directory.look(&format!("/groups/{id}")).await?);
+        }
+        let tally = Tally::of("groups forgotten", groups.values().map(candidate));
+        for (id, group) in groups {
+            let outcome = if group.state == RecordState::Destroyed {
+                Ok(Outcome::Already)
+            } else if self.yes {
+                let done = directory
+                    .change::<Value>(&format!("/groups/{id}/forget"), &json!({}))
+                    .await;
+                done.map(|_| Outcome::Done)
+            } else {
+                Ok(Outcome::Planned(
+                    "would be recorded as destroyed. To confirm, add --yes".into(),
+                ))
+            };
+            tally.record(id, outcome);
+        }
+        tally.finish().conclude(session.is_for_program())
+    }
+}
+
+/// `None` pins the selected groups.
+async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(), Failure> {
+    let flags = session.overrides();
+    let directory = DirectoryClient::require(session, &[]).await?;
+    let mut groups = directory.records().await?.groups;
+    groups.retain(|_, group| group.state == RecordState::Live);
+    let chosen = flags.selection.choose(groups.values().map(candidate))?;
+    groups.retain(|id, _| chosen.contains(id));
+    let tally = Tally::new(replicas.map_or("groups pinned", |_| "groups placed"), 0);
+    if !flags.is_dry_run {
+        for ids in Vec::from_iter(chosen).chunks(GROUPS_PER_REQUEST) {
+            let placement = NewPlacement {
+                groups: ids.to_vec(),
+                replicas,
+            };
+            directory.change::<Value>("/placement", &placement).await?;
+        }
+        let moved = follow(&directory, &tally, |it| {
+            replicas.is_some() && groups.contains_key(&it.group)
+        })
+        .await?;
+        groups.retain(|id, _| !moved.contains(id));
+    }
+    for (id, mut group) in groups {
+        let is_same = group.replicas == replicas;
+        group.replicas = replicas;
+        let outcome = match foresee(&directory.report.hosts, &group) {
+            Some(next) if flags.is_dry_run => planned(&next),
+            _ if is_same => Outcome::Already,
+            _ if flags.is_dry_run => Outcome::Planned("would stay on the same hosts".into()),
+            _ => Outcome::Done,
+        };
+        tally.expect(candidate(&group));
+        tally.record(id, Ok(outcome));
+    }
+    tally.finish().conclude(session.is_for_program())
+}
+
+fn candidate(group: &GroupRecord) -> Candidate<'_> {
+    Candidate::new(group.id, &group.label)
+}

@@ -1,0 +1,427 @@
+//! Moves all replicas of a host to a different one.
+//!
+//! The cluster moves the placed groups. Each pinned group must get exactly the new host, in the old one's role, and its hosts
+//! may have no directory, so this command changes it. Each change names the membership that it was decided on, and so is safe to
+//! repeat.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::directory::DirectoryClient;
+use super::each::{Attempt, TELL_AFTER, for_each};
+use super::inventory::{Group, Leader};
+use super::roster::RosterChange;
+use crate::api::directory::NewHost;
+use crate::api::{ChangeRequest, Changed, Extended, HostReport, NewMember, NodeReport};
+use crate::cli::bulk::{Outcome, Tally, some_of};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::terminal::thousands;
+
+/// A rejection may be due to a change of the leader or the membership, and then does not repeat itself.
+const REJECTIONS_MAX: usize = 3;
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+struct Replacement<'a> {
+    session: &'a Session<'a>,
+    tally: &'a Tally,
+    old: u64,
+    new: NewMember,
+    /// The last time at which a replica on the new host was seen to work.
+    last_progress: Cell<Instant>,
+    /// The reason why a move that this run has begun was given up.
+    last_stall: RefCell<Option<String>>,
+}
+
+struct Move {
+    group: Group,
+    rejections: Cell<usize>,
+}
+
+/// Replaces host `old` with host `new` in every group. An empty `address` is looked up.
+pub(in crate::cli::online) async fn replace(
+    session: &Session<'_>,
+    old: u64,
+    new: u64,
+    address: &str,
+) -> Result<(), Failure> {
+    let fleet = Fleet::survey(session).await?;
+    let member = check(&fleet, old, new, address);
+    let member = member.map_err(|reason| Failure::new(format!("nothing was done: {reason}")))?;
+    let directory = DirectoryClient::find(session, &fleet, &[old]).await;
+    let directory = directory.filter(|it| it.report.hosts.iter().any(|host| host.id == old));
+    let tally = Tally::new("replicas moved", 0);
+    let replacement = Replacement {
+        session,
+        tally: &tally,
+        old,
+        new: member,
+        last_progress: Cell::new(Instant::now()),
+        last_stall: RefCell::default(),
+    };
+    let pinned = replacement.move_pinned(&fleet, directory.as_ref()).await?;
+    let is_whole = match &directory {
+        Some(_) if tally.has_failures() => Ok(()),
+        Some(directory) => {
+            let change = RosterChange {
+                added: Some(NewHost {
+                    id: new,
+                    address: Some(replacement.new.address),
+                    ..NewHost::default()
+                }),
+                removed: vec![old],
+                handled: pinned,
+                ..RosterChange::default()
+            };
+            change.carry_out(directory, &tally).await
+        }
+        None => check_others_answer(&fleet, old),
+    };
+    let summary = tally.finish();
+    let moved = summary.done + summary.already;
+    let text = match session.overrides().is_dry_run {
+        true => summary.to_string(),
+        false => format!(
+            "replicas moved from host {old} to host {new}: {}",
+            thousands(moved)
+        ),
+    };
+    let result = Extended {
+        base: &summary,
+        more: json!({ "moved": moved }),
+    };
+    session.tell(&result, &text)?;
+    summary.check().and(is_whole)
+}
+
+fn check_others_answer(fleet: &Fleet, old: u64) -> Result<(), Failure> {
+    let silent = fleet.silent().map(|host| host.id);
+    match Vec::from_iter(silent.filter(|id| *id != old)).as_slice() {
+        [] => Ok(()),
+        silent => Err(Failure::new(format!(
+            "host {old} may still share groups with these hosts, which do not answer: {}. Repeat the command when they run or are replaced",
+            some_of(silent)
+        ))),
+    }
+}
+
+/// Checks that the new host can take replicas, and finds its address.
+fn check(fleet: &Fleet, old: u64, id: u64, address: &str) -> Result<NewMember, Failure> {
+    if old == id {
+        return Err(Failure::new("name two different hosts"));
+    }
+    let (new, _) = fleet.host(id)?;
+    let peers = fleet.answering().flat_map(|(host, _)| &host.peers);
+    // An address whose link is down may be a typo in an earlier run.
+    let dialed = peers
+        .filter(|peer| peer.id == id && peer.link != "down")
+        .map(|peer| peer.address.as_str());
+    let is_wildcard = |it: &str| {
+        it.parse()
+            .is_ok_and(|it: SocketAddr| it.ip().is_unspecified())
+    };
+    let listening = new.address.as_deref().filter(|it| !is_wildcard(it));
+    let mut addresses = [address].into_iter().chain(dialed).chain(listening);
+    let address = addresses.find(|it| !it.is_empty()).map(str::to_owned);
+    let unknown =
+        || format!("the address of host {id} is not known: use `replace {old} {id} HOST:PORT`");
+    let address = address.ok_or_else(|| Failure::new(unknown()))?;
+    Ok(NewMember { id, address })
+}
+
+impl Replacement<'_> {
+    /// Lists the groups again until no further one turns up, because groups may be created meanwhile. Returns their ids.
+    async fn move_pinned(
+        &self,
+        fleet: &Fleet,
+        directory: Option<&DirectoryClient<'_>>,
+    ) -> Result<BTreeSet<u64>, Failure> {
+        let mut seen = BTreeSet::new();
+        loop {
+            let mut listed = fleet
+                .list(self.session, &format!("member={}", self.old))
+                .await?;
+            if let Some(directory) = directory {
+                let records = directory.records().await?.groups;
+                listed.retain(|id, _| records.get(id).is_none_or(|it| it.replicas.is_none()));
+            }
+            listed.retain(|id, _| seen.insert(*id));
+            if listed.is_empty() {
+                return Ok(seen);
+            }
+            let mut listed = Vec::from_iter(listed.into_values());
+            // A host dials one address for each peer, so a wrong one that an earlier run has left could stop every move.
+            listed.sort_by_key(|it| {
+                it.report
+                    .members
+                    .iter()
+                    .all(|member| member.id != self.new.id)
+            });
+            let moves = listed.iter().map(Group::of_list).map(|group| {
+                self.tally.expect(group.candidate());
+                (
+                    group.id,
+                    Move {
+                        group,
+                        rejections: Cell::new(0),
+                    },
+                )
+            });
+            let step = async |fleet: &Fleet, it: &Move| {
+                self.attempt(fleet, it).await.map_err(|miss| it.count(miss))
+            };
+            for_each(self.session, fleet, self.tally, moves, step).await;
+        }
+    }
+
+    async fn attempt(&self, fleet: &Fleet, job: &Move) -> Attempt {
+        let Leader { report, url } = job.group.leader(self.session, fleet).await?;
+        let new = report.members.iter().find(|it| it.id == self.new.id);
+        let change = match is_changing(&report) {
+            true => None,
+            false => match change_for(&report, self.old, &self.new).map_err(Miss::Refused)? {
+                None => return Ok(Outcome::Already),
+                change => change,
+            },
+        };
+        if self.session.overrides().is_dry_run {
+            return Ok(Outcome::Planned(format!(
+                "would move to host {} at {}",
+                self.new.id, self.new.address
+            )));
+        }
+        if new.is_some_and(|it| !it.voter && it.address != self.new.address)
+            && !is_heard(&report, self.new.id)
+        {
+            return Err(self.correct_address(&url, &report).await);
+        }
+        let Some(change) = change else {
+            if new.is_some() {
+                self.watch(fleet, job, &url)
+                    .await
+                    .map_err(|reason| job.give_up(reason))?;
+            }
+            let text = "a membership change is in progress: see `status --group`, and `abort`";
+            return Err(Miss::Elsewhere(Failure::new(text)));
+        };
+        if let Some(reason) = self.general_stall() {
+            return Err(job.give_up(format!("not begun, because {reason}")));
+        }
+        let stalled = async {
+            let sent = Instant::now();
+            loop {
+                if let Err(reason) = self.watch(fleet, job, &url).await {
+                    return reason;
+                }
+                if self
+                    .session
+                    .within()
+                    .is_some_and(|within| sent.elapsed() >= within)
+                {
+                    return "the leader has not completed the change in time".to_owned();
+                }
+            }
+        };
+        // A timeout of the request would hide the reason.
+        let session = self.session.without_timeout();
+        tokio::select! {
+            changed = session.exchange::<Changed>(&url, "/members", &change) => {
+                changed?;
+                self.last_progress.set(Instant::now());
+                Ok(Outcome::Done)
+            }
+            reason = stalled => {
+                self.last_stall.replace(Some(reason.clone()));
+                Err(job.give_up(reason))
+            }
+        }
+    }
+
+    /// The reason why no move has made progress for a while. Further ones would only leave more changes to abort.
+    fn general_stall(&self) -> Option<String> {
+        let is_general = self.last_progress.get().elapsed() >= self.session.wait_max() / 2;
+        self.last_stall.borrow().clone().filter(|_| is_general)
+    }
+
+    /// Returns the reason for which the group waits meanwhile.
+    async fn correct_address(&self, url: &str, leader: &NodeReport) -> Miss {
+        let change = ChangeRequest {
+            set_address: vec![self.new.clone()],
+            unchanged_since: Some(leader.membership_at),
+            ..ChangeRequest::default()
+        };
+        // It takes effect at once, but is answered only when the move in progress has ended.
+        match timeout(
+            LOOK_EVERY,
+            self.session.exchange::<Changed>(url, "/members", &change),
+        )
+        .await
+        {
+            Ok(Err(miss)) => miss,
+            Ok(Ok(_)) | Err(_) => Miss::Elsewhere(Failure::new(
+                "the address of the new host is being corrected",
+            )),
+        }
+    }
+
+    /// Waits while the leader at `url` changes the membership. A large replica may need hours, so without `--within` this
+    /// fails only if the new replica does not work.
+    async fn watch(&self, fleet: &Fleet, job: &Move, url: &str) -> Result<(), String> {
+        let mut since = Instant::now();
+        loop {
+            sleep(LOOK_EVERY).await;
+            let leader = match self.session.look::<NodeReport>(url, "/status").await {
+                Ok(report) if report.role == "leader" && is_changing(&report) => report,
+                Ok(_) | Err(_) => return Ok(()),
+            };
+            let obstacle = self.obstacle(fleet, &leader).await;
+            if obstacle.is_none() {
+                self.last_progress.set(Instant::now());
+                if self.session.within().is_none() {
+                    since = Instant::now();
+                }
+            }
+            if since.elapsed() >= self.session.wait_max() {
+                return Err(
+                    obstacle.unwrap_or_else(|| "the new replica is still catching up".into())
+                );
+            }
+            if let Some(reason) = obstacle.filter(|_| since.elapsed() >= TELL_AFTER) {
+                self.tally.waits(job.group.id, &reason);
+            }
+        }
+    }
+
+    /// The reason why the new replica does not catch up. `None` if it does.
+    async fn obstacle(&self, fleet: &Fleet, leader: &NodeReport) -> Option<String> {
+        let NewMember { id, address } = &self.new;
+        let look = async {
+            self.session
+                .look::<HostReport>(fleet.host(*id)?.1, "/host")
+                .await
+        };
+        let host = look.await.unwrap_or_default();
+        if host.disk_is_full {
+            return Some(format!("the disk of host {id} is full: free some space"));
+        }
+        if is_heard(leader, *id) {
+            return None;
+        }
+        Some(match host.verdict.and_then(|it| it.decline_reason) {
+            Some(reason) => format!("host {id} declines replicas: {reason}"),
+            None => format!(
+                "host {id} does not respond at {address}: check that it runs, and the address"
+            ),
+        })
+    }
+}
+
+impl Move {
+    /// Lets the group wait after its first rejections.
+    fn count(&self, miss: Miss) -> Miss {
+        if miss.is_transient() {
+            return miss;
+        }
+        self.rejections.set(self.rejections.get() + 1);
+        match self.rejections.get() < REJECTIONS_MAX {
+            true => Miss::Elsewhere(miss.failure()),
+            false => miss,
+        }
+    }
+
+    fn give_up(&self, reason: String) -> Miss {
+        self.rejections.set(REJECTIONS_MAX);
+        Miss::Refused(Failure::new(reason))
+    }
+}
+
+/// Whether the leader has recently heard the replica on this host.
+fn is_heard(leader: &NodeReport, host: u64) -> bool {
+    const RECENT_MILLIS: u64 = 10_000;
+    let member = leader.members.iter().find(|it| it.id == host);
+    let progress = member.and_then(|it| it.progress.as_ref());
+    progress.is_some_and(|it| it.incarnation.is_some() && it.last_contact < RECENT_MILLIS)
+}
+
+fn is_changing(leader: &NodeReport) -> bool {
+    leader.changing_to.is_some()
+        || leader.voter_sets.len() > 1
+        || leader.membership_at.index.get() > leader.committed
+}
+
+/// The change that gives `new` the role of `old`. `None` if `old` is not a member.
+fn change_for(
+    leader: &NodeReport,
+    old: u64,
+    new: &NewMember,
+) -> Result<Option<ChangeRequest>, Failure> {
+    let votes = |id| {
+        leader
+            .members
+            .iter()
+            .find(|it| it.id == id)
+            .map(|it| it.voter)
+    };
+    let mut change = ChangeRequest {
+        remove: vec![old],
+        unchanged_since: Some(leader.membership_at),
+        ..ChangeRequest::default()
+    };
+    match (votes(old), votes(new.id)) {
+        (None, _) => return Ok(None),
+        (Some(true), None) => change.add.push(new.clone()),
+        (Some(false), None) => change.add_learners.push(new.clone()),
+        (Some(true), Some(false)) => change.promote.push(new.id),
+        (Some(_), Some(_)) => {
+            return Err(Failure::new(format!(
+                "host {} is already a member, so the group would lose a replica: replace host {old} with a different host, \
+                 or use `remove {old} --group {}`",
+                new.id, leader.group
+            )));
+        }
+    }
+    Ok(Some(change))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{HostView, PeerReport};
+
+    #[test]
+    fn the_new_host_is_never_added_at_a_wildcard_address() {
+        let address = |given, dialed: &str, listening: &str| {
+            let peer = PeerReport {
+                id: 4,
+                address: dialed.into(),
+                ..PeerReport::default()
+            };
+            let hosts =
+                [(1, "a:1", vec![peer]), (4, listening, vec![])].map(|(id, at, peers)| HostView {
+                    id,
+                    url: Some(String::new()),
+                    report: Some(HostReport {
+                        id,
+                        address: Some(at.into()),
+                        peers,
+                        ..HostReport::default()
+                    }),
+                    error: None,
+                });
+            check(&Fleet(hosts.into()), 2, 4, given)
+                .ok()
+                .map(|new| new.address)
+        };
+        assert_eq!(address("given:1", "dialed:1", "own:1").unwrap(), "given:1");
+        assert_eq!(address("", "dialed:1", "own:1").unwrap(), "dialed:1");
+        assert_eq!(address("", "", "own:1").unwrap(), "own:1");
+        assert_eq!(address("", "", "0.0.0.0:7000"), None);
+        assert_eq!(address("", "", "[::]:7000"), None);
+    }
+}

@@ -1,0 +1,381 @@
+//! The subcommands of `hosts`: they change the directory's list of hosts, and follow the moves that result.
+
+use std::collections::BTreeSet;
+
+use clap::{Args, Subcommand, value_parser};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::directory::DirectoryClient;
+use super::moves::{follow, foresee, planned};
+use crate::api::directory::{
+    DirectoryReport, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport, NewHost,
+    RecordState,
+};
+use crate::cli::bulk::{Candidate, Tally, some_of};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{AdminClient, PAUSE, Session};
+use crate::cli::online::flags::ExtraFlags;
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::terminal::{Table, say_text, thousands};
+use crate::cluster::PlacementConfig;
+
+/// The number of moves that `hosts plan` prints. The JSON has all.
+const MOVES_SHOWN: usize = 50;
+
+/// The subcommands of `hosts`.
+#[derive(Clone, Debug, Subcommand)]
+#[non_exhaustive]
+pub enum RosterCommand {
+    /// Add a host, change its zone or weight, or cancel its removal. Waits until the host has its share of the groups.
+    #[command(arg = ExtraFlags::of_dry_run())]
+    Add(AddHost),
+    /// Move all replicas off some hosts, which may be dead. Waits until the hosts are retired, and can be turned off.
+    #[command(arg = ExtraFlags::of_dry_run())]
+    Remove(RemoveHosts),
+    /// Show the share of each host, the moves that are left, and the reason for each move that waits.
+    Plan(ShowPlan),
+    /// Build a new directory from the hosts that answer, after the old one has permanently lost its quorum. Deletes no group.
+    Rebuild(AdminClient),
+}
+
+/// The options of `hosts add`.
+#[derive(Clone, Debug, Args)]
+pub struct AddHost {
+    /// The node id of the host.
+    id: u64,
+    /// The URL of its admin API. Needed only if its configuration names no running host.
+    #[arg(long)]
+    url: Option<String>,
+    /// The address where the other hosts reach it, until it states one itself.
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<String>,
+    /// Its failure domain. A group has as few replicas in one zone as possible.
+    #[arg(long)]
+    zone: Option<String>,
+    /// Its share of the replicas, in proportion to the other hosts. Each begins with 100.
+    #[arg(long, value_parser = value_parser!(u32).range(1..=10_000))]
+    weight: Option<u32>,
+    /// Only record the change. `hosts plan` shows the moves.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `hosts remove`.
+#[derive(Clone, Debug, Args)]
+pub struct RemoveHosts {
+    /// The hosts. Name all that are to go, so that no replica moves twice.
+    #[arg(required = true, value_delimiter = ',')]
+    ids: Vec<u64>,
+    /// Also move the replicas of pinned groups, to hosts that the cluster chooses.
+    #[arg(long)]
+    move_pinned: bool,
+    /// Only record the change. `hosts plan` shows the moves.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// The options of `hosts plan`.
+#[derive(Clone, Debug, Args)]
+pub struct ShowPlan {
+    /// Wait until no move is left.
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    client: AdminClient,
+}
+
+/// A change of the hosts. The cluster completes it also if the command is interrupted.
+#[derive(Default)]
+pub(super) struct RosterChange {
+    pub(super) added: Option<NewHost>,
+    pub(super) removed: Vec<u64>,
+    pub(super) moves_pinned: bool,
+    /// The groups that the caller moves and counts itself.
+    pub(super) handled: BTreeSet<u64>,
+}
+
+impl RosterCommand {
+    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+        match self {
+            Self::Add(options) => {
+                let added = Some(NewHost {
+                    id: options.id,
+                    address: options.address.clone(),
+                    url: options.url.clone(),
+                    zone: options.zone.clone(),
+                    weight: options.weight,
+                });
+                let change = RosterChange {
+                    added,
+                    ..RosterChange::default()
+                };
+                change
+                    .run(&options.client.open_hosts()?, options.no_wait)
+                    .await
+            }
+            Self::Remove(options) => {
+                let change = RosterChange {
+                    removed: options.ids.clone(),
+                    moves_pinned: options.move_pinned,
+                    ..RosterChange::default()
+                };
+                change
+                    .run(&options.client.open_hosts()?, options.no_wait)
+                    .await
+            }
+            Self::Plan(options) => options.run().await,
+            Self::Rebuild(client) => rebuild(&client.open_hosts()?).await,
+        }
+    }
+}
+
+impl RosterChange {
+    async fn run(&self, session: &Session<'_>, only_records: bool) -> Result<(), Failure> {
+        let directory = DirectoryClient::require(session, &self.removed).await?;
+        let is_known = |id: &&u64| directory.report.hosts.iter().any(|host| host.id == **id);
+        if let Some(id) = self.removed.iter().find(|id| !is_known(id)) {
+            return Err(Failure::new(format!(
+                "nothing was done: the cluster has no host {id}. `hosts plan` lists them"
+            )));
+        }
+        let is_dry_run = session.overrides().is_dry_run;
+        if only_records && !is_dry_run {
+            let hosts = self.record(&directory).await?;
+            return session.tell(
+                &json!({ "hosts": hosts }),
+                &"the change is recorded: `hosts plan` shows the moves",
+            );
+        }
+        let tally = Tally::new("groups moved", 0);
+        self.carry_out(&directory, &tally).await?;
+        tally.finish().conclude(session.is_for_program())?;
+        if !is_dry_run && !session.is_for_program() {
+            say_text(&match &self.added {
+                Some(host) => format!("host {} is active, and has its share", host.id),
+                None => format!(
+                    "these hosts are retired, and can be turned off: {}",
+                    some_of(&self.removed)
+                ),
+            });
+        }
+        Ok(())
+    }
+
+    /// Makes the change and waits for its end, or else foresees it. The groups that prevent that are failures in `tally`.
+    pub(super) async fn carry_out(
+        &self,
+        directory: &DirectoryClient<'_>,
+        tally: &Tally,
+    ) -> Result<(), Failure> {
+        if directory.session.overrides().is_dry_run {
+            let hosts = self.applied_to(directory.report.hosts.clone());
+            let mut groups = directory.records().await?.groups;
+            groups.retain(|id, it| it.state == RecordState::Live && !self.handled.contains(id));
+            for group in groups.values() {
+                self.preview(&hosts, group, tally);
+            }
+            return Ok(());
+        }
+        self.record(directory).await?;
+        if let Some(host) = &self.added {
+            await_state(directory, host.id, HostState::Active).await?;
+        }
+        follow(directory, tally, |it| {
+            self.causes(it) && !self.handled.contains(&it.group)
+        })
+        .await?;
+        for host in self.removed.iter().filter(|_| !tally.has_failures()) {
+            await_state(directory, *host, HostState::Retired).await?;
+        }
+        Ok(())
+    }
+
+    async fn record(&self, directory: &DirectoryClient<'_>) -> Result<Vec<HostRecord>, Failure> {
+        let mut hosts = Vec::new();
+        if let Some(new) = &self.added {
+            hosts.push(directory.change("/hosts", new).await?);
+        }
+        let removal = HostRemoval {
+            moves_pinned: self.moves_pinned,
+        };
+        for id in &self.removed {
+            hosts.push(
+                directory
+                    .change(&format!("/hosts/{id}/remove"), &removal)
+                    .await?,
+            );
+        }
+        Ok(hosts)
+    }
+
+    fn causes(&self, next: &MoveReport) -> bool {
+        let is_changed = |id: &u64| {
+            self.removed.contains(id) || self.added.as_ref().is_some_and(|it| it.id == *id)
+        };
+        next.from.iter().chain(&next.to).any(is_changed)
+    }
+
+    fn leaves_behind(&self, group: &GroupRecord) -> bool {
+        let mut members = group.voters.iter().chain(&group.learners);
+        group.replicas.is_none()
+            && !self.moves_pinned
+            && members.any(|id| self.removed.contains(id))
+    }
+
+    fn preview(&self, hosts: &[HostRecord], group: &GroupRecord, tally: &Tally) {
+        let next = foresee(hosts, group);
+        let leaves = |id: &u64| next.as_ref().is_some_and(|it| it.from.contains(id));
+        let is_stuck = group
+            .voters
+            .iter()
+            .any(|id| self.removed.contains(id) && !leaves(id));
+        let outcome = match &next {
+            _ if self.leaves_behind(group) => Err(Failure::new(
+                "it is pinned: use `hosts remove --move-pinned`, `replace` or `place`",
+            )),
+            _ if is_stuck => Err(Failure::new(
+                "too few hosts would be left: add one, or lower the replicas with `place`",
+            )),
+            Some(next) => Ok(planned(next)),
+            None => return,
+        };
+        tally.expect(Candidate::new(group.id, &group.label));
+        tally.record(group.id, outcome);
+    }
+
+    fn applied_to(&self, mut hosts: Vec<HostRecord>) -> Vec<HostRecord> {
+        if let Some(new) = self
+            .added
+            .as_ref()
+            .filter(|new| hosts.iter().all(|it| it.id != new.id))
+        {
+            hosts.push(HostRecord {
+                id: new.id,
+                weight: PlacementConfig::default().weight,
+                ..HostRecord::default()
+            });
+            hosts.sort_by_key(|host| host.id);
+        }
+        for host in &mut hosts {
+            if let Some(new) = self.added.as_ref().filter(|new| new.id == host.id) {
+                host.state = HostState::Active;
+                host.zone = new.zone.as_ref().unwrap_or(&host.zone).clone();
+                host.weight = new.weight.unwrap_or(host.weight);
+            }
+            if self.removed.contains(&host.id) {
+                host.state = HostState::Leaving;
+                host.moves_pinned = self.moves_pinned;
+            }
+        }
+        hosts
+    }
+}
+
+impl ShowPlan {
+    async fn run(&self) -> Result<(), Failure> {
+        let session = self.client.open_hosts()?;
+        let directory = DirectoryClient::require(&session, &[]).await?;
+        if self.wait {
+            let tally = Tally::new("groups moved", 0);
+            follow(&directory, &tally, |_| true).await?;
+            return tally.finish().conclude(session.is_for_program());
+        }
+        let report = &directory.report;
+        let moves = directory.moves().await?;
+        let mut hosts = Table::new(["host", "state", "zone", "weight", "replicas", "target", ""]);
+        for host in &report.hosts {
+            let share = report.shares.iter().find(|it| it.id == host.id);
+            let is_missed = host.is_silent && host.state != HostState::Retired;
+            hosts.row([
+                host.id.to_string(),
+                json!(host.state).as_str().unwrap_or_default().to_owned(),
+                host.zone.clone(),
+                host.weight.to_string(),
+                share.map_or(0, |it| it.replicas).to_string(),
+                share.map_or(0, |it| it.target).to_string(),
+                if is_missed { "silent" } else { "" }.to_owned(),
+            ]);
+        }
+        let mut lines = vec![format!(
+            "{hosts}\n\nmoves left: {}",
+            thousands(moves.len() as u64)
+        )];
+        lines.extend(report.problem.clone());
+        lines.extend(
+            report
+                .waits
+                .iter()
+                .map(|it| format!("{} wait: {}", it.groups, it.reason)),
+        );
+        if !moves.is_empty() {
+            lines.push(format!("\n{}", table_of(&moves)));
+        }
+        session.tell(
+            &json!({ "directory": report, "moves": moves }),
+            &lines.join("\n"),
+        )
+    }
+}
+
+fn table_of(moves: &[MoveReport]) -> Table {
+    let mut table = Table::new(["group", "label", "from", "to", ""]);
+    for next in moves.iter().take(MOVES_SHOWN) {
+        table.row([
+            next.group.to_string(),
+            next.label.clone(),
+            some_of(&next.from),
+            some_of(&next.to),
+            next.waits.clone().unwrap_or_else(|| "under way".into()),
+        ]);
+    }
+    if moves.len() > MOVES_SHOWN {
+        table.row(["...", "", "", "", "--json lists all"]);
+    }
+    table
+}
+
+async fn await_state(
+    directory: &DirectoryClient<'_>,
+    id: u64,
+    wanted: HostState,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    loop {
+        let report: DirectoryReport = directory.look("").await?;
+        if report
+            .hosts
+            .iter()
+            .any(|host| host.id == id && host.state == wanted)
+        {
+            return Ok(());
+        }
+        if began.elapsed() >= directory.session.wait_max() {
+            let reason = report.problem.unwrap_or_else(|| match wanted {
+                HostState::Active => "it has not joined. Start it, and repeat the command, with --url if its configuration names no running host. If the id is wrong, use `hosts remove`".into(),
+                _ => "it is still a member of a group. See `hosts plan`, and repeat the command".into(),
+            });
+            return Err(Failure::new(format!(
+                "the change of host {id} is recorded, but not complete: {reason}"
+            )));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+async fn rebuild(session: &Session<'_>) -> Result<(), Failure> {
+    let fleet = Fleet::survey(session).await?;
+    let (_, url) = fleet
+        .answering()
+        .next()
+        .ok_or_else(|| Failure::new("no host answers"))?;
+    let done: Value = session.post(url, "/directory/rebuild", &json!({})).await?;
+    session.tell(
+        &done,
+        &"the directory is rebuilt. Next: `hosts remove` for the hosts that are lost",
+    )
+}

@@ -1,0 +1,123 @@
+//! Shows and changes the settings of every replica of many groups.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use serde_json::json;
+
+use super::each::at_leaders;
+use super::inventory::{Group, Inventory, Leader};
+use crate::api::{Extended, SettingValues, SettingsChanged, SettingsReport};
+use crate::cli::bulk::{Outcome, some_of};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::settings::{NewSetting, sort_for_change, text, values_of};
+use crate::cli::terminal::{Table, say_text};
+
+/// The groups that have a replica with each value of each setting.
+type Values = BTreeMap<String, BTreeMap<String, Vec<u64>>>;
+
+pub(in crate::cli::online) async fn settings(
+    session: &Session<'_>,
+    changes: &[NewSetting],
+) -> Result<(), Failure> {
+    let inventory = Inventory::selected(session).await?;
+    match changes.is_empty() {
+        true => show(&inventory).await?,
+        false => change(&inventory, &values_of(changes)).await?,
+    }
+    inventory.check_complete()
+}
+
+async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
+    let values = RefCell::new(Values::new());
+    let read = async |fleet: &Fleet, group: &Group, leader: Leader| {
+        let reports = reports(inventory.session, fleet, group, &leader).await?;
+        let mut values = values.borrow_mut();
+        for setting in reports.into_iter().flat_map(|(_, report)| report.settings) {
+            let groups = values
+                .entry(setting.name)
+                .or_default()
+                .entry(text(&setting.value))
+                .or_default();
+            if groups.last() != Some(&group.id) {
+                groups.push(group.id);
+            }
+        }
+        Ok(Outcome::Done)
+    };
+    let summary = at_leaders(
+        inventory,
+        inventory.tally("groups read"),
+        "would be read",
+        read,
+    )
+    .await;
+    let mut values = values.into_inner();
+    let mut table = Table::new(["setting", "value", "groups"]);
+    for (name, found) in &mut values {
+        for (value, groups) in found {
+            groups.sort_unstable();
+            let among = match groups.len() as u64 == summary.total {
+                true => "all".to_owned(),
+                false => some_of(groups),
+            };
+            table.row([name, value, &among]);
+        }
+    }
+    let result = Extended {
+        base: &summary,
+        more: json!({ "settings": values }),
+    };
+    inventory
+        .session
+        .tell(&result, &format_args!("{table}\n{summary}"))?;
+    summary.check()
+}
+
+async fn change(inventory: &Inventory<'_>, values: &SettingValues) -> Result<(), Failure> {
+    let session = inventory.session;
+    let change = async |fleet: &Fleet, group: &Group, leader: Leader| {
+        let mut replicas = reports(session, fleet, group, &leader).await?;
+        sort_for_change(&mut replicas, Some(leader.report.id), values);
+        let mut outcome = Outcome::Already;
+        for (url, _) in &replicas {
+            let answer: SettingsChanged = session.exchange(url, "/settings", values).await?;
+            if !answer.changed.is_empty() {
+                outcome = Outcome::Done;
+            }
+        }
+        Ok(outcome)
+    };
+    let summary = at_leaders(
+        inventory,
+        inventory.tally("groups changed"),
+        "would get these settings",
+        change,
+    )
+    .await;
+    summary.conclude(session.is_for_program())?;
+    if summary.done > 0 && !session.is_for_program() {
+        say_text(
+            &"this lasts until a replica restarts or moves: change the configuration files, too",
+        );
+    }
+    Ok(())
+}
+
+/// The settings of all members, each with the group's URL there.
+async fn reports(
+    session: &Session<'_>,
+    fleet: &Fleet,
+    group: &Group,
+    leader: &Leader,
+) -> Result<Vec<(String, SettingsReport)>, Miss> {
+    let asked = leader.report.members.iter().map(async |member| {
+        let url = group.url(fleet, member.id)?;
+        let report = session.look(&url, "/settings").await?;
+        Ok((url, report))
+    });
+    try_join_all(asked).await.map_err(Miss::Elsewhere)
+}

@@ -1,0 +1,29 @@
+//! Compares the states of the members in many groups.
+
+use raft_core::node::Verification;
+
+use super::each::at_leaders;
+use super::inventory::{Group, Inventory, Leader};
+use crate::cli::bulk::Outcome;
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::fleet::Fleet;
+
+/// Posts to `route` of each selected group.
+pub(in crate::cli::online) async fn verify(
+    session: &Session<'_>,
+    route: &str,
+) -> Result<(), Failure> {
+    let inventory = Inventory::selected(session).await?;
+    let tally = inventory.tally("groups with equal states");
+    let compare = async |_: &Fleet, _: &Group, leader: Leader| {
+        let found: Verification = session.exchange(&leader.url, route, &()).await?;
+        match found.is_unanimous() {
+            true => Ok(Outcome::Done),
+            false => Err(Miss::Refused(Failure::new(found.to_string()))),
+        }
+    };
+    let summary = at_leaders(&inventory, tally, "would be verified", compare).await;
+    summary.conclude(session.is_for_program())?;
+    inventory.check_complete()
+}
