@@ -33,15 +33,21 @@ Commands for running nodes ask the admin API of any of them, and find the leader
   raftctl debug bundle.json           everything for a bug report, without secrets
   raftctl events --follow             elections, changes and faults, as they happen
 
-On hosts with many groups, status, drain, can-stop, wait, verify and replace apply to whole hosts:
+On hosts with many groups, these commands apply to whole hosts and all their groups:
 
   raftctl groups --state leaderless   list groups
   raftctl status --group 7            any command for one group
   raftctl replace 2 4                 move all replicas of host 2 to host 4
+  raftctl hosts add 7                 wait until a new host has its share
+  raftctl hosts remove 2 --dry-run    show where the replicas of host 2 would go
+  raftctl backup monday               all groups and a manifest, in a folder
+  raftctl restore monday --yes        the same groups, on any number of hosts
+  raftctl verify --groups 'name=a*'   a selection of groups
 
 Commands for a stopped node take its directory:
 
   raftctl inspect /var/lib/kv --verify
+  raftctl recover data --lost 2,3     all groups that have lost their quorum with these hosts
   raftctl inspect orders.backup       describe and verify a backup";
 
 #[derive(Debug, Subcommand)]

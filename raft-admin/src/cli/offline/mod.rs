@@ -8,6 +8,7 @@ pub mod inspect;
 pub mod migrate;
 pub mod recover;
 mod salvage;
+mod staged;
 
 pub use inspect::entries::DescribeCommand;
 
@@ -23,12 +24,11 @@ use crate::cli::failure::Failure;
 pub enum OfflineCommand {
     /// Show the data of a stopped node or host, or describe and verify a backup file. Changes nothing.
     Inspect(InspectOptions),
-    /// Move a stopped node's data to a different store backend, and verify it. If it is interrupted, repeat it
+    /// Move the data of a stopped node or host to a different store backend, and verify it. If it is interrupted, repeat it
     /// to continue.
     Migrate(MigrateOptions),
-    /// Disaster recovery for a group that has permanently lost its quorum. Shows what would be lost, and does nothing
-    /// without
-    /// `--yes`.
+    /// Disaster recovery for a group that has permanently lost its quorum, or with --lost for all such groups of a host.
+    /// Shows what would be lost, and does nothing without `--yes`.
     Recover(RecoverOptions),
     /// Create certificates for the nodes of a cluster, and a certificate authority (CA) that signs them.
     #[cfg(feature = "certs")]

@@ -1,4 +1,7 @@
-//! `migrate`: moves a stopped node's data to a different store backend.
+//! `migrate`: moves the data of a stopped node or host to a different store backend.
+
+mod files;
+mod host;
 
 use std::path::{Path, PathBuf};
 
@@ -7,6 +10,7 @@ use indicatif::ProgressBar;
 use raft_core::migrate::{MigrationPaths, Progress, Stage, migrate};
 use serde::Serialize;
 
+use self::host::HostMigration;
 use super::hosted::reject_directory_per_group;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{progress, say, say_json};
@@ -15,7 +19,7 @@ use raft_backends::{StoreConfig, StoreKind};
 /// The data to move, and its new place.
 #[derive(Clone, Debug, Args)]
 pub struct MigrateOptions {
-    /// The node's directory. The node must be stopped, and cannot be started there again.
+    /// The directory of the node or host. It must be stopped, and cannot be started there again.
     #[arg(long)]
     from: PathBuf,
     /// The directory to move to. It must be new, or belong to an attempt that was interrupted.
@@ -24,6 +28,9 @@ pub struct MigrateOptions {
     /// The new store backend.
     #[arg(long)]
     to_store: StoreKind,
+    /// For a host: only check the directories and the groups.
+    #[arg(long)]
+    dry_run: bool,
     /// Print JSON, for programs.
     #[arg(long)]
     json: bool,
@@ -68,15 +75,17 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
     for directory in [&from, &to] {
         reject_directory_per_group(directory)?;
     }
-    let is_of_host = |it: &Path| StoreConfig::detect(it).is_some_and(|it| it.is_of_host());
-    if is_of_host(&from) {
+    let host_in = |it: &Path| StoreConfig::detect(it).filter(StoreConfig::is_of_host);
+    if let Some(source) = host_in(&from) {
+        return move_host(options, source, &to);
+    }
+    if options.dry_run {
         return Err(Failure::new(format!(
-            "{} is the directory of a host, which `migrate` cannot move; nothing was changed. Start a new host with the \
-             other store, and move the replicas to it with `raftctl replace OLD NEW`",
+            "{} is not the directory of a host: leave --dry-run out, or check it with `inspect --verify`",
             from.display()
         )));
     }
-    if is_of_host(&to) {
+    if host_in(&to).is_some() {
         return Err(Failure::new(format!(
             "{} is the directory of a host; nothing was changed. Give --to a new directory",
             to.display()
@@ -141,6 +150,30 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
         report.store,
         report.from.display()
     ));
+    Ok(())
+}
+
+fn move_host(options: &MigrateOptions, mut source: StoreConfig, to: &Path) -> Result<(), Failure> {
+    let resolve = |it: &Path| files::resolve(it).or_fail(|| format!("cannot use {}", it.display()));
+    source.directory = resolve(&source.directory)?;
+    let migration = HostMigration {
+        source: &source,
+        to: &resolve(to)?,
+        kind: options.to_store,
+    };
+    if options.dry_run {
+        return migration.preview()?.conclude(options.json);
+    }
+    migration.run()?.conclude(options.json)?;
+    if !options.json {
+        say(format_args!(
+            "done: all groups were read back and compared, and the other files were copied\n\
+             in the host's configuration write directory = {:?} and store = \"{}\"; {} is retired",
+            to.display().to_string(),
+            options.to_store,
+            source.directory.display()
+        ));
+    }
     Ok(())
 }
 

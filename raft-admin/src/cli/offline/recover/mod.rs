@@ -1,5 +1,9 @@
 //! `recover`: the offline recovery of a group that has permanently lost its quorum.
 
+mod decide;
+mod many;
+mod survey;
+
 use std::fs;
 use std::io::Write as _;
 use std::ops::Range;
@@ -19,6 +23,7 @@ use raft_core::{FormerIncarnations, Identity};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::many::{ManyOptions, Recovery};
 use super::hosted;
 use super::hosted_salvage::Survivor;
 use super::salvage;
@@ -71,6 +76,8 @@ pub struct RecoverOptions {
     #[arg(long, value_name = "INDEX")]
     #[arg(conflicts_with_all = ["membership", "new_disks", "follow", "resume", "from", "accept_loss", "label", "json"])]
     undo_restore: Option<u64>,
+    #[command(flatten)]
+    many: ManyOptions,
     /// Print the plan as JSON.
     #[arg(long)]
     json: bool,
@@ -92,7 +99,22 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     }
     hosted::reject_directory_per_group(&options.directory)?;
     match StoreConfig::detect(&options.directory).filter(StoreConfig::is_of_host) {
+        Some(store) if options.many.is_given() => {
+            let recovery = Recovery {
+                options: &options.many,
+                store: &store,
+                is_confirmed: options.yes,
+                as_json: options.json,
+            };
+            return recovery.run();
+        }
         Some(store) => return on_host(options, &store),
+        None if options.many.is_given() => {
+            return Err(Failure::new(format!(
+                "{} is not the directory of a host: leave --lost and --write-survey out",
+                options.directory.display()
+            )));
+        }
         None if options.group.is_some() => {
             return Err(Failure::new(format!(
                 "{} is not the directory of a host: leave --group out",
@@ -245,7 +267,7 @@ fn hosted_group(options: &RecoverOptions, plan: Option<&RecoveryPlan>) -> Result
             format!("The plan is for group {planned}, not {named}")
         }
         (Some(group), _) | (None, Some(group)) => return Ok(group),
-        (None, None) => "Name one of its groups with --group; `inspect` lists them".to_owned(),
+        (None, None) => "Name the lost hosts with --lost, or one group with --group".to_owned(),
     };
     Err(Failure::new(format!(
         "{} is the directory of a host; nothing was changed. {problem}",

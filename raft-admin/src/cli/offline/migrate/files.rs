@@ -1,0 +1,128 @@
+//! The marks of a host's migration, and the files in its directory that are not part of the store.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use raft_core::store::{publish, sync_directory};
+
+/// A mark before it is renamed.
+const MARK_ASIDE: &str = "migration-mark.tmp";
+/// The names that say nothing about the use of a directory.
+const IGNORED: [&str; 2] = ["lost+found", MARK_ASIDE];
+const OF_STORES: [&str; 5] = ["floor", "lock", "reserve", "snapshots", "host-snapshots"];
+const PREFIXES_OF_STORES: [&str; 4] = ["raft.wal", "raft.redb", "raft.rocksdb", "raft-format-"];
+
+/// An absolute path without links, of which the end need not exist.
+pub(super) fn resolve(path: &Path) -> io::Result<PathBuf> {
+    match (path.canonicalize(), path.parent(), path.file_name()) {
+        (Err(error), Some(parent), Some(name)) if error.kind() == ErrorKind::NotFound => {
+            Ok(resolve(parent)?.join(name))
+        }
+        (resolved, ..) => resolved,
+    }
+}
+
+/// Durably creates the file `name`, which refers to the `other` directory.
+pub(super) fn mark(directory: &Path, name: &str, other: &Path) -> io::Result<()> {
+    let aside = directory.join(MARK_ASIDE);
+    fs::write(&aside, other.display().to_string())?;
+    publish(&aside, &directory.join(name)).map_err(io::Error::other)
+}
+
+pub(super) fn is_marked(directory: &Path, name: &str, other: &Path) -> io::Result<bool> {
+    match fs::read_to_string(directory.join(name)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        read => Ok(read? == other.display().to_string()),
+    }
+}
+
+pub(super) fn unmark(directory: &Path, name: &str) -> io::Result<()> {
+    fs::remove_file(directory.join(name))?;
+    sync(directory)
+}
+
+pub(super) fn is_unused(directory: &Path) -> io::Result<bool> {
+    Ok(!directory.try_exists()? || names_in(directory)?.iter().all(|name| is_ignored(name)))
+}
+
+/// Durably replaces the files of `to` that no store owns with those of `from`, such as state machines and copies of deleted
+/// replicas.
+pub(super) fn copy_others(from: &Path, to: &Path) -> io::Result<()> {
+    for name in others_in(to)? {
+        let outdated = to.join(name);
+        match outdated.symlink_metadata()?.is_dir() {
+            true => fs::remove_dir_all(outdated)?,
+            false => fs::remove_file(outdated)?,
+        }
+    }
+    for name in others_in(from)? {
+        let original = from.join(&name);
+        let named =
+            |error| io::Error::other(format!("cannot copy {}: {error}", original.display()));
+        copy(&original, &to.join(&name)).map_err(named)?;
+    }
+    sync(to)
+}
+
+/// Durably moves the contents of `folder` into `parent`, and removes the folder.
+pub(super) fn move_up(folder: &Path, parent: &Path) -> io::Result<()> {
+    if folder.try_exists()? {
+        for name in names_in(folder)? {
+            fs::rename(folder.join(&name), parent.join(&name))?;
+        }
+        sync(parent)?;
+        fs::remove_dir(folder)?;
+    }
+    sync(parent)
+}
+
+/// Sockets and pipes hold no data, and are left out.
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let metadata = from.symlink_metadata()?;
+    if metadata.is_dir() {
+        fs::create_dir(to)?;
+        for name in names_in(from)? {
+            copy(&from.join(&name), &to.join(&name))?;
+        }
+        fs::set_permissions(to, metadata.permissions())?;
+        sync(to)?;
+    } else if metadata.is_file() {
+        let mut file = File::create_new(to)?;
+        file.set_permissions(metadata.permissions())?;
+        io::copy(&mut File::open(from)?, &mut file)?;
+        file.sync_all()?;
+    } else if metadata.is_symlink() {
+        #[cfg(unix)]
+        std::os::unix::fs::symlink(fs::read_link(from)?, to)?;
+        #[cfg(not(unix))]
+        return Err(io::Error::other(
+            "it has a link: replace that with its files",
+        ));
+    }
+    Ok(())
+}
+
+fn others_in(directory: &Path) -> io::Result<Vec<OsString>> {
+    let is_of_store = |name: &str| {
+        OF_STORES.contains(&name) || PREFIXES_OF_STORES.iter().any(|it| name.starts_with(it))
+    };
+    let mut names = names_in(directory)?;
+    names.retain(|name| !is_ignored(name) && !is_of_store(&name.to_string_lossy()));
+    Ok(names)
+}
+
+fn is_ignored(name: &OsStr) -> bool {
+    IGNORED.iter().any(|it| name == *it)
+}
+
+fn names_in(directory: &Path) -> io::Result<Vec<OsString>> {
+    fs::read_dir(directory)?
+        .map(|it| Ok(it?.file_name()))
+        .collect()
+}
+
+fn sync(directory: &Path) -> io::Result<()> {
+    sync_directory(directory).map_err(io::Error::other)
+}
