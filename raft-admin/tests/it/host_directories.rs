@@ -27,28 +27,28 @@ use crate::common::{Last, fetch, listen, raftctl, says, until, voters};
 use crate::hosts::serve;
 
 /// The directories of hosts, named by their ids.
-struct Place {
+pub(crate) struct Place {
     root: TempDir,
     kind: StoreKind,
 }
 
 impl Place {
-    fn new(kind: StoreKind) -> Self {
+    pub(crate) fn new(kind: StoreKind) -> Self {
         let root = raft_conformance::directory();
         Self { root, kind }
     }
 
-    fn path(&self, name: impl std::fmt::Display) -> PathBuf {
+    pub(crate) fn path(&self, name: impl std::fmt::Display) -> PathBuf {
         self.root.path().join(name.to_string())
     }
 
-    fn store(&self, id: u64) -> StoreConfig {
+    pub(crate) fn store(&self, id: u64) -> StoreConfig {
         let mut store = StoreConfig::new(self.kind, self.path(id));
         store.wal.segment = ByteSize(256 << 10);
         store
     }
 
-    async fn start(&self, ids: &[u64]) -> Vec<Host> {
+    pub(crate) async fn start(&self, ids: &[u64]) -> Vec<Host> {
         let (network, mut hosts) = (Network::new(), Vec::new());
         for id in ids.iter().copied() {
             let (store, transport) = (self.store(id).open_host().unwrap(), network.transport(id));
@@ -60,7 +60,7 @@ impl Place {
     }
 
     /// Host 1 with the group 0, the group 7 with a snapshot in a file, the group 8 with a small one, and a tombstone of 9.
-    async fn with_one_host(kind: StoreKind) -> Self {
+    pub(crate) async fn with_one_host(kind: StoreKind) -> Self {
         let place = Self::new(kind);
         let hosts = place.start(&[1]).await;
         for (group, bytes) in [(0, 1), (7, 70_000), (8, 1), (9, 1)] {
@@ -78,12 +78,12 @@ impl Place {
 
     /// Runs `raftctl`. It must end with this code, and print these words.
     #[track_caller]
-    fn run(&self, command: &str, code: i32, words: &str) -> String {
+    pub(crate) fn run(&self, command: &str, code: i32, words: &str) -> String {
         let output = raftctl(command).current_dir(self.root.path()).output();
         says(&output.unwrap(), code, words)
     }
 
-    fn json(&self, command: &str) -> Value {
+    pub(crate) fn json(&self, command: &str) -> Value {
         let output = raftctl(command).current_dir(self.root.path()).output();
         serde_json::from_slice(&output.unwrap().stdout).unwrap()
     }
@@ -93,12 +93,12 @@ impl Place {
     }
 
     /// Flips a bit in every copy of `text` in the files with this ending.
-    fn flip(&self, ending: &str, text: &str) {
+    pub(crate) fn flip(&self, ending: &str, text: &str) {
         self.flip_in("", ending, text);
     }
 
     /// As [`Place::flip`], within one directory.
-    fn flip_in(&self, directory: &str, ending: &str, text: &str) {
+    pub(crate) fn flip_in(&self, directory: &str, ending: &str, text: &str) {
         let files = read_files(&self.path(directory)).unwrap().into_iter();
         for (name, mut bytes) in files.filter(|(name, _)| name.ends_with(ending)) {
             while let Some(at) = bytes
@@ -122,7 +122,7 @@ impl Place {
     }
 
     /// The number of different commands of [`Place::with_commands`] in the log of group 7 on a host.
-    fn commands(&self, id: u64) -> usize {
+    pub(crate) fn commands(&self, id: u64) -> usize {
         let host = self.store(id).open_host_read_only().unwrap();
         let mut stores = host.open(GroupId::new(7)).unwrap();
         let entries = stores.read(stores.bounds().range(), usize::MAX).unwrap();
@@ -131,7 +131,7 @@ impl Place {
     }
 
     /// Stopped hosts whose groups 7 and 8 have the commands `<7/1>` to `<8/4>`.
-    async fn with_commands(kind: StoreKind, ids: &[u64]) -> Self {
+    pub(crate) async fn with_commands(kind: StoreKind, ids: &[u64]) -> Self {
         let place = Self::new(kind);
         let hosts = place.start(ids).await;
         for group in [7, 8] {
@@ -157,13 +157,13 @@ impl Place {
     }
 }
 
-async fn create(host: &Host, group: u64, count: u64) {
+pub(crate) async fn create(host: &Host, group: u64, count: u64) {
     let created = host.create(GroupId::new(group), voters(count));
     created.label(format!("shard\u{a0}{group}")).await.unwrap();
 }
 
 /// Proposes a command until this host's replica has applied it.
-async fn write(host: &Host, group: u64, command: String) -> Node {
+pub(crate) async fn write(host: &Host, group: u64, command: String) -> Node {
     let write = async || {
         let node = host.node(GroupId::new(group))?;
         let options = ProposeOptions::new().forward();
@@ -174,7 +174,7 @@ async fn write(host: &Host, group: u64, command: String) -> Node {
     until(write, Option::is_some).await.unwrap()
 }
 
-async fn stop(hosts: Vec<Host>) {
+pub(crate) async fn stop(hosts: Vec<Host>) {
     for host in hosts {
         host.shutdown().await.unwrap();
     }
@@ -267,7 +267,13 @@ async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative
     fs::write(place.path("new.json"), new).unwrap();
     let before = place.files();
     for (command, words) in [
-        ("migrate --from 1 --to 4 --to-store redb", "raftctl replace"),
+        ("migrate --from 1 --to 2 --to-store redb", "is not empty"),
+        ("migrate --from 1 --to 1/new --to-store redb", "is within"),
+        (
+            "migrate --from 2 --to 4 --to-store redb --dry-run",
+            "leave --dry-run out",
+        ),
+        ("recover 2 --lost 3 --yes", "leave --lost"),
         ("migrate --from 2 --to 1 --to-store wal", "a new directory"),
         ("migrate --from 2 --to 3 --to-store wal", "for each group"),
         ("inspect 3", "for each group"),

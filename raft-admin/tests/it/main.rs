@@ -33,3 +33,4 @@ mod scheduled_backups;
 mod usage;
 mod verification;
 mod watching;
+mod whole_cluster;

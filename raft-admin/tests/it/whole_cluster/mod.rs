@@ -1,0 +1,9 @@
+//! The commands of `raftctl` that work on many groups.
+
+#![cfg(all(feature = "redb", feature = "wal"))]
+
+mod backups;
+mod offline;
+mod roster;
+mod site;
+mod without_directory;

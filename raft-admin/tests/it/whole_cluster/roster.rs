@@ -1,0 +1,109 @@
+//! Hosts join and leave a cluster with a directory.
+
+use super::site::Site;
+use crate::host_directories::create;
+
+const TENANTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+async fn voters_of_tenants(site: &Site) -> Vec<Vec<u64>> {
+    let list = site.directory().groups(None, 100).await.unwrap();
+    let named = list.groups.into_iter().filter(|it| it.name.is_some());
+    named.map(|it| it.voters).collect()
+}
+
+#[tokio::test]
+async fn a_host_gets_the_share_that_the_dry_run_has_shown_and_a_dead_one_is_retired() {
+    let mut site = Site::with_tenants(&[1, 2, 3], &TENANTS).await;
+    create(site.host(1), 7, 3).await;
+    site.record(7).await;
+    site.run("hosts remove 3 --dry-run", 1, "too few hosts")
+        .await;
+    site.run("hosts remove 3 9", 1, "has no host 9").await;
+    let foreseen = site
+        .run("hosts add 4 --dry-run --json", 0, "to host 4")
+        .await;
+    assert_eq!(site.directory().hosts().len(), 3);
+
+    site.start(&[4]).await;
+    site.run("hosts add 4", 0, "has its share").await;
+    let share = voters_of_tenants(&site)
+        .await
+        .iter()
+        .filter(|it| it.contains(&4))
+        .count();
+    assert_eq!(share, foreseen.matches("to host 4").count());
+
+    site.await_directory_voters(3).await;
+    site.stop(&[3]).await;
+    site.run("hosts remove 3 --dry-run", 1, "group 7: it is pinned")
+        .await;
+    site.run("hosts remove 3 --no-wait", 0, "recorded").await;
+    site.run("hosts plan", 0, "leaving").await;
+    site.run(
+        "hosts plan --wait --within 1s",
+        1,
+        "group 7: the group is pinned",
+    )
+    .await;
+    site.run("hosts remove 3 --move-pinned", 0, "retired").await;
+    assert_eq!(voters_of_tenants(&site).await, [[1, 2, 4]; 6]);
+    site.run("hosts plan", 0, "moves left: 0").await;
+    site.run("hosts rebuild", 1, "").await;
+}
+
+#[tokio::test]
+async fn replace_moves_pinned_and_placed_groups_and_can_be_reversed() {
+    let mut site = Site::with_tenants(&[1, 2, 3], &TENANTS).await;
+    create(site.host(1), 7, 2).await;
+    site.start(&[4]).await;
+    site.run("replace 2 4 --dry-run", 0, "group 7: would move to host 4")
+        .await;
+    site.run("replace 2 4", 0, "replicas moved").await;
+    assert_eq!(site.record(7).await.voters, [1, 4]);
+    assert_eq!(voters_of_tenants(&site).await, [[1, 3, 4]; 6]);
+    site.run("hosts plan", 0, "retired").await;
+    site.run("replace 4 2", 0, "replicas moved").await;
+    assert_eq!(site.record(7).await.voters, [1, 2]);
+}
+
+#[tokio::test]
+async fn groups_are_placed_and_pinned() {
+    let site = Site::with_tenants(&[1, 2, 3], &["acme"]).await;
+    create(site.host(1), 7, 1).await;
+    site.record(7).await;
+    site.run("place --replicas 3", 2, "--groups").await;
+    site.run(
+        "place --replicas 3 --groups all --dry-run",
+        0,
+        "group 7: would get a replica on host 2, 3",
+    )
+    .await;
+    assert_eq!(site.record(7).await.replicas, None);
+    site.run("place --replicas 3 --groups all", 0, "placed: 1 of 2")
+        .await;
+    assert_eq!(site.record(7).await.voters, [1, 2, 3]);
+    site.run(
+        "pin --groups name=ac* --dry-run",
+        0,
+        "group \"acme\": would stay",
+    )
+    .await;
+    site.run("pin --groups 7", 0, "pinned: 1 of 1").await;
+    assert_eq!(site.record(7).await.replicas, None);
+}
+
+#[tokio::test]
+async fn a_recovered_host_spreads_its_groups_over_new_ones() {
+    let mut site = Site::with_tenants(&[1, 2, 3], &TENANTS).await;
+    site.await_directory_voters(3).await;
+    site.stop(&[1, 2, 3]).await;
+    site.place.run("recover 3 --lost 1,2", 0, "(directory)");
+    site.place
+        .run("recover 3 --lost 1,2 --yes", 0, "hosts remove 1 2");
+    site.start(&[3, 4, 5]).await;
+    site.run("hosts remove 1 2", 0, "retired").await;
+    site.run("hosts plan --wait", 0, "groups moved").await;
+    assert_eq!(voters_of_tenants(&site).await, [[3, 4, 5]; 6]);
+    site.run("verify", 0, "6 of 6").await;
+    assert_eq!(site.state("f").await, "f");
+}
