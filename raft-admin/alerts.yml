@@ -216,3 +216,39 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups, and lacks the backup schedule that other hosts have.
+      - alert: RaftClusterHasUnreachableGroups
+        expr: min by (job) (raft_cluster_groups_unreachable) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.job }} have too few voters that can be reached."
+      - alert: RaftClusterHasConflictingGroups
+        expr: max by (job) (raft_cluster_groups_in_conflict) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.job }} share their id or name with a different group."
+      - alert: RaftClusterHasSilentHosts
+        expr: min by (job) (raft_cluster_hosts_silent) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} hosts of {{ $labels.job }} are silent and not retired."
+      - alert: RaftClusterDirectoryIsNotReady
+        expr: max by (job) (raft_cluster_directory_is_ready) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The directory of {{ $labels.job }} is not ready, so creations by name and moves wait.
+      - alert: RaftClusterCannotLoseAZone
+        expr: min by (job, zone) (raft_cluster_groups_needing_zone) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.job }} lose their quorum if zone {{ $labels.zone }} fails."
+      - alert: RaftClusterMovesWait
+        expr: max by (job) (raft_cluster_moves_waiting) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The moves of {{ $value }} groups of {{ $labels.job }} wait.

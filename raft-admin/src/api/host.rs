@@ -202,6 +202,12 @@ impl PeerReport {
 }
 
 impl GroupReport {
+    /// Orders the replicas of a group by how much they know. A leader that was cut off has an older term than the followers
+    /// of its successor.
+    pub(crate) fn authority(&self) -> impl Ord + use<> {
+        (self.term, self.state == "leader", self.committed)
+    }
+
     pub(crate) fn of(summary: &GroupSummary) -> Self {
         let (membership, leadership) = (summary.membership.as_deref(), summary.leadership);
         let members = membership.iter().flat_map(|all| {

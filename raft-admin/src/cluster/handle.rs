@@ -18,6 +18,7 @@ use super::messages::{Answer, Outside, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
 use super::placement::{host, target, without};
 use super::report::{self, Sums, is_reachable};
+use super::search::{Shortfall, select};
 use super::state::{Command, GroupChange, HostChange, lock};
 use super::tasks;
 use crate::api::Problem;
@@ -408,6 +409,17 @@ impl Directory {
     /// Status 409 if any host that answers knows a leader of the directory.
     pub async fn rebuild(&self) -> Result<(), Problem> {
         tasks::rebuild(&self.local).await
+    }
+
+    /// Up to `limit` live groups after the id `after` whose label contains `label`, from this host's copy.
+    pub(crate) async fn select(
+        &self,
+        after: Option<u64>,
+        limit: usize,
+        label: &str,
+        wanted: Shortfall,
+    ) -> Vec<GroupRecord> {
+        select(&self.local, after, limit, label, wanted).await
     }
 
     /// Whether placement decides the members of this group.

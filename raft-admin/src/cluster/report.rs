@@ -182,7 +182,7 @@ fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
         return report.unreachable.add(id);
     }
     let usable = usable_voters(hosts, &group);
-    if usable.len() < group.voters.len().max(gap.target.len()) {
+    if lacks_voters(hosts, &group, &gap) {
         report.under_replicated.add(id);
     }
     for zone in &mut report.zones {
@@ -196,6 +196,11 @@ fn usable_voters(hosts: &[HostRecord], group: &GroupRecord) -> Vec<u64> {
     let mut usable = without(&group.voters, &group.missing);
     usable.retain(|id| !is_silent(hosts, *id));
     usable
+}
+
+/// Whether fewer voters work than the group has, or is to have.
+pub(super) fn lacks_voters(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> bool {
+    usable_voters(hosts, group).len() < group.voters.len().max(gap.target.len())
 }
 
 /// Whether a quorum of the voters is heard, and has its replica.

@@ -1,4 +1,4 @@
-//! The health of a cluster of hosts, from the sums of its groups' verdicts that each host keeps.
+//! The health of a cluster of hosts, from the sums of its groups' verdicts that each host keeps, and from the directory.
 
 use std::fmt;
 
@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::advice::HealthState;
 use super::host_advice::{as_member, counted, faults_of, troubles_of, without_leader};
+use super::placement::{Placement, expected_hosts};
+use crate::api::directory::{DirectoryReport, DirectoryState};
 use crate::api::{HostReport, HostView};
 
 /// The response to `GET /hosts`.
@@ -15,6 +17,8 @@ pub(crate) struct HostsReport {
     pub(crate) health: HostHealth,
     /// By id.
     pub(crate) hosts: Vec<HostView>,
+    /// `None` if the host keeps no directory.
+    pub(crate) directory: Option<DirectoryReport>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,25 +27,61 @@ pub(crate) struct HostHealth {
     pub(crate) state: HealthState,
     /// How many more hosts every group can lose. `None` without groups, and if a host of an older release leads some.
     pub(crate) tolerance: Option<u64>,
+    /// Whether every group keeps its quorum without any one zone. `None` without zones or without groups.
+    can_lose_zone: Option<bool>,
+    /// The zones without which some group is not known to keep its quorum.
+    #[serde(default)]
+    needed_zones: Vec<String>,
+    /// The number of groups that cannot commit or have a replica without a leader, at least.
+    #[serde(default)]
+    unavailable_groups: usize,
+    /// The number of groups that commit, and lack a member or cannot rely on one, at least.
+    #[serde(default)]
+    under_replicated_groups: usize,
     pub(crate) summary: String,
     /// Each problem, with its remedy.
     pub(crate) troubles: Vec<String>,
 }
 
 impl HostsReport {
-    /// Puts views together. Of several views of one host, the first one with a report counts.
-    pub(crate) fn new(mut hosts: Vec<HostView>) -> Self {
+    /// Puts views together. Of several views of one host, the first one with a report counts. Of several reports of the
+    /// directory, that of the best connected host counts.
+    pub(crate) fn new(
+        mut hosts: Vec<HostView>,
+        directories: impl IntoIterator<Item = DirectoryReport>,
+    ) -> Self {
+        let directory = directories.into_iter().min_by_key(|it| {
+            let silent = it.hosts.iter().filter(|host| host.is_silent).count();
+            (
+                it.hosts.is_empty(),
+                it.state != DirectoryState::Ready,
+                silent,
+            )
+        });
         hosts.sort_by_key(|host| (host.id, host.report.is_none()));
         hosts.dedup_by_key(|host| host.id);
         let peers = hosts
             .iter()
             .flat_map(|it| &it.report)
             .flat_map(|it| &it.peers);
-        let peers: Vec<u64> = peers.map(|peer| peer.id).collect();
-        // A host that was replaced and stopped is no longer of interest.
-        hosts.retain(|host| host.report.is_some() || peers.contains(&host.id));
-        let health = HostHealth::of(&hosts);
-        Self { health, hosts }
+        let mut expected: Vec<u64> = peers.map(|peer| peer.id).collect();
+        expected.extend(
+            directory
+                .iter()
+                .flat_map(expected_hosts)
+                .map(|host| host.id),
+        );
+        // A host that was replaced or retired, and then stopped, is no longer of interest.
+        hosts.retain(|host| host.report.is_some() || expected.contains(&host.id));
+        let health = HostHealth::of(
+            &hosts,
+            directory.as_ref().unwrap_or(&DirectoryReport::default()),
+        );
+        Self {
+            health,
+            hosts,
+            directory,
+        }
     }
 
     /// The first reason why some group cannot rely on this host. `None` if all can.
@@ -72,38 +112,31 @@ impl HostsReport {
 }
 
 impl HostHealth {
-    fn of(hosts: &[HostView]) -> Self {
+    fn of(hosts: &[HostView], directory: &DirectoryReport) -> Self {
         let reports = reports_of(hosts);
+        let led = reports
+            .iter()
+            .copied()
+            .map(groups_led)
+            .fold(0, usize::saturating_add);
+        let placement = Placement {
+            directory,
+            reports: &reports,
+            led,
+        };
         let silent = hosts.iter().filter(|host| host.report.is_none());
         // These may lead groups, or may have died a moment ago.
         let uncertain = silent
             .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
         let uncertain = uncertain.count() as u64;
         let knows_all_leaders = uncertain == 0 && reports.iter().all(|it| it.verdict.is_some());
-        let has_outage = reports.iter().any(|host| {
-            has_outage(host, &reports) || (knows_all_leaders && has_stopped_group(host, &reports))
-        });
-        let mut troubles = Vec::new();
-        for host in hosts {
-            let id = host.id;
-            match &host.report {
-                Some(report) => troubles.extend(troubles_of(report, &reports)),
-                None if has_link(id, "lone", &reports) => troubles.push(format!(
-                    "node {id} is still a lone node: see `status --group ID`, and turn it into a host"
-                )),
-                None => {
-                    let error = host.error.as_deref().unwrap_or_default();
-                    let remedy = match has_outage {
-                        true => "start it, because a group without a quorum cannot replace it".to_owned(),
-                        false => format!("start it, or use `replace {id} NEW`"),
-                    };
-                    troubles.push(format!(
-                        "host {id} does not answer ({error}): {remedy}"
-                    ));
-                    troubles.extend(as_member(id, &reports));
-                }
-            }
-        }
+        let has_outage = placement.unreachable() > 0
+            || reports.iter().any(|host| {
+                has_outage(host, &reports)
+                    || (knows_all_leaders && has_stopped_group(host, &reports))
+            });
+        let mut troubles = troubles_of_hosts(hosts, &placement, has_outage);
+        troubles.extend(placement.troubles());
         let (state, word) = match () {
             () if has_outage => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
@@ -119,16 +152,39 @@ impl HostHealth {
             Some(1) => "; every group can lose 1 more host".to_owned(),
             Some(more) => format!("; every group can lose {more} more hosts"),
         };
-        let led = reports.iter().copied().map(groups_led);
-        let led = counted(led.fold(0, usize::saturating_add), "group");
+        let needed_zones = placement.needed_zones(tolerance.unwrap_or(0));
+        let can_lose_zone = tolerance
+            .filter(|_| !directory.zones.is_empty())
+            .map(|hosts| hosts > 0 && needed_zones.is_empty());
+        let of_zones = match can_lose_zone.filter(|_| tolerance > Some(0)) {
+            None => String::new(),
+            Some(true) => ", or any zone".to_owned(),
+            Some(false) => {
+                let names = Vec::from_iter(needed_zones.iter().map(|name| format!("{name:?}")));
+                format!(", but not zone {}", names.join(" or "))
+            }
+        };
         let summary = format!(
-            "{word}: {} of {} hosts answer, and lead {led}{can_lose}",
+            "{word}: {} of {} hosts answer, and lead {}{can_lose}{of_zones}",
             reports.len(),
-            hosts.len()
+            hosts.len(),
+            counted(led, "group")
         );
+        let cannot_commit = sum_of(Finding::Unavailable, &reports);
+        let leaderless = reports
+            .iter()
+            .map(|host| without_leader(host, &reports))
+            .max();
+        let degraded = sum_of(Finding::Degraded, &reports).saturating_sub(cannot_commit);
         Self {
             state,
             tolerance,
+            can_lose_zone,
+            needed_zones,
+            unavailable_groups: placement
+                .unreachable()
+                .max(cannot_commit.saturating_add(leaderless.unwrap_or(0))),
+            under_replicated_groups: degraded.max(directory.under_replicated.count),
             summary,
             troubles,
         }
@@ -138,6 +194,43 @@ impl HostHealth {
     pub(crate) fn is_available(&self) -> bool {
         self.state != HealthState::Unavailable
     }
+}
+
+fn troubles_of_hosts(
+    hosts: &[HostView],
+    placement: &Placement<'_>,
+    has_outage: bool,
+) -> Vec<String> {
+    let reports = placement.reports;
+    let mut troubles = Vec::new();
+    for host in hosts {
+        let id = host.id;
+        match &host.report {
+            Some(report) => troubles.extend(troubles_of(report, reports)),
+            None if has_link(id, "lone", reports) => troubles.push(format!(
+                "node {id} is still a lone node: see `status --group ID`, and turn it into a host"
+            )),
+            None => {
+                let error = host.error.as_deref().unwrap_or_default();
+                let remedy = match has_outage {
+                    true => {
+                        "start it, because a group without a quorum cannot replace it".to_owned()
+                    }
+                    false => placement.remedy_for_silence(id),
+                };
+                troubles.push(format!("host {id} does not answer ({error}): {remedy}"));
+                troubles.extend(as_member(id, reports));
+            }
+        }
+    }
+    troubles
+}
+
+fn sum_of(finding: Finding, all: &[&HostReport]) -> usize {
+    let verdicts = all.iter().flat_map(|host| &host.verdict);
+    verdicts
+        .map(|it| it.count(finding))
+        .fold(0, usize::saturating_add)
 }
 
 fn reports_of(hosts: &[HostView]) -> Vec<&HostReport> {
@@ -182,7 +275,111 @@ impl fmt::Display for HostHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::directory::{HostRecord, WaitReport, ZoneReport};
     use crate::api::{FaultCount, HostVerdict, PeerReport};
+
+    /// Six hosts in the zones `a`, `b` and `c`. Each leads one group, which can lose one host.
+    fn in_zones() -> (Vec<HostView>, DirectoryReport) {
+        let mut directory = DirectoryReport {
+            state: DirectoryState::Ready,
+            groups: 6,
+            ..DirectoryReport::default()
+        };
+        for (name, hosts) in [("a", [1, 2]), ("b", [3, 4]), ("c", [5, 6])] {
+            directory
+                .hosts
+                .extend(hosts.map(|id| HostRecord::active(id, name, 100)));
+            directory.zones.push(ZoneReport {
+                name: name.into(),
+                hosts: hosts.into(),
+                ..ZoneReport::default()
+            });
+        }
+        let hosts = (1..=6).map(|id| {
+            let mut report = HostReport {
+                id,
+                ..HostReport::default()
+            };
+            report.groups.leader = 1;
+            report.verdict.get_or_insert_default().tolerance = Some(1);
+            HostView {
+                id,
+                report: Some(report),
+                ..HostView::default()
+            }
+        });
+        (hosts.collect(), directory)
+    }
+
+    #[test]
+    fn a_fault_that_only_a_leader_knows_makes_the_other_zones_indispensable() {
+        let (mut hosts, directory) = in_zones();
+        let health = HostHealth::of(&hosts, &directory);
+        assert!(
+            health.summary.ends_with("1 more host, or any zone"),
+            "{health}"
+        );
+        let verdict = hosts[0].report.as_mut().unwrap().verdict.as_mut().unwrap();
+        verdict.faults.push(FaultCount {
+            member: 3,
+            fault: "disk_full".into(),
+            groups: 1,
+        });
+        let health = HostHealth::of(&hosts, &directory);
+        assert!(
+            health.summary.ends_with(r#"but not zone "a" or "c""#),
+            "{health}"
+        );
+    }
+
+    #[test]
+    fn a_host_that_is_cut_off_from_working_groups_reports_its_link_and_no_outage() {
+        let (hosts, connected) = in_zones();
+        let mut cut_off = connected.clone();
+        cut_off.hosts[5].is_silent = true;
+        cut_off.unreachable.add(6);
+        let health = HostHealth::of(&hosts, &cut_off);
+        assert_eq!(health.state, HealthState::Degraded, "{health}");
+        assert!(
+            health.troubles[0].starts_with("host 6 answers, but"),
+            "{health}"
+        );
+        let all = [DirectoryReport::default(), cut_off, connected.clone()];
+        assert_eq!(HostsReport::new(hosts, all).directory, Some(connected));
+    }
+
+    #[test]
+    fn the_lack_of_a_directory_is_healthy_and_the_loss_of_its_quorum_is_not_an_outage() {
+        let (hosts, mut directory) = in_zones();
+        directory.problem = Some("a reason".into());
+        for (state, health) in [
+            (DirectoryState::Absent, HealthState::Healthy),
+            (DirectoryState::NoQuorum, HealthState::Degraded),
+        ] {
+            directory.state = state;
+            assert_eq!(HostHealth::of(&hosts, &directory).state, health);
+        }
+    }
+
+    #[test]
+    fn each_move_is_reported_as_waiting_or_as_under_way() {
+        let (hosts, mut directory) = in_zones();
+        directory.moves = 3;
+        directory.waits.push(WaitReport {
+            reason: "no space".into(),
+            groups: 2,
+            example: 7,
+        });
+        let troubles = HostHealth::of(&hosts, &directory).troubles;
+        assert_eq!(troubles[0], "a move waits in 2 groups, such as 7: no space");
+        assert!(troubles[1].contains("moved in 1 group:"), "{troubles:?}");
+        directory.state = DirectoryState::NoQuorum;
+        let troubles = HostHealth::of(&hosts, &directory).troubles;
+        assert_eq!(
+            troubles[1],
+            "a move waits in 1 group: the directory is not ready"
+        );
+    }
 
     #[test]
     fn a_lone_node_is_not_taken_for_a_dead_host() {
@@ -200,7 +397,7 @@ mod tests {
             peers: peers.into(),
             ..HostReport::default()
         });
-        let troubles = HostsReport::new(hosts.into()).health.troubles;
+        let troubles = HostsReport::new(hosts.into(), None).health.troubles;
         assert!(
             troubles[0].starts_with("node 2 is still a lone node"),
             "{troubles:?}"
@@ -211,7 +408,6 @@ mod tests {
         );
     }
 
-    /// Only the writes of running replicas show that a disk is stalled.
     #[test]
     fn replicas_that_do_not_finish_their_start_point_to_the_disk() {
         let mut report = HostReport::default();
@@ -247,11 +443,12 @@ mod tests {
                 .collect(),
             ..HostVerdict::default()
         });
-        HostHealth::of(&[leading, emptied].map(|report| HostView {
+        let hosts = [leading, emptied].map(|report| HostView {
             id: report.id,
             report: Some(report),
             ..HostView::default()
-        }))
+        });
+        HostsReport::new(hosts.into(), None).health
     }
 
     #[test]

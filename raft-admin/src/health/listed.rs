@@ -60,9 +60,7 @@ impl Listed {
 
     fn add(&mut self, host: u64, report: GroupReport) {
         self.ready = with_ready(self.ready.take(), host, &report);
-        // A leader that was cut off has an older term than the followers of its successor.
-        let authority = |it: &GroupReport| (it.term, it.state == "leader", it.committed);
-        if authority(&report) > authority(&self.report) {
+        if report.authority() > self.report.authority() {
             self.report = report;
             self.hosts.insert(0, host);
         } else {

@@ -9,6 +9,7 @@ pub(crate) mod hosts;
 #[cfg(feature = "client")]
 pub(crate) mod listed;
 pub(crate) mod overview;
+mod placement;
 mod verdict;
 
 pub use advice::{Health, HealthState, tolerance};

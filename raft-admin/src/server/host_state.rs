@@ -16,7 +16,9 @@ use super::endpoint::Endpoint;
 use super::options::AdminOptions;
 use super::replica::Api;
 use super::state::Admin;
+use super::usage::UsageMeter;
 use crate::api::{HostReport, HostVerdict, Problem};
+use crate::cluster::{Directory, DirectoryReport, HostRecord, HostState};
 use crate::health::host_probe::HostProbe;
 use crate::health::host_readiness::Answers;
 use crate::replicas::Replicas;
@@ -28,6 +30,7 @@ pub(crate) struct HostShared {
     pub(super) host: Host,
     pub(super) admin: Arc<Admin>,
     pub(super) unnamed_loss: watch::Sender<Option<PathBuf>>,
+    pub(super) usage: UsageMeter,
     readiness: Mutex<HostProbe>,
 }
 
@@ -54,6 +57,7 @@ impl HostShared {
             admin,
             // Only the start waits for the disk here, so that the first report has it.
             unnamed_loss: watch::Sender::new(host.unnamed_loss()),
+            usage: UsageMeter::new(options.state_bytes.clone()),
             readiness: Mutex::new(HostProbe::new(answers, now)),
             host,
         })
@@ -86,16 +90,33 @@ impl HostShared {
         })
     }
 
-    /// The ids of the other known hosts.
+    /// The hosts in the directory. Empty without one.
+    pub(super) fn roster(&self) -> Vec<HostRecord> {
+        self.directory.iter().flat_map(Directory::hosts).collect()
+    }
+
+    /// `None` if this host keeps no directory.
+    pub(super) async fn directory_report(&self) -> Option<DirectoryReport> {
+        Some(self.directory.as_ref()?.report().await)
+    }
+
+    /// The ids of the other known hosts that are not retired.
     pub(super) fn other_hosts(&self) -> BTreeSet<u64> {
         let mut hosts = BTreeSet::from_iter(self.urls.hosts());
+        for host in self.roster() {
+            match host.state {
+                HostState::Retired => hosts.remove(&host.id),
+                _ => hosts.insert(host.id),
+            };
+        }
         hosts.remove(&self.id.get());
         hosts
     }
 
     /// The URL of a host's admin API, if it is known.
     pub(super) fn url_of_host(&self, host: u64) -> Option<String> {
-        self.urls.url(host)
+        let recorded = || self.roster().into_iter().find(|it| it.id == host)?.url;
+        self.urls.url(host).or_else(recorded)
     }
 
     /// The report of this host, with what only its API knows.

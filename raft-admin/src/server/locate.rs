@@ -11,6 +11,7 @@ use super::host_state::{HostShared, other_urls};
 use super::survey::ANSWER_WITHIN;
 use super::urls::Location;
 use crate::api::{NodeReport, Problem};
+use crate::cluster::{GroupRecord, RecordState};
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +31,8 @@ pub(super) async fn search(
     failed: &BTreeSet<u64>,
 ) -> Whereabouts {
     let others = api.other_hosts();
-    let has_met_nobody = others.is_empty() && !other_urls(api).is_empty();
+    let has_met_nobody =
+        others.is_empty() && api.roster().is_empty() && !other_urls(api).is_empty();
     let mut result = match failed.is_empty() && !has_met_nobody {
         true => Whereabouts::Nowhere,
         false => Whereabouts::Unknown,
@@ -79,13 +81,40 @@ pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
         Err(problem) if problem.code != NO_REPLICA => return problem,
         Err(_) => {}
     }
-    match search(api, group, &BTreeSet::new()).await {
+    // The directory learns of a pinned group a moment late. So the hosts have the first word.
+    let whereabouts = search(api, group, &BTreeSet::new()).await;
+    if !matches!(whereabouts, Whereabouts::Found(_))
+        && let Some(directory) = &api.directory
+    {
+        // The group may just have been destroyed. Without a quorum, this host's copy must do.
+        if whereabouts == Whereabouts::Nowhere && directory.cached(group).is_some() {
+            let _ = directory.refresh().await;
+        }
+        match directory.group(group).await {
+            Ok(Some(record)) if record.state != RecordState::Destroyed => {
+                return unreachable(&record);
+            }
+            Ok(_) => return nonexistent(group),
+            Err(_) => {}
+        }
+    }
+    match whereabouts {
         Whereabouts::Found(host) => elsewhere(group, host),
         Whereabouts::Nowhere => nonexistent(group),
         Whereabouts::Unknown => Problem::unavailable(&format!(
             "no host that answers runs group {group}, so it may be unreachable or may not exist: see `raftctl status`, and try again"
         )),
     }
+}
+
+fn unreachable(record: &GroupRecord) -> Problem {
+    let GroupRecord { id, voters, .. } = record;
+    Problem::unavailable(&match record.state {
+        RecordState::Creating => format!("group {id} is being created: try again"),
+        _ => format!(
+            "group {id} exists, but none of its replicas answers: start the hosts {voters:?}, and see `raftctl status`"
+        ),
+    })
 }
 
 fn elsewhere(group: GroupId, host: u64) -> Problem {

@@ -49,6 +49,7 @@ mod state;
 mod survey;
 mod tasks;
 mod urls;
+mod usage;
 
 pub use crate::api::{
     ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,
@@ -123,7 +124,10 @@ fn start(node: Node, options: AdminOptions) -> Router {
 /// |---|---|---|
 /// | `GET /`, `GET /page` | the web UI | none; its data needs read |
 /// | `GET /host` | [`HostReport`] | read |
-/// | `GET /hosts` | `hosts`, a [`HostView`] of every known host, and their `health` | read |
+/// | `GET /hosts` | `hosts`, a [`HostView`] of every known host, their `health`, and the `directory` | read |
+/// | `GET /search` | a page of the groups on all hosts. Parameters: those of `/groups`, `host` and `problem` | read |
+/// | `GET /history` | throughput and commit latency of the last 30 minutes, in the groups that this host leads | read |
+/// | `GET /usage` | the largest and the busiest of those groups | read |
 /// | `GET /groups` | [`GroupList`]: a page of this host's replicas. Parameters: `after`, `limit`, `state`, `behind`, `label`, `member`, `leader` | read |
 /// | `GET /metrics` | the host's metrics, whose number does not grow with the groups | read |
 /// | `GET /openapi.json` | the OpenAPI document of all these routes | none |

@@ -1,7 +1,9 @@
 //! The options of the admin API.
 
+use std::fmt;
 use std::sync::Arc;
 
+use raft_core::id::GroupId;
 use raft_transport_stream::tls::Credentials;
 
 use super::access::Access;
@@ -28,10 +30,15 @@ pub struct AdminOptions {
     pub(super) directory: Option<DirectoryOptions>,
     pub(super) joins_at: Option<String>,
     pub(super) fence: Fence,
+    pub(super) state_bytes: Option<StateBytes>,
     pub(super) rebalance_every: Option<std::time::Duration>,
     #[cfg(feature = "metrics")]
     pub(super) publish_every: Option<std::time::Duration>,
 }
+
+/// The function of [`AdminOptions::state_bytes`].
+#[derive(Clone)]
+pub(super) struct StateBytes(pub(super) Arc<dyn Fn(GroupId) -> u64 + Send + Sync>);
 
 impl AdminOptions {
     /// Gives access by this rule.
@@ -48,6 +55,7 @@ impl AdminOptions {
             directory: None,
             joins_at: None,
             fence: Fence::default(),
+            state_bytes: None,
             rebalance_every: None,
             #[cfg(feature = "metrics")]
             publish_every: None,
@@ -137,6 +145,17 @@ impl AdminOptions {
         self
     }
 
+    /// Tells a host the size of a group's own files in bytes, for the list of the largest groups. Without it, a group counts
+    /// as its newest snapshot and the later entries, which is too little if that snapshot is a placeholder.
+    ///
+    /// The function may block. It is called for each group that the host leads, at most every 4 s, and only while somebody
+    /// reads that list. A lone node ignores it.
+    #[must_use]
+    pub fn state_bytes(mut self, size_of: impl Fn(GroupId) -> u64 + Send + Sync + 'static) -> Self {
+        self.state_bytes = Some(StateBytes(Arc::new(size_of)));
+        self
+    }
+
     /// Lets a host [rebalance](raft_core::host::Host::rebalance) its leaderships at this interval, of at least a second, so
     /// that they spread again after a restart. This also undoes an operator's transfers. By default it never does. A lone
     /// node ignores this.
@@ -177,5 +196,11 @@ impl AdminOptions {
 impl From<Access> for AdminOptions {
     fn from(access: Access) -> Self {
         Self::new(access)
+    }
+}
+
+impl fmt::Debug for StateBytes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StateBytes").finish_non_exhaustive()
     }
 }

@@ -331,7 +331,7 @@ impl Group {
             report: self.host_report(id),
             ..HostView::default()
         });
-        let health = HostsReport::new(views.collect()).health;
+        let health = HostsReport::new(views.collect(), None).health;
         (health.state, health.to_string())
     }
 

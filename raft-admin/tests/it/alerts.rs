@@ -51,6 +51,12 @@ raft_backup_interval_seconds{HOST} 600x120
 raft_backup_last_success_timestamp_seconds{HOST} 0+60x120
 raft_backup_interval_seconds{OTHER} 600x120
 raft_backup_last_success_timestamp_seconds{OTHER} 0+60x120
+raft_cluster_groups_unreachable{HOST} 0x120
+raft_cluster_groups_in_conflict{HOST} 0x120
+raft_cluster_hosts_silent{HOST} 0x120
+raft_cluster_directory_is_ready{HOST} 1x120
+raft_cluster_groups_needing_zone{HOST,zone="a"} 0x120
+raft_cluster_moves_waiting{HOST} 0x120
 "#;
 
 /// The only alert that fires if one of the healthy series has these values. `1x9` ends early.
@@ -91,6 +97,12 @@ RaftHostStateMachinesLag raft_host_findings{HOST,finding="slow_machine"} 1x120
 RaftHostBackupIsOld raft_host_groups_without_backup{HOST} 1x120
 RaftHostBackupIsOld raft_backup_last_success_timestamp_seconds{HOST} 1x120
 RaftHostHasNoBackupSchedule raft_backup_interval_seconds{HOST} 600x9
+RaftClusterHasUnreachableGroups raft_cluster_groups_unreachable{HOST} 1x120
+RaftClusterHasConflictingGroups raft_cluster_groups_in_conflict{HOST} 1x120
+RaftClusterHasSilentHosts raft_cluster_hosts_silent{HOST} 1x120
+RaftClusterDirectoryIsNotReady raft_cluster_directory_is_ready{HOST} 0x120
+RaftClusterCannotLoseAZone raft_cluster_groups_needing_zone{HOST,zone="a"} 1x120
+RaftClusterMovesWait raft_cluster_moves_waiting{HOST} 1x120
 "#;
 
 /// The first word and the rest of each line.

@@ -317,6 +317,27 @@ async fn a_disk_that_stalls_in_one_group_counts_in_the_idle_ones_too() {
     served.becomes_healthy().await;
 }
 
+#[tokio::test]
+async fn a_disk_that_stalls_is_reported_although_no_replica_runs() {
+    let mut hosts = Hosts::unstarted(1);
+    hosts.disks[&1].state().may_block = true;
+    hosts.start_all().await;
+    let apis = BTreeMap::new();
+    let mut served = Served { hosts, apis };
+    served.serve(1, BackupConfig::default()).await;
+    served.hosts.disks[&1].gate.close();
+    let create = served.hosts.host(1).create(group(1), members(1));
+    let stall = async {
+        served.probe_says(1, 503, "stalled").await;
+        served
+            .status_says(0, "the disk of host 1 has completed no write")
+            .await;
+        served.hosts.disks[&1].gate.open();
+    };
+    tokio::join!(create.within(PATIENCE), stall).0.unwrap();
+    served.probe_says(1, 200, "ready").await;
+}
+
 #[cfg(feature = "wal")]
 #[tokio::test]
 async fn a_loss_of_unknown_groups_is_reported_until_an_operator_deletes_its_record() {

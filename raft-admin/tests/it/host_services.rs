@@ -277,7 +277,7 @@ async fn the_backup_of_a_hosted_group_names_its_id_and_label() {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn the_dashboard_of_hosts_uses_only_metrics_that_a_host_has() {
-    let hosts = Hosts::start(2).await;
+    let hosts = Hosts::in_zones(&[""; 2]).await;
     hosts.create([7], 2).await;
     let (_, metrics) = hosts.get(1, "/metrics").await;
     let dashboard = include_str!("../../grafana/hosts.json");

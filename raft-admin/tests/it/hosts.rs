@@ -2,14 +2,15 @@
 
 use axum::Router;
 use futures_util::future::join_all;
-use raft_admin::host_router;
+use raft_admin::cluster::{DirectoryOptions, PlacementConfig};
 use raft_admin::http::{HttpClient, HttpServer};
-use raft_admin::server::{Access, AdminOptions};
+use raft_admin::server::{Access, AdminOptions, HostAdmin};
 use raft_core::config::Config;
 use raft_core::host::{GroupInfo, Host, HostLimits};
 use raft_core::id::GroupId;
 use raft_core::membership::Membership;
 use raft_core::memory::Network;
+use raft_core::units::HumanDuration;
 use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -21,6 +22,7 @@ use crate::group::orders;
 pub(crate) struct Hosts {
     pub(crate) network: Network,
     hosts: Vec<Host>,
+    admins: Vec<HostAdmin>,
     /// The URLs of the admin APIs.
     pub(crate) urls: Vec<String>,
     servers: Vec<DropGuard>,
@@ -46,7 +48,7 @@ impl Hosts {
 
     /// Waits until each host knows the APIs of all others.
     async fn acquainted(count: usize, config: Config, limits: HostLimits) -> Self {
-        let hosts = Self::launch(count, &Access::Loopback, config, limits).await;
+        let hosts = Self::launch(count, &Access::Loopback, config, limits, &[]).await;
         for id in 1..=count {
             let knows_all = |all: &Value| all["hosts"].as_array().unwrap().len() == count;
             until(async || hosts.get(id, "/hosts").await.1, knows_all).await;
@@ -55,28 +57,67 @@ impl Hosts {
     }
 
     pub(crate) async fn with_access(count: usize, access: &Access) -> Self {
-        Self::launch(count, access, unhurried(), HostLimits::default()).await
+        Self::launch(count, access, unhurried(), HostLimits::default(), &[]).await
     }
 
-    async fn launch(count: usize, access: &Access, config: Config, limits: HostLimits) -> Self {
+    /// One host in each of these zones, with a directory that is ready and has all its voters.
+    pub(crate) async fn in_zones(zones: &[&str]) -> Self {
+        let count = zones.len();
+        let hosts = Self::launch(
+            count,
+            &Access::Loopback,
+            unhurried(),
+            HostLimits::default(),
+            zones,
+        )
+        .await;
+        let is_formed = |all: &Value| {
+            let directory = &all["directory"];
+            let has_voters = count < 3 || directory["voters"].as_array().unwrap().len() >= 3;
+            has_voters && directory["state"] == "ready" && all["health"]["state"] == "healthy"
+        };
+        for id in 1..=count {
+            until(async || hosts.get(id, "/hosts").await.1, is_formed).await;
+        }
+        hosts
+    }
+
+    /// Without zones, the hosts have no directory.
+    async fn launch(
+        count: usize,
+        access: &Access,
+        config: Config,
+        limits: HostLimits,
+        zones: &[&str],
+    ) -> Self {
         let listening = (0..count).map(|_| listen("http", "/raft"));
         let (listeners, urls): (Vec<_>, Vec<_>) = join_all(listening).await.into_iter().unzip();
         let mut cluster = orders(count as u64);
         cluster.config = config;
         cluster.limits = limits;
         let mut hosts = Vec::new();
+        let mut admins = Vec::new();
+        let mut zones = zones.iter();
         let mut servers = Vec::new();
         for ((id, listener), url) in (1..).zip(listeners).zip(&urls) {
             let machines = |_: &GroupInfo| Ok(Last::default());
-            let host = cluster.host_builder(id, machines).start().await.unwrap();
-            let options = AdminOptions::new(access.clone()).cluster_name("orders");
-            let api = host_router(host.clone(), options.url(url).others(&urls));
-            servers.push(serve(listener, api));
+            let mut builder = cluster.host_builder(id, machines);
+            let mut options = AdminOptions::new(access.clone()).cluster_name("orders");
+            if let Some(zone) = zones.next() {
+                let directory = directory_options(id, zone);
+                builder = directory.install(builder);
+                options = options.directory(directory);
+            }
+            let host = builder.start().await.unwrap();
+            let admin = HostAdmin::new(host.clone(), options.url(url).others(&urls));
+            servers.push(serve(listener, admin.router()));
+            admins.push(admin);
             hosts.push(host);
         }
         Self {
             network: cluster.network,
             hosts,
+            admins,
             urls,
             servers,
             http: HttpClient::new(),
@@ -85,6 +126,10 @@ impl Hosts {
 
     pub(crate) fn host(&self, id: usize) -> &Host {
         &self.hosts[id - 1]
+    }
+
+    pub(crate) fn admin(&self, id: usize) -> &HostAdmin {
+        &self.admins[id - 1]
     }
 
     /// Creates groups on host 1, with the first `count` hosts as voters. Group 7 has the label `shard 7`.
@@ -143,6 +188,14 @@ impl Hosts {
     pub(crate) async fn await_ids(&self, id: usize, query: &str, wanted: &[u64]) {
         until(async || self.ids(id, query).await, |ids| ids == wanted).await;
     }
+}
+
+fn directory_options(id: u64, zone: &str) -> DirectoryOptions {
+    let mut placement = PlacementConfig::default();
+    placement.zone = zone.into();
+    placement.move_delay = HumanDuration::from_millis(100);
+    let address = voters(id).members()[&id.into()].address.clone();
+    DirectoryOptions::new(address).placement(placement)
 }
 
 /// Serves an admin API at `/raft` until the guard is dropped.

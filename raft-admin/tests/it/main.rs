@@ -11,6 +11,7 @@ mod alerts;
 mod any_node;
 mod backups;
 mod certificates;
+mod cluster_health;
 mod common;
 mod copies_on_disk;
 mod group;

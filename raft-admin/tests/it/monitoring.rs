@@ -83,7 +83,11 @@ async fn every_metric_that_is_used_exists_and_measures() {
         let missing = used
             .difference(&existing)
             // The tests of a host check its metrics.
-            .filter(|name| !absent.contains(name) && !name.starts_with("raft_host_"));
+            .filter(|name| {
+                !absent.contains(name)
+                    && !name.starts_with("raft_host_")
+                    && !name.starts_with("raft_cluster_")
+            });
         assert_eq!(missing.collect::<Vec<_>>(), [&""; 0]);
     }
     let types = metrics.lines().filter_map(|it| it.strip_prefix("# TYPE "));

@@ -346,20 +346,31 @@ impl Session<'_> {
 
     /// All hosts that the given ones know, by id. Fails if none of the given ones answers.
     pub(super) async fn hosts(&self) -> Result<Vec<HostView>, Failure> {
+        Ok(self.hosts_report().await?.hosts)
+    }
+
+    /// As [`Self::hosts`], with their health and the directory.
+    pub(super) async fn hosts_report(&self) -> Result<HostsReport, Failure> {
         let asked = self.nodes.iter().map(async |url| {
             let own = self.look::<HostReport>(url, "/host");
             let (own, all) = join(own, self.look::<HostsReport>(url, "/hosts")).await;
-            let (own, mut all) = (own?, all?.hosts);
+            let own = own?;
+            let mut all = all?;
             // The caller may not reach the URLs that the hosts use among themselves.
-            for view in all.iter_mut().filter(|view| view.id == own.id) {
+            for view in all.hosts.iter_mut().filter(|view| view.id == own.id) {
                 view.url = Some(url.trim_end_matches('/').to_owned());
             }
-            Ok(all.into_iter().map(move |view| (view.id != own.id, view)))
+            Ok((own.id, all))
         });
-        let (mut views, mut failure) = (Vec::new(), Failure::new("name a host in --nodes"));
+        let mut views = Vec::new();
+        let mut directories = Vec::new();
+        let mut failure = Failure::new("name a host in --nodes");
         for answer in join_all(asked).await {
             match answer {
-                Ok(all) => views.extend(all),
+                Ok((own, all)) => {
+                    views.extend(all.hosts.into_iter().map(|view| (view.id != own, view)));
+                    directories.extend(all.directory);
+                }
                 Err(error) => failure = error,
             }
         }
@@ -367,7 +378,10 @@ impl Session<'_> {
             return Err(Failure::new(format!("no host answers: {failure}")));
         }
         views.sort_by_key(|(is_hearsay, _)| *is_hearsay);
-        Ok(HostsReport::new(views.into_iter().map(|(_, view)| view).collect()).hosts)
+        Ok(HostsReport::new(
+            views.into_iter().map(|(_, view)| view).collect(),
+            directories,
+        ))
     }
 
     /// A session with the given hosts themselves, also if a group is chosen.

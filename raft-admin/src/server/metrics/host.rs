@@ -7,6 +7,7 @@ use super::catalog::{
     Metric, Value, counter, flag, gauge, info, metric, number, of_backups, of_connections, of_disk,
     of_latencies, of_tls,
 };
+use super::cluster;
 use crate::api::{HostVerdict, name, state_name};
 use crate::health::Fault;
 use crate::server::host_state::HostShared;
@@ -15,6 +16,7 @@ pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason>
     let (status, host) = (api.host.status().await?, api.host.clone());
     let stored_bytes = api.measure_files(move || host.stored_bytes()).await;
     let verdict = api.verdict(&status);
+    let directory = api.directory_report().await.unwrap_or_default();
     let all = [
         vec![info(api), replicas(&status)],
         of_load(&status),
@@ -28,6 +30,7 @@ pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason>
         of_host(&status.counters),
         of_latencies(&status.latencies),
         of_backups(&api.backups.borrow()),
+        cluster::measure(&directory),
     ];
     Ok(all.concat())
 }

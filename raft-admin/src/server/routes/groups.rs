@@ -144,7 +144,7 @@ pub(super) async fn report(api: &HostShared, group: GroupId) -> Result<Json<Grou
 }
 
 /// Rejects an unknown parameter, because a mistyped filter would select every group.
-fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
+pub(super) fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
     const ID: &str = "an id";
     let mut query = GroupQuery::default();
     for (name, value) in pairs(uri) {

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 
 use super::probes::{Answer, unavailable};
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
 use crate::health::hosts::HostsReport;
+use crate::server::history::HistoryReport;
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
+use crate::server::usage::UsageReport;
 
 pub(super) async fn status(State(api): State<HostApi>) -> Result<Json<HostReport>, Problem> {
     Ok(Json(api.report().await?))
@@ -23,16 +25,27 @@ pub(super) async fn all(State(api): State<HostApi>) -> Result<Json<HostsReport>,
     let own = api.report().await?;
     let mut ids: BTreeSet<u64> = own.peers.iter().map(|peer| peer.id).collect();
     ids.extend(api.urls.hosts());
+    ids.extend(api.other_hosts());
     ids.insert(own.id);
     let views = ids.into_iter().map(|id| view_of(&api, &own, id));
-    Ok(Json(HostsReport::new(join_all(views).await)))
+    let (views, directory) = join(join_all(views), api.directory_report()).await;
+    Ok(Json(HostsReport::new(views, directory)))
+}
+
+pub(super) async fn history(State(api): State<HostApi>) -> Json<HistoryReport> {
+    Json(api.history.report())
+}
+
+pub(super) async fn usage(State(api): State<HostApi>) -> Result<Json<UsageReport>, Problem> {
+    Ok(Json(api.usage.report(&api.host, &api).await?))
 }
 
 async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {
-    let url = api.urls.url(id);
+    let url = api.url_of_host(id);
+    let is_lone = api.urls.known().get(&id).is_some_and(|it| !it.is_host);
     let asked = match url.clone().map(Location::from) {
         _ if id == own.id => Ok(own.clone()),
-        Some(_) if !api.urls.hosts().contains(&id) => Err("it is a lone node".into()),
+        Some(_) if is_lone => Err("it is a lone node".into()),
         Some(host) => (api.ask(&host, (Method::GET, "/host"), &(), ANSWER_WITHIN)).await,
         None => Err("it has not announced the URL of its admin API".into()),
     };

@@ -14,6 +14,7 @@ mod page;
 mod parameters;
 mod probes;
 mod reports;
+mod search;
 mod to_replica;
 mod verify;
 
@@ -50,9 +51,12 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/host", get(host::status))
         .route("/groups", get(groups::list))
         .route("/copies", get(copies::list))
+        .route("/history", get(host::history))
+        .route("/usage", get(host::usage))
         .route_layer(to_named())
         .merge(directory::read())
         .route("/hosts", get(host::all))
+        .route("/search", get(search::search))
         .route("/metrics", get(prometheus::metrics_of_host));
     let operate = Router::new()
         .route("/drain", post(host::drain))

@@ -11,7 +11,8 @@ pub const OPENAPI: &str = include_str!("openapi.json");
 /// The paths and components that only a host has.
 const OF_HOST: &str = include_str!("openapi-host.json");
 /// The paths that a host serves both for itself and for each group.
-const OF_BOTH: [&str; 6] = [
+const OF_BOTH: [&str; 7] = [
+    "/history",
     "/page",
     "/page.css",
     "/page.js",

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::forward::{HEADER, Hops};
 use super::lent_body::Loan;
 use crate::api::Problem;
+use crate::cluster::{GroupRecord, HostRecord, RecordState};
 use crate::server::access::is_of_another_site;
 use crate::server::host_state::HostShared;
 use crate::server::locate::{Whereabouts, absence, search};
@@ -147,7 +148,7 @@ impl ReplicaFinder {
         // Otherwise the request has followed outdated knowledge once already.
         if hops.is_direct()
             && failed.is_empty()
-            && let Some(host) = self.guess(group)
+            && let Some(host) = self.guess(api, group)
         {
             return Some(host);
         }
@@ -159,11 +160,16 @@ impl ReplicaFinder {
     }
 
     /// A host that probably runs a replica. It asks nobody.
-    fn guess(&self, group: GroupId) -> Option<u64> {
+    fn guess(&self, api: &HostShared, group: GroupId) -> Option<u64> {
         let hint = self.hints().get(&group).copied();
-        match hint.filter(|(_, at)| at.elapsed() < HINT_LASTS)? {
-            (Hint::Found(host), _) => Some(host),
-            (Hint::Failed, _) => None,
+        let roster = api.roster();
+        match hint.filter(|(_, at)| at.elapsed() < HINT_LASTS) {
+            Some((Hint::Found(host), _)) if !is_silent(&roster, host) => Some(host),
+            Some((Hint::Failed, _)) => None,
+            Some((Hint::Found(_), _)) | None => {
+                let record = api.directory.as_ref()?.cached(group)?;
+                choose_voter(record, &roster, api.id.get())
+            }
         }
     }
 
@@ -178,6 +184,21 @@ impl ReplicaFinder {
     fn hints(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Hint, Instant)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// A voter that the host `own` hears, and that has its replica. Different hosts choose different ones, to spread the load.
+fn choose_voter(record: GroupRecord, roster: &[HostRecord], own: u64) -> Option<u64> {
+    if record.state != RecordState::Live {
+        return None;
+    }
+    let mut voters = record.voters;
+    voters.retain(|id| *id != own && !is_silent(roster, *id) && !record.missing.contains(id));
+    let turn = own.checked_rem(voters.len() as u64)?;
+    voters.get(usize::try_from(turn).ok()?).copied()
+}
+
+fn is_silent(roster: &[HostRecord], id: u64) -> bool {
+    roster.iter().any(|host| host.id == id && host.is_silent)
 }
 
 async fn attempt(
@@ -226,3 +247,24 @@ fn as_of_client(mut request: Request) -> Request {
 
 /// The code with which a relay fails if it has sent nothing.
 const UNSENT: &str = "not_leader";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_spread_over_the_other_voters_that_work() {
+        let mut roster = Vec::from_iter((1..=6).map(|id| HostRecord::active(id, "", 100)));
+        roster[0].is_silent = true;
+        let mut record = GroupRecord {
+            state: RecordState::Live,
+            voters: vec![1, 2, 3, 4],
+            missing: vec![2],
+            ..GroupRecord::default()
+        };
+        let chosen = [3, 4, 5, 6].map(|own| choose_voter(record.clone(), &roster, own));
+        assert_eq!(chosen, [4, 3, 4, 3].map(Some));
+        record.state = RecordState::Destroyed;
+        assert_eq!(choose_voter(record, &roster, 5), None);
+    }
+}

@@ -8,6 +8,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::fleet::{Fleet, some_of};
+use crate::api::directory::DirectoryReport;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{PAUSE, Session};
 use crate::health::StopVerdict;
@@ -22,6 +23,8 @@ pub(super) struct HostStopVerdict {
     pub(super) safe: bool,
     /// The groups that are not known to keep their quorum.
     groups: Vec<u64>,
+    /// Whether the directory would lose its quorum. That stops no existing group, so it is only a warning.
+    stops_directory: bool,
 }
 
 pub(crate) async fn can_stop(
@@ -47,17 +50,39 @@ pub(super) async fn stop_verdict(
 ) -> Result<HostStopVerdict, Failure> {
     let began = Instant::now();
     loop {
-        let groups = groups_at_risk(session, node).await?;
+        let report = session.hosts_report().await?;
+        let fleet = Fleet(report.hosts);
+        let stops_directory = report.directory.is_some_and(|it| needs(&it, &fleet, node));
+        let groups = groups_at_risk(session, &fleet, node).await?;
         let safe = groups.is_empty();
         if safe || began.elapsed() >= within {
-            return Ok(HostStopVerdict { node, safe, groups });
+            return Ok(HostStopVerdict {
+                node,
+                safe,
+                groups,
+                stops_directory,
+            });
         }
         sleep(PAUSE).await;
     }
 }
 
-async fn groups_at_risk(session: &Session<'_>, id: u64) -> Result<Vec<u64>, Failure> {
-    let fleet = Fleet::survey(session).await?;
+/// Whether the directory needs the host `id` for its quorum.
+fn needs(directory: &DirectoryReport, fleet: &Fleet, id: u64) -> bool {
+    let voters = &directory.voters;
+    let heard = directory
+        .hosts
+        .iter()
+        .filter(|host| !host.is_silent && fleet.host(host.id).is_ok());
+    let others = heard.filter(|host| host.id != id && voters.contains(&host.id));
+    voters.contains(&id) && others.count() <= voters.len() / 2
+}
+
+async fn groups_at_risk(
+    session: &Session<'_>,
+    fleet: &Fleet,
+    id: u64,
+) -> Result<Vec<u64>, Failure> {
     if fleet.0.iter().all(|host| host.id != id) {
         fleet.host(id)?;
     }
@@ -65,7 +90,7 @@ async fn groups_at_risk(session: &Session<'_>, id: u64) -> Result<Vec<u64>, Fail
     let each = stream::iter(groups).map(async |(group, listed)| {
         let is_safe = match listed.can_stop(id) {
             Some(is_safe) => is_safe,
-            None => ask_group(session, &fleet, &listed, id).await,
+            None => ask_group(session, fleet, &listed, id).await,
         };
         (!is_safe).then_some(group)
     });
@@ -86,6 +111,10 @@ impl fmt::Display for HostStopVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id = self.node;
         match self.safe {
+            true if self.stops_directory => write!(
+                f,
+                "every group keeps its quorum without host {id}, but the directory does not: creations by name and moves will wait"
+            ),
             true => write!(f, "every group keeps its quorum without host {id}"),
             false => write!(
                 f,

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::fleet::{Fleet, some_of};
-use crate::api::HostView;
+use super::fleet::some_of;
+use crate::api::directory::{DirectoryReport, HostState};
+use crate::api::{HostView, name};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::online::status::watch_with;
@@ -31,7 +32,7 @@ pub(crate) async fn watch(session: &Session<'_>) -> Result<(), Failure> {
 }
 
 pub(crate) async fn health(session: &Session<'_>) -> Result<HostsReport, Failure> {
-    Ok(HostsReport::new(Fleet::survey(session).await?.0))
+    session.hosts_report().await
 }
 
 fn text(report: &HostsReport) -> String {
@@ -54,7 +55,40 @@ fn text(report: &HostsReport) -> String {
         "admin API",
     ]);
     report.hosts.iter().for_each(|host| table.row(row(host)));
-    text + &table.to_string()
+    text += &table.to_string();
+    if let Some(directory) = report.directory.as_ref().filter(|it| !it.voters.is_empty()) {
+        text = format!("{}\n\n{}", text.trim_end(), placement(directory));
+    }
+    text
+}
+
+fn placement(directory: &DirectoryReport) -> String {
+    let mut lines = vec![format!(
+        "directory: {}, with voters {}; groups: {}, of which {} are pinned",
+        name(directory.state).replace('_', " "),
+        some_of(&directory.voters),
+        thousands(directory.groups as u64),
+        thousands(directory.pinned as u64),
+    )];
+    for state in [HostState::Joining, HostState::Leaving, HostState::Retired] {
+        let hosts = directory.hosts.iter().filter(|host| host.state == state);
+        let hosts = Vec::from_iter(hosts.map(|host| host.id));
+        if !hosts.is_empty() {
+            lines.push(format!("{} hosts: {}", name(state), some_of(&hosts)));
+        }
+    }
+    if !directory.zones.is_empty() {
+        let mut table = Table::new(["zone", "hosts", "groups that need it"]);
+        for zone in &directory.zones {
+            table.row(vec![
+                printable::line(&zone.name),
+                some_of(&zone.hosts),
+                thousands(zone.at_risk.count as u64),
+            ]);
+        }
+        lines.push(table.to_string());
+    }
+    lines.join("\n")
 }
 
 fn row(host: &HostView) -> Vec<String> {

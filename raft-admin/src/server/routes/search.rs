@@ -1,0 +1,227 @@
+//! Searches the groups of all hosts. The directory adds those of which no replica answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{Method, Uri};
+use futures_util::future::join_all;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use raft_core::host::GroupQuery;
+use raft_core::id::GroupId;
+use serde::Serialize;
+
+use super::groups::query;
+use super::parameters::{check_query, invalid, pairs, value};
+use crate::api::{GroupList, GroupReport, MemberReport, Problem};
+use crate::cluster::{GroupRecord, Shortfall};
+use crate::server::host_state::{HostApi, HostShared};
+use crate::server::survey::ANSWER_WITHIN;
+use crate::server::urls::Location;
+
+/// Each host sends a page of this size.
+const LIMIT_MAX: usize = 1_000;
+const LIMIT_DEFAULT: usize = 100;
+/// The filters that only a replica can answer.
+const OF_REPLICAS: [&str; 5] = ["state", "finding", "behind", "member", "leader"];
+
+/// The response to `GET /search`.
+#[derive(Serialize)]
+pub(super) struct SearchResult {
+    groups: Vec<FoundGroup>,
+    next: Option<u64>,
+    /// The hosts that were asked, and have not answered.
+    silent: BTreeSet<u64>,
+}
+
+#[derive(Serialize)]
+struct FoundGroup {
+    #[serde(flatten)]
+    report: GroupReport,
+    /// The host of the matching replica that knows most. `None` if the group is from the directory.
+    host: Option<u64>,
+}
+
+struct Search {
+    /// The path of the list at each host.
+    path: String,
+    query: GroupQuery,
+    problem: Option<Shortfall>,
+    host: Option<u64>,
+    filters_replicas: bool,
+}
+
+/// The union of several pages that begin at the same id.
+#[derive(Default)]
+struct Merged {
+    groups: BTreeMap<u64, FoundGroup>,
+    /// The id after which some page is incomplete.
+    end: Option<u64>,
+}
+
+pub(super) async fn search(
+    State(api): State<HostApi>,
+    uri: Uri,
+) -> Result<Json<SearchResult>, Problem> {
+    let search = Search::of(&uri)?;
+    let hosts = match search.host {
+        Some(host) => vec![host],
+        None => api
+            .other_hosts()
+            .into_iter()
+            .chain([api.id.get()])
+            .collect(),
+    };
+    let mut asked = Vec::new();
+    for host in hosts {
+        for filter in search.alternatives() {
+            asked.push(list_at(&api, host, format!("{}{filter}", search.path)));
+        }
+    }
+    let mut merged = Merged::default();
+    let mut silent = BTreeSet::new();
+    for (host, page) in join_all(asked).await {
+        match page {
+            Some(page) => merged.add(Some(host), page),
+            None => {
+                silent.insert(host);
+            }
+        }
+    }
+    merged.add(None, search.in_directory(&api).await);
+    Ok(Json(merged.into_result(search.query.limit, silent)))
+}
+
+async fn list_at(api: &HostShared, host: u64, path: String) -> (u64, Option<GroupList>) {
+    let page = async {
+        if host == api.id.get() {
+            let query = query(&path.parse().ok()?).ok()?;
+            return Some(GroupList::of(&api.host.groups(query).await.ok()?));
+        }
+        let url = Location::from(api.url_of_host(host)?);
+        api.ask(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
+            .await
+            .ok()
+    };
+    (host, page.await)
+}
+
+impl Search {
+    fn of(uri: &Uri) -> Result<Self, Problem> {
+        const OWN: [&str; 3] = ["limit", "problem", "host"];
+        check_query(
+            uri,
+            &[OWN.as_slice(), &["after", "label"], &OF_REPLICAS].concat(),
+        )?;
+        let limit = value(uri, "limit", "a number from 1 to 1000")?.unwrap_or(LIMIT_DEFAULT);
+        let mut path = format!("/groups?limit={}", limit.clamp(1, LIMIT_MAX));
+        for (name, value) in pairs(uri).filter(|(name, _)| !OWN.contains(name)) {
+            path += &format!("&{name}={}", utf8_percent_encode(&value, NON_ALPHANUMERIC));
+        }
+        let problem = match value::<String>(uri, "problem", "a text")?.as_deref() {
+            None => None,
+            Some("unavailable") => Some(Shortfall::Unreachable),
+            Some("under_replicated") => Some(Shortfall::UnderReplicated),
+            Some(other) => {
+                return Err(invalid(&format!(
+                    "problem is {other:?}: use unavailable or under_replicated"
+                )));
+            }
+        };
+        let query = query(&path.parse().map_err(|_| invalid("the query is too long"))?)?;
+        if problem.is_some() && (query.state.is_some() || query.finding.is_some()) {
+            return Err(invalid(
+                "problem stands for a state or a finding: use only one of the three",
+            ));
+        }
+        Ok(Self {
+            path,
+            query,
+            problem,
+            host: value(uri, "host", "the id of a host")?,
+            filters_replicas: pairs(uri).any(|(name, _)| OF_REPLICAS.contains(&name)),
+        })
+    }
+
+    /// The further filters, of which a replica must meet one.
+    fn alternatives(&self) -> &'static [&'static str] {
+        match self.problem {
+            None => &[""],
+            Some(Shortfall::Unreachable) => &["&state=leaderless", "&finding=unavailable"],
+            Some(Shortfall::UnderReplicated) => &["&finding=degraded"],
+        }
+    }
+
+    async fn in_directory(&self, api: &HostShared) -> GroupList {
+        let Some(directory) = api
+            .directory
+            .as_ref()
+            .filter(|_| !self.filters_replicas && self.host.is_none())
+        else {
+            return GroupList::default();
+        };
+        let wanted = self.problem.unwrap_or(Shortfall::Unreachable);
+        let after = self.query.after.map(GroupId::get);
+        let label = self.query.label.as_deref().unwrap_or_default();
+        let records = directory
+            .select(after, self.query.limit, label, wanted)
+            .await;
+        GroupList {
+            next: records.get(self.query.limit - 1).map(|last| last.id),
+            groups: records
+                .into_iter()
+                .map(|record| describe(record, wanted))
+                .collect(),
+        }
+    }
+}
+
+fn describe(record: GroupRecord, shortfall: Shortfall) -> GroupReport {
+    let members = record
+        .voters
+        .iter()
+        .chain(&record.learners)
+        .map(|id| MemberReport {
+            id: *id,
+            voter: record.voters.contains(id),
+            ..MemberReport::default()
+        });
+    let state = match shortfall {
+        Shortfall::Unreachable => "unreachable",
+        Shortfall::UnderReplicated => "under_replicated",
+    };
+    GroupReport {
+        id: record.id,
+        state: state.to_owned(),
+        members: members.collect(),
+        label: record.label,
+        ..GroupReport::default()
+    }
+}
+
+impl Merged {
+    fn add(&mut self, host: Option<u64>, page: GroupList) {
+        self.end = self.end.into_iter().chain(page.next).min();
+        for report in page.groups {
+            let known = self.groups.get(&report.id);
+            if known.is_none_or(|known| report.authority() > known.report.authority()) {
+                self.groups.insert(report.id, FoundGroup { report, host });
+            }
+        }
+    }
+
+    fn into_result(self, limit: usize, silent: BTreeSet<u64>) -> SearchResult {
+        let mut groups = Vec::from_iter(self.groups.into_values());
+        groups.retain(|group| self.end.is_none_or(|end| group.report.id <= end));
+        let mut next = self.end;
+        if groups.len() > limit {
+            groups.truncate(limit);
+            next = groups.last().map(|group| group.report.id);
+        }
+        SearchResult {
+            groups,
+            next,
+            silent,
+        }
+    }
+}
