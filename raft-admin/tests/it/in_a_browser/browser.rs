@@ -131,6 +131,27 @@ impl Browser {
         self.run(script, &json!([member, choice]));
     }
 
+    /// Checks both themes, on a phone and on a wide screen, which stays selected.
+    #[track_caller]
+    pub(super) fn assert_is_readable(&self) {
+        for width in [360, 1_100] {
+            let device = json!({ "width": width, "height": 740, "deviceScaleFactor": 1, "mobile": width < 500 });
+            self.devtools("Emulation.setDeviceMetricsOverride", &device);
+            for scheme in ["light", "dark"] {
+                let colors = json!({ "name": "prefers-color-scheme", "value": scheme });
+                self.devtools(
+                    "Emulation.setEmulatedMedia",
+                    &json!({ "features": [colors] }),
+                );
+                let script = "
+                dispatchEvent(new Event('resize'));
+                return driver.unreadable(...arguments)";
+                let faults = self.run(script, &json!([width]));
+                assert_eq!(faults, json!([]), "{scheme}, {width} px");
+            }
+        }
+    }
+
     /// Sends a command of the Chrome DevTools Protocol.
     pub(super) fn devtools(&self, command: &str, parameters: &Value) {
         let command = json!({ "cmd": command, "params": parameters });

@@ -1,11 +1,16 @@
 //! The web UI of a host.
 
-use raft_core::id::GroupId;
+use std::time::Duration;
+
+use raft_core::id::{GroupId, NodeId};
+use raft_core::membership::Membership;
+use raft_core::node::ProposeOptions;
 use serde_json::json;
 use tokio::runtime::Handle;
+use tokio::time::interval;
 
 use super::browser::Browser;
-use crate::common::voters;
+use crate::common::{until, voters};
 use crate::hosts::Hosts;
 
 pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
@@ -18,11 +23,12 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
         create.label(label).await.unwrap();
         hosts
     });
-    browser.open(&hosts.urls[0]);
-    browser.sees("#health", "3 of 3 hosts answer, and lead 61 groups");
+    // Most groups have no replica on this host.
+    browser.open(&hosts.urls[1]);
+    browser.sees("#progress", "3 of 3 hosts answer, and lead 61 groups");
     browser.click("#next");
     let first = "#groups tbody tr:first-child";
-    browser.sees(first, "shard 51");
+    browser.sees(first, "shard 21");
     browser.press_keys("#text", "</b> &");
     browser.sees(first, &format!("{}{label}", u64::MAX));
     let faults = "return driver.unreadable(innerWidth)";
@@ -42,4 +48,63 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
     browser.open(link.as_str().unwrap());
     browser.sees("#hosted", "Group 1");
     browser.sees("#members", "leader");
+}
+
+pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
+    let runtime = Handle::current();
+    let mut hosts = runtime.block_on(Hosts::in_zones(&["east", "west", "<i>north", "east"]));
+    let directory = hosts.admin(1).directory().unwrap().clone();
+    let name = "<b>acme</b>";
+    let acme = runtime.block_on(directory.get_or_create(name)).unwrap();
+    // Host 2 is alone in its zone, so it has a replica.
+    let replica = async || hosts.host(2).node(GroupId::new(acme.id));
+    let node = runtime.block_on(until(replica, Option::is_some)).unwrap();
+    let writer = runtime.spawn(async move {
+        let mut ticks = interval(Duration::from_millis(100));
+        loop {
+            ticks.tick().await;
+            // An election may reject it.
+            let _ = node
+                .propose_with("a command", ProposeOptions::new().forward())
+                .await;
+        }
+    });
+    browser.open(&hosts.urls[0]);
+    browser.sees("#health", "healthy, can lose 1 more host or any zone");
+    browser.sees("#zones", "<i>north");
+    browser.sees("#busiest", name);
+    browser.sees("#latency .line[d^=M]", "");
+    writer.abort();
+    browser.click("#largest button");
+    browser.sees("#groups tbody", &format!("{}{name}available", acme.id));
+
+    runtime.block_on(hosts.create_on(3, [7], &Membership::of_voters([(3, "c:1")]).unwrap()));
+    browser.sees("#zones tr.faulty", "1 group without a quorum");
+    runtime.block_on(hosts.stop(3));
+    browser.sees("#health", "PARTLY UNAVAILABLE: 1 group");
+    browser.sees("#zones tr.down", "it is down");
+    browser.click("#under-replicated-groups.degraded");
+    browser.sees("#groups tr.faulty", name);
+    browser.click("#unavailable-groups.unavailable");
+    browser.sees("#groups tr.down", "shard 7unreachable");
+    let remove = async || directory.remove_host(NodeId::new(3), true).await.is_ok();
+    runtime.block_on(until(remove, |it| *it));
+    browser.sees("#moves tr.faulty", "the group has no quorum");
+    browser.assert_is_readable();
+
+    runtime.block_on(hosts.stop(1));
+    browser.sees("#others", &format!("host 2 at {}", hosts.urls[1]));
+}
+
+/// Needs the page of a host, which has loaded the module.
+pub(super) fn charts_add_up_the_hosts(browser: &Browser) {
+    let script = "
+        const sample = (rate) => ({ at: 0, entries_per_second: rate, commit_p50: null, commit_p99: rate });
+        const host = ([received, rates]) => ({ received, history: { interval: 5000, samples: rates.map(sample) } });
+        const { samples } = (await import('./ui/usage.js')).combine([...arguments].map(host), 20000);
+        return samples.map((it) => [it.at, it.entries_per_second, it.commit_p99])";
+    // The second host has missed the last poll.
+    let hosts = json!([[20_000, [1, 2]], [15_100, [10, 20]]]);
+    let sums = json!([[10_000, 10, 10], [15_000, 21, 20], [20_000, 2, 2]]);
+    assert_eq!(browser.run(script, &hosts), sums);
 }

@@ -41,6 +41,9 @@ fn an_operator_watches_a_group_and_changes_it() {
     everything_is_readable_in_both_themes_and_on_a_phone(browser);
     a_group_without_a_quorum_is_unavailable(browser, &group);
     a_dead_server_points_to_the_other_nodes(browser, &mut group);
+    drop(group);
+    hosts::zones_moves_and_lost_groups_are_shown(browser);
+    hosts::charts_add_up_the_hosts(browser);
 }
 
 fn wait<T>(work: impl Future<Output = T>) -> T {
@@ -225,23 +228,7 @@ fn everything_is_readable_in_both_themes_and_on_a_phone(browser: &Browser) {
     browser.sees("#latency .line[d^=M]", "");
     browser.click("button[data-member='4']");
     browser.sees("#fields fieldset.danger", "Remove it");
-    for width in [360, 1_100] {
-        let device =
-            json!({ "width": width, "height": 740, "deviceScaleFactor": 1, "mobile": width < 500 });
-        browser.devtools("Emulation.setDeviceMetricsOverride", &device);
-        for scheme in ["light", "dark"] {
-            let colors = json!({ "name": "prefers-color-scheme", "value": scheme });
-            browser.devtools(
-                "Emulation.setEmulatedMedia",
-                &json!({ "features": [colors] }),
-            );
-            let script = "
-                dispatchEvent(new Event('resize'));
-                return driver.unreadable(...arguments)";
-            let faults = browser.run(script, &json!([width]));
-            assert_eq!(faults, json!([]), "{scheme}, {width} px");
-        }
-    }
+    browser.assert_is_readable();
     // The earlier steps have used the narrow layout, and the remaining ones use the wide one.
     browser.click("#cancel");
 }

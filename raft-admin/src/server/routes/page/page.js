@@ -4,7 +4,7 @@
 import { act, askForToken, follow } from "./ui/actions.js";
 import { Problem, messageOf, poll, sleep, token } from "./ui/api.js";
 import { showCharts } from "./ui/charts.js";
-import { $, fill, linkToNode, make, timeOfDay } from "./ui/dom.js";
+import { $, fill, make, offerOthers, timeOfDay } from "./ui/dom.js";
 import { showEvents } from "./ui/events.js";
 import { showMembers } from "./ui/members.js";
 
@@ -69,9 +69,7 @@ function showFailure(failure) {
   showHealth("unknown", failure instanceof Problem ? "This node rejects the request" : "This node does not answer", [messageOf(failure)]);
   if (!last) return;
   fill($("progress"), `The data below is from ${timeOfDay(last.at)}.`);
-  const others = last.cluster.nodes.filter(({ url }) => url && !location.href.startsWith(`${url}/`));
-  fill($("others"), ...others.map(({ id, url }) => make("li", {}, linkToNode(url, `node ${id} at ${url}`))));
-  $("elsewhere").hidden = others.length === 0;
+  offerOthers(last.cluster.nodes, "node");
 }
 
 async function pollCluster() {

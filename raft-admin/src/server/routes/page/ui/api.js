@@ -51,6 +51,17 @@ export async function poll(path) {
 }
 
 /**
+ * As `poll`. A number cannot hold every id of a group, so larger integers are read as strings.
+ * @param {string} path
+ */
+export async function pollExactly(path) {
+  const text = await (await send(path, undefined, AbortSignal.timeout(TIMEOUT))).text();
+  /** @param {string} literal */
+  const exact = (literal) => (/^\d+$/.test(literal) && !Number.isSafeInteger(Number(literal)) ? `"${literal}"` : literal);
+  return JSON.parse(text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, exact));
+}
+
+/**
  * Returns the JSON of the response. The node retries the request through an election.
  * @param {string} path
  * @param {object} [body]

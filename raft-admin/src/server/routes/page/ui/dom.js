@@ -73,3 +73,52 @@ export const compact = (value) => DIGITS.format(value);
 
 /** @param {number} ms */
 export const duration = (ms) => (ms < 1000 ? `${compact(ms)} ms` : `${compact(ms / 1000)} s`);
+
+/** @param {number} size */
+export function bytes(size) {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, size)) / 10));
+  return `${(size / 1024 ** power).toFixed(power ? 1 : 0)} ${units[power]}`;
+}
+
+/**
+ * @param {number} count
+ * @param {string} noun
+ */
+export const counted = (count, noun) => `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
+
+/**
+ * A state in the color of its row.
+ * @param {string} text
+ * @param {string} [note]
+ */
+export const condition = (text, note) => make("span", {}, make("span", { className: "condition" }, text), note ? make("small", {}, ` ${note}`) : "");
+
+/**
+ * @param {number} value
+ * @param {number} max
+ * @param {string} text
+ */
+export const bar = (value, max, text) => make("span", {}, make("meter", { max, value, ariaHidden: "true" }), ` ${text}`);
+
+/**
+ * @param {Node | string} content
+ * @param {DOMStringMap} data The name of its action, and the arguments.
+ * @param {string} [className]
+ */
+export function actionButton(content, data, className = "") {
+  const made = make("button", { type: "button", className }, content);
+  Object.assign(made.dataset, data);
+  return made;
+}
+
+/**
+ * Links to the other nodes, for when the one that serves the web UI has failed.
+ * @param {{id: number, url: string | null}[]} nodes
+ * @param {string} noun
+ */
+export function offerOthers(nodes, noun) {
+  const others = nodes.filter(({ url }) => url && !location.href.startsWith(`${url}/`));
+  fill($("others"), ...others.map(({ id, url }) => make("li", {}, linkToNode(url, `${noun} ${id} at ${url}`))));
+  $("elsewhere").hidden = others.length === 0;
+}

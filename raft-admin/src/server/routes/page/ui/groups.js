@@ -1,11 +1,11 @@
-// The searchable list of a host's groups. The host filters them, so the browser never has more than one page.
+// The searchable list of the groups on all hosts. The hosts filter them, so the browser never has more than one page.
 
-/** @import { Group, GroupList, HostView } from "./types.js" */
-import { TIMEOUT, messageOf, send } from "./api.js";
-import { $, fill, fillTable, linkToNode, make } from "./dom.js";
+/** @import { Group, GroupId, GroupList, HostView } from "./types.js" */
+import { messageOf, pollExactly } from "./api.js";
+import { $, actionButton, condition, fill, fillTable, linkToNode, make } from "./dom.js";
 
 const COLUMNS = ["Group", "Label", "State", "Leader", "Voters", "Learners", "Behind", "Term", "Committed"];
-const PAGE_SIZE = 50;
+const PAGE_SIZE = 20;
 const ID_MAX = 2n ** 64n - 1n;
 
 const search = /** @type {HTMLInputElement} */ ($("text"));
@@ -18,12 +18,12 @@ let hosts = [];
 let own = "";
 /**
  * The last group of each page before the current one.
- * @type {string[]}
+ * @type {GroupId[]}
  */
 let passed = [];
 /**
  * The last group of the current page, unless no page follows.
- * @type {string | null}
+ * @type {GroupId | null}
  */
 let last = null;
 /** Numbers the requests, so that a late response cannot replace that to a newer search. */
@@ -34,24 +34,33 @@ let asked = 0;
  * @param {number} serving
  */
 export function offerHosts(all, serving) {
-  [hosts, own] = [all, String(serving)];
-  const chosen = all.some(({ id }) => String(id) === host.value) ? host.value : own;
-  fill(host, ...all.map(({ id }) => make("option", {}, String(id))));
+  hosts = all;
+  own = String(serving);
+  const chosen = all.some(({ id }) => String(id) === host.value) ? host.value : "";
+  fill(host, make("option", { value: "" }, "Any"), ...all.map(({ id }) => make("option", {}, String(id))));
   host.value = chosen;
 }
 
 /**
- * Lists the replicas of one host that are in a state.
- * @param {string} id
- * @param {string} filter
+ * A button that shows a group in the list.
+ * @param {GroupId} id
+ * @param {string} label
  */
-export function select(id, filter) {
-  [host.value, state.value, search.value] = [id, filter, ""];
+export const searchButton = (id, label) => actionButton(make("bdi", {}, label || String(id)), { action: "list", text: String(id) }, "link");
+
+/**
+ * Lists the groups that match. What is left out matches all.
+ * @param {{host?: string, state?: string, text?: string}} wanted
+ */
+export function select(wanted) {
+  host.value = wanted.host ?? "";
+  state.value = wanted.state ?? "";
+  search.value = wanted.text ?? "";
   $("search").scrollIntoView();
   return turnTo([]);
 }
 
-/** @param {string[]} pages */
+/** @param {GroupId[]} pages */
 function turnTo(pages) {
   passed = pages;
   previous.disabled = next.disabled = true;
@@ -62,10 +71,8 @@ function turnTo(pages) {
  * @param {string} query
  * @returns {Promise<GroupList>}
  */
-async function list(query) {
-  const response = await send(`groups?node=${host.value}&${state.value}&${query}`, undefined, AbortSignal.timeout(TIMEOUT));
-  // A number cannot hold every id, so ids are read as strings. Within a string, a quote has a backslash before it.
-  return JSON.parse((await response.text()).replace(/([{,]"(?:id|next)":)(\d+)/g, '$1"$2"'));
+function list(query) {
+  return pollExactly(`search?${query}&${state.value}${host.value ? `&host=${host.value}` : ""}`);
 }
 
 /** The current page. The first one begins with the group whose id is the search text. */
@@ -77,18 +84,18 @@ async function find() {
     id === null || passed.length ? null : list(`limit=1${id ? `&after=${id - 1n}` : ""}`),
   ]);
   /** @param {Group} group */
-  const isNamed = (group) => group.id === String(id);
-  return { next: page.next, groups: [...(byId?.groups.filter(isNamed) ?? []), ...page.groups.filter((group) => !isNamed(group))] };
+  const isNamed = (group) => String(group.id) === String(id);
+  return { ...page, groups: [...(byId?.groups.filter(isNamed) ?? []), ...page.groups.filter((group) => !isNamed(group))] };
 }
 
 export async function refreshGroups() {
-  if (!host.value) return;
+  if (!own) return;
   const number = ++asked;
   const page = await find().catch((failure) => ({ groups: [], next: null, error: messageOf(failure) }));
   if (number !== asked) return;
   last = page.next;
   const summary = page.groups.length ? `Page ${passed.length + 1}` : "No group matches";
-  fill($("count"), "error" in page ? page.error : summary);
+  fill($("count"), "error" in page ? page.error : summary + (page.silent.length ? ` · no answer from host ${page.silent.join(", ")}` : ""));
   fillTable($("groups"), COLUMNS, page.groups.map(describe));
   previous.disabled = passed.length === 0;
   next.disabled = last === null;
@@ -96,31 +103,36 @@ export async function refreshGroups() {
 
 /** @param {Group} group */
 function describe(group) {
-  const url = hosts.find(({ id }) => String(id) === host.value)?.url;
+  const url = hosts.find(({ id }) => id === group.host)?.url;
   const path = `groups/${group.id}`;
   /** @param {boolean} votes */
   const members = (votes) => group.members.flatMap(({ id, voter }) => (voter === votes ? id : [])).join(", ");
   const findings = group.verdict?.findings ?? [];
   const note = group.problem ?? (group.changing_to ? `changing to ${group.changing_to}` : findings.join(", ").replaceAll("_", " "));
-  const isFaulty = findings.includes("degraded") || findings.includes("unready");
+  const lacksReplicas = group.state === "under_replicated";
+  const isFaulty = lacksReplicas || findings.includes("degraded") || findings.includes("unready");
   const isLed = group.leader !== null;
+  const commits = lacksReplicas || (isLed && !findings.includes("unavailable"));
   return {
-    className: isLed && !findings.includes("unavailable") ? (isFaulty ? "faulty" : "up") : "down",
+    className: commits ? (isFaulty ? "faulty" : "up") : "down",
     cells: [
-      host.value === own ? make("a", { href: `${path}/page` }, group.id) : linkToNode(url ? `${url}/${path}` : null, group.id),
+      String(group.host) === own ? make("a", { href: `${path}/page` }, String(group.id)) : linkToNode(url ? `${url}/${path}` : null, String(group.id)),
       // A label must not change the direction of its neighbors.
       make("bdi", {}, group.label),
-      make("span", {}, make("span", { className: "condition" }, group.state), note ? make("small", {}, ` ${note}`) : ""),
+      condition(host.value || group.state !== "leader" ? group.state.replace("_", "-") : stateOfLed(findings), note),
       isLed ? String(group.leader) : "",
       members(true),
       members(false),
       group.behind.join(", "),
-      String(group.term),
-      group.committed.toLocaleString(),
+      group.host === null ? "" : String(group.term),
+      group.host === null ? "" : group.committed.toLocaleString(),
     ],
   };
 }
 
+/** @param {string[]} findings Those of the leader. */
+const stateOfLed = (findings) => (findings.includes("unavailable") ? "cannot commit" : "available");
+
 $("search").addEventListener("input", () => turnTo([]));
 previous.addEventListener("click", () => turnTo(passed.slice(0, -1)));
-next.addEventListener("click", () => last && turnTo([...passed, last]));
+next.addEventListener("click", () => last !== null && turnTo([...passed, last]));

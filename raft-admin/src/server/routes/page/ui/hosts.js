@@ -1,28 +1,36 @@
 // The web UI of a cluster of hosts: polls the host that serves it, and shows the responses.
 
-/** @import { Hosts, HostView } from "./types.js" */
+/** @import { Directory, Hosts, HostView } from "./types.js" */
 import { askForToken } from "./actions.js";
 import { Problem, call, messageOf, poll, sleep, token } from "./api.js";
 import { ask, tell } from "./dialog.js";
-import { $, fill, fillTable, linkToNode, make } from "./dom.js";
+import { $, actionButton, bar, bytes, condition, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
 import { showEvents } from "./events.js";
 import { offerHosts, refreshGroups, select } from "./groups.js";
+import { headline, refreshMoves, showPlacement } from "./placement.js";
+import { refreshUsage, storedBytes } from "./usage.js";
 
 /** In milliseconds. A search may look at every group of a host. */
 const POLL_EVERY = 2000;
-const COLUMNS = ["Host", "State", "Can lose", "Replicas", "Leaders", "Leaderless", "Behind", "Stopped", "Link down to", "Version", ""];
+const USAGE_EVERY = 5000;
+const COLUMNS = ["Host", "Zone", "State", "Can lose", "Replicas", "Leaders", "Problems", "Stored", "Disk free", "Version", ""];
 
 /** @type {HostView[]} */
 let hosts = [];
+/** The time of the last response, or zero. */
+let answeredAt = 0;
 
 /** @param {Hosts} all */
 function show(all) {
   hosts = all.hosts;
+  answeredAt = Date.now();
+  $("elsewhere").hidden = true;
   const reports = hosts.flatMap((host) => host.report ?? []);
   fill($("cluster"), reports[0]?.cluster_name ?? `Cluster ${reports[0]?.cluster.slice(0, 8)}`);
-  showHealth(all.health.state, all.health.summary, all.health.troubles);
+  showHealth(all.health.state, headline(all.health), all.health.troubles);
+  showPlacement(all);
   const most = Math.max(1, ...reports.map((report) => report.groups.leader));
-  fillTable($("hosts"), COLUMNS, hosts.map((host) => describe(host, most)));
+  fillTable($("hosts"), COLUMNS, hosts.map((host) => describe(host, most, all.directory)));
   showEvents(reports);
   $("token").hidden = !token.get();
 }
@@ -40,43 +48,55 @@ function showHealth(state, summary, troubles) {
 }
 
 /**
- * @param {string} text
- * @param {DOMStringMap} data
+ * Says that this host has failed, which tells nothing about the cluster, and links to the other hosts.
+ * @param {unknown} failure
  */
-function button(text, data) {
-  const made = make("button", { type: "button" }, text);
-  Object.assign(made.dataset, data);
-  return made;
+function showFailure(failure) {
+  showHealth("unknown", failure instanceof Problem ? "This host rejects the request" : "This host does not answer", [messageOf(failure)]);
+  if (answeredAt) fill($("progress"), `The data below is from ${timeOfDay(answeredAt)}.`);
+  offerOthers(hosts, "host");
 }
 
 /**
  * @param {HostView} view
  * @param {number} most The largest number of leaders on a host.
+ * @param {Directory | null} directory
  */
-function describe({ id, url, report }, most) {
+function describe({ id, url, report }, most, directory) {
   const host = String(id);
-  /** @param {string} text */
-  const condition = (text) => make("span", { className: "condition" }, text);
-  if (!report) return { className: "down", cells: [linkToNode(url, host), condition("does not answer")] };
+  const record = directory?.hosts.find((one) => one.id === id);
+  const share = directory?.shares.find((one) => one.id === id);
+  const zone = record?.zone ? make("bdi", {}, record.zone) : "";
+  const stage = record?.state === "active" ? undefined : record?.state;
+  const target = share && share.target !== share.replicas ? ` → ${share.target.toLocaleString()}` : "";
+  if (!report) {
+    const replicas = share ? share.replicas.toLocaleString() + target : "";
+    return { className: "down", cells: [linkToNode(url, host), zone, condition("does not answer", stage), "", replicas] };
+  }
   const { starting, leader, follower, leaderless, stopped, deleting, behind } = report.groups;
-  /** @type {(count: number, state: string) => Node | string} */
-  const listed = (count, state) => (count ? button(count.toLocaleString(), { action: "list", host, state }) : "0");
-  const down = report.peers.filter((peer) => peer.link === "down").map((peer) => peer.id);
   const { verdict } = report;
+  /** @type {(text: string, state: string) => Node} */
+  const listed = (text, state) => actionButton(text, { action: "list", host, state }, "link");
+  /** @type {(count: number, word: string, state: string) => Node[]} */
+  const problem = (count, word, state) => (count ? [make("div", {}, listed(`${count.toLocaleString()} ${word}`, state))] : []);
+  const problems = [...problem(leaderless, "leaderless", "state=leaderless"), ...problem(behind, "behind", "behind"), ...problem(stopped, "stopped", "state=stopped")];
+  const down = report.peers.filter((peer) => peer.link === "down").map((peer) => peer.id);
+  const notes = [stage, verdict?.unready, down.length && `no link to host ${down.join(", ")}`];
+  const stored = storedBytes.get(id);
   return {
     className: verdict?.unready || verdict?.findings.unready || leaderless || stopped ? "faulty" : "up",
     cells: [
       linkToNode(url, host),
-      condition(verdict?.unready ? "unready" : report.is_draining ? "drained" : "up"),
-      verdict?.tolerance === 0 ? button("0", { action: "list", host, state: "finding=no_tolerance" }) : String(verdict?.tolerance ?? ""),
-      (starting + leader + follower + leaderless + stopped + deleting).toLocaleString(),
-      make("span", {}, make("meter", { max: most, value: leader, ariaHidden: "true" }), ` ${leader.toLocaleString()}`),
-      listed(leaderless, "state=leaderless"),
-      listed(behind, "behind"),
-      listed(stopped, "state=stopped"),
-      down.length ? `host ${down.join(", ")}` : "",
+      zone,
+      condition(verdict?.unready ? "unready" : report.is_draining ? "drained" : "up", notes.filter(Boolean).join("; ")),
+      verdict?.tolerance === 0 ? listed("0", "finding=no_tolerance") : String(verdict?.tolerance ?? ""),
+      (starting + leader + follower + leaderless + stopped + deleting).toLocaleString() + target,
+      bar(leader, most, leader.toLocaleString()),
+      problems.length ? make("div", { className: "problems" }, ...problems) : "",
+      stored ? bytes(stored) : "",
+      report.disk_free === null ? "" : make("span", { className: report.disk_is_full ? "unavailable" : "" }, bytes(report.disk_free)),
       report.version,
-      report.is_draining ? button("Resume", { action: "resume", host }) : button("Drain…", { action: "drain", host }),
+      report.is_draining ? actionButton("Resume", { action: "resume", host }) : actionButton("Drain…", { action: "drain", host }),
     ],
   };
 }
@@ -86,7 +106,7 @@ function describe({ id, url, report }, most) {
  * @type {Record<string, (data: DOMStringMap) => Promise<string | void>>}
  */
 const actions = {
-  list: ({ host = "", state = "" }) => select(host, state),
+  list: select,
   token: () => askForToken("Use a different token"),
   async drain({ host }) {
     if (!(await ask(`Transfer all leaderships away from host ${host}?`, { confirm: "Drain" }))) return;
@@ -111,20 +131,31 @@ async function pollHosts() {
   for (;;) {
     try {
       own ??= Number((await poll("host")).id);
-      show(await poll("hosts"));
+      /** @type {Hosts} */
+      const all = await poll("hosts");
+      const isFirst = !answeredAt;
+      show(all);
+      if (isFirst) pollUsage();
       offerHosts(hosts, own);
-      await refreshGroups();
+      await Promise.all([refreshGroups(), refreshMoves(all.directory?.moves ?? 0)]);
     } catch (failure) {
       if (failure instanceof Problem && failure.status === 401) await askForToken(`This host asks for a token, or for a certificate: ${failure.message}`);
-      else showHealth("unknown", failure instanceof Problem ? "This host rejects the request" : "This host does not answer", [messageOf(failure)]);
+      else showFailure(failure);
     }
     await sleep(POLL_EVERY);
   }
 }
 
+async function pollUsage() {
+  for (;;) {
+    await refreshUsage(hosts.flatMap(({ id, report }) => (report ? id : [])));
+    await sleep(USAGE_EVERY);
+  }
+}
+
 document.addEventListener("click", async (event) => {
-  const data = /** @type {HTMLElement} */ (event.target).dataset;
-  if (!data.action) return;
+  const data = /** @type {HTMLElement} */ (event.target).closest("button")?.dataset;
+  if (!data?.action) return;
   try {
     const done = await actions[data.action](data);
     if (done) tell(done);

@@ -1,7 +1,7 @@
 // The table of the members. The server judges their condition.
 
 /** @import { Histogram, Latencies, NodeView, Report } from "./types.js" */
-import { $, duration, fill, linkToNode, make } from "./dom.js";
+import { $, bytes, duration, fill, linkToNode, make } from "./dom.js";
 
 const COLUMNS = ["Node", "Role", "State", "Address", "Version", "Behind", "Applied", "Round trip p99", "Fsync p99", "Disk free", ""];
 /** The number of polls over which a latency is measured. */
@@ -65,7 +65,7 @@ function describe({ id, url, address, version, report, condition, fault }, leade
     report?.applied.toLocaleString() ?? [],
     (leader && condition !== "down" && p99(leader.id, (latencies) => latencies.round_trips[id])) || [],
     (report && p99(id, (latencies) => latencies.log_sync)) || [],
-    report?.disk_free == null ? [] : `${(report.disk_free / 2 ** 30).toLocaleString([], { maximumFractionDigits: 1 })} GiB`,
+    report?.disk_free == null ? [] : bytes(report.disk_free),
   ];
 }
 

@@ -52,8 +52,34 @@
 
 /** @typedef {Record<"starting" | "leader" | "follower" | "leaderless" | "stopped" | "deleting" | "behind", number>} GroupCounts */
 /** @typedef {{id: number, url: string | null, report: HostReport | null}} HostView */
-/** @typedef {{health: Cluster["health"], hosts: HostView[]}} Hosts */
-/** @typedef {{groups: Group[], next: string | null}} GroupList */
+/** @typedef {{health: HostHealth, hosts: HostView[], directory: Directory | null}} Hosts */
+/** @typedef {number | string} GroupId */
+/** @typedef {{groups: Group[], next: GroupId | null, silent: number[]}} GroupList */
+/** @typedef {{id: GroupId, label: string, leader: number, size_bytes: number, entries_per_second: number}} GroupUsage */
+/** @typedef {{node: number, stored_bytes: number | null, largest: GroupUsage[], busiest: GroupUsage[]}} Usage */
+/** @typedef {{name: string, hosts: number[], at_risk: {count: number}, holds_directory: boolean}} Zone */
+/** @typedef {{moves: {group: GroupId, label: string, from: number[], to: number[], waits: string | null}[]}} MoveList */
+
+/**
+ * @typedef {object} HostHealth
+ * @property {string} state
+ * @property {number | null} tolerance
+ * @property {boolean | null} can_lose_zone
+ * @property {string[]} needed_zones
+ * @property {number} unavailable_groups
+ * @property {number} under_replicated_groups
+ * @property {string[]} troubles
+ */
+
+/**
+ * @typedef {object} Directory
+ * @property {number[]} voters
+ * @property {{id: number, zone: string, state: string}[]} hosts
+ * @property {{id: number, replicas: number, target: number}[]} shares
+ * @property {Zone[]} zones
+ * @property {number} groups
+ * @property {number} moves
+ */
 
 /**
  * @typedef {object} HostReport
@@ -64,6 +90,7 @@
  * @property {{unready: string | null, tolerance: number | null, findings: Record<string, number | undefined>} | null} [verdict]
  * @property {{id: number, link: string}[]} peers
  * @property {boolean} is_draining
+ * @property {number | null} disk_free
  * @property {boolean} disk_is_full
  * @property {boolean} disk_is_stalled
  * @property {NodeEvent[]} events
@@ -71,7 +98,8 @@
 
 /**
  * @typedef {object} Group
- * @property {string} id
+ * @property {GroupId} id
+ * @property {number | null} host
  * @property {string} label
  * @property {string} state
  * @property {string | null} problem
@@ -79,7 +107,7 @@
  * @property {number | null} leader
  * @property {number} term
  * @property {number} committed
- * @property {{id: string, voter: boolean}[]} members
+ * @property {{id: number, voter: boolean}[]} members
  * @property {number[]} behind
  * @property {{findings: string[]} | null} [verdict]
  */

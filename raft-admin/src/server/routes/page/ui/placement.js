@@ -1,0 +1,94 @@
+// The headline of a cluster of hosts, its counts of groups, its zones, and its moves.
+
+/** @import { Directory, Hosts, MoveList, Zone } from "./types.js" */
+import { messageOf, pollExactly } from "./api.js";
+import { $, condition, counted, fill, fillTable, make } from "./dom.js";
+import { searchButton } from "./groups.js";
+
+const MOVES_SHOWN = 10;
+
+/**
+ * The fault tolerance comes first, as on the page of one group.
+ * @param {Hosts["health"]} health
+ */
+export function headline({ state, tolerance, can_lose_zone, unavailable_groups }) {
+  if (state === "unavailable") return `PARTLY UNAVAILABLE${unavailable_groups ? `: ${counted(unavailable_groups, "group")}` : ""}`;
+  const word = state === "healthy" ? "healthy" : "works";
+  if (tolerance === null) return word;
+  if (tolerance === 0) return `${word}, cannot lose another host`;
+  const hosts = `${word}, can lose ${counted(tolerance, "more host")}`;
+  if (can_lose_zone === null) return hosts;
+  return can_lose_zone ? `${hosts} or any zone` : `${hosts}, but not every zone`;
+}
+
+/** @param {Hosts} all */
+export function showPlacement({ health, hosts, directory }) {
+  const reports = hosts.flatMap((host) => host.report ?? []);
+  const led = reports.reduce((sum, report) => sum + report.groups.leader, 0);
+  fill($("progress"), `${reports.length} of ${hosts.length} hosts answer, and lead ${counted(led, "group")}${aboutDirectory(directory)}`);
+  const groups = Math.max(led, directory?.groups ?? 0);
+  showCount("all-groups", groups, "");
+  fill($("groups-noun"), groups === 1 ? "group" : "groups");
+  showCount("unavailable-groups", health.unavailable_groups, "unavailable");
+  showCount("under-replicated-groups", health.under_replicated_groups, "degraded");
+  const zones = directory?.zones ?? [];
+  $("zoned").hidden = zones.length === 0;
+  fillTable($("zones"), ["Zone", "Hosts", "Answering", "Replicas", "If it is lost"], zones.map((zone) => describeZone(zone, { health, hosts, directory })));
+}
+
+/** @param {Directory | null} directory */
+function aboutDirectory(directory) {
+  if (!directory?.voters.length) return "";
+  return ` · directory voters: ${directory.voters.join(", ")}`;
+}
+
+/**
+ * @param {string} id
+ * @param {number} count
+ * @param {string} className Applies unless the count is zero.
+ */
+function showCount(id, count, className) {
+  fill($(id), count.toLocaleString());
+  $(id).className = count ? className : "";
+}
+
+/**
+ * @param {Zone} zone
+ * @param {Hosts} all
+ */
+function describeZone(zone, { health, hosts, directory }) {
+  const answering = hosts.filter(({ id, report }) => report && zone.hosts.includes(id)).length;
+  const shares = (directory?.shares ?? []).filter(({ id }) => zone.hosts.includes(id));
+  const isNeeded = health.needed_zones.includes(zone.name);
+  const harm = zone.at_risk.count ? `${counted(zone.at_risk.count, "group")} without a quorum` : "some groups may lose their quorum";
+  const harmless = health.state === "unavailable" ? "no further group loses its quorum" : "every group keeps its quorum";
+  const state = isNeeded ? "faulty" : "up";
+  return {
+    className: answering ? state : "down",
+    cells: [
+      make("bdi", {}, zone.name || "(none)"),
+      zone.hosts.join(", "),
+      `${answering} of ${zone.hosts.length}`,
+      shares.reduce((sum, { replicas }) => sum + replicas, 0).toLocaleString(),
+      answering ? condition(isNeeded ? harm : harmless, zone.holds_directory ? "creations and moves wait" : "") : condition("it is down"),
+    ],
+  };
+}
+
+/** @param {number} count The number of groups that are not where they belong. */
+export async function refreshMoves(count) {
+  $("moving").hidden = count === 0;
+  if (count === 0) return;
+  try {
+    /** @type {MoveList} */
+    const { moves } = await pollExactly(`directory/moves?limit=${MOVES_SHOWN}`);
+    fill($("moves-left"), `${count.toLocaleString()} left${count > moves.length ? `, of which ${moves.length} are shown` : ""}`);
+    const rows = moves.map(({ group, label, from, to, waits }) => ({
+      className: waits ? "faulty" : "up",
+      cells: [searchButton(group, label), from.join(", "), to.join(", "), condition(waits ? "waits" : "under way", waits ?? "")],
+    }));
+    fillTable($("moves"), ["Group", "From hosts", "To hosts", "State"], rows);
+  } catch (failure) {
+    fill($("moves-left"), messageOf(failure));
+  }
+}
