@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::sessions::Sessions;
-use raft_core::store::sync_directory;
+use raft_core::store::{file_bytes, sync_directory};
 use raft_core::typed::{Durable, DurableError};
 use raft_core::{DurableStateMachine, StateMachine, StateMachineError, TypedAdapter};
 
@@ -194,6 +194,24 @@ impl StateMachines for Machines {
         }
         Ok(())
     }
+}
+
+/// The size of the files in a group's [`Opening::directory`], in bytes. It only ranks groups, so a file that cannot be
+/// measured counts as empty.
+pub(crate) fn state_bytes(data_directory: &Path, group: GroupId) -> u64 {
+    bytes_within(&directory_of(data_directory, group))
+}
+
+fn bytes_within(directory: &Path) -> u64 {
+    let Ok(items) = fs::read_dir(directory) else {
+        return 0;
+    };
+    let sizes = items.flatten().map(|item| match item.metadata() {
+        Ok(found) if found.is_dir() => bytes_within(&item.path()),
+        Ok(found) => file_bytes(&found),
+        Err(_) => 0,
+    });
+    sizes.sum()
 }
 
 fn directory_of(data_directory: &Path, group: GroupId) -> PathBuf {

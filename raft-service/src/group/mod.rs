@@ -16,8 +16,8 @@ mod target;
 
 pub use key::IdempotencyKey;
 pub(crate) use link::{Attachment, Link, Local};
-pub(crate) use machines::Machines;
 pub use machines::Opening;
+pub(crate) use machines::{Machines, state_bytes};
 pub use many::Groups;
 pub use one::Group;
 pub(crate) use remote::routes as remote_routes;

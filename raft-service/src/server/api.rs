@@ -14,7 +14,7 @@ use super::guard::guard_host;
 use super::process::connections_max;
 use super::tuning::Tuning;
 use crate::config::ServiceConfig;
-use crate::group::remote_routes;
+use crate::group::{remote_routes, state_bytes};
 use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::service::Parts;
@@ -84,7 +84,9 @@ impl Api {
         host: Host,
         directory: DirectoryOptions,
     ) -> Replicas {
+        let data_directory = config.raft.directory.clone();
         let options = self.admin_options(parts, config);
+        let options = options.state_bytes(move |group| state_bytes(&data_directory, group));
         // Last, because the application may return entirely new options.
         let options = (parts.admin)(options).directory(directory);
         let admin = HostAdmin::new(host.clone(), options);

@@ -76,6 +76,28 @@ async fn a_group_is_created_used_and_destroyed_by_name_at_any_host() {
 }
 
 #[tokio::test]
+async fn the_size_of_a_group_includes_the_files_in_its_directory() {
+    const SIZE: u64 = 1 << 20;
+    let cluster = Cluster::with_elections(1, "placement.replicas = 1");
+    let groups = handle();
+    let _application = cluster.embed(1, service(&groups)).await;
+    let group = groups.get_or_create(NAME).await.unwrap();
+    let folder = group
+        .read(|file| file.with_file_name("tables"))
+        .await
+        .unwrap();
+    std::fs::create_dir(&folder).unwrap();
+    let table = std::fs::File::create(folder.join("large")).unwrap();
+    table.set_len(SIZE).unwrap();
+    until(async || {
+        let (_, usage) = cluster.send(1, "GET", "/raft/usage").await;
+        let usage: serde_json::Value = serde_json::from_str(&usage).unwrap();
+        usage["largest"][0]["size_bytes"].as_u64() >= Some(SIZE)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_command_whose_answer_is_lost_between_two_hosts_is_applied_once() {
     let cluster = Cluster::with_elections(2, "placement.replicas = 1");
     let hosts = [handle(), handle()];
