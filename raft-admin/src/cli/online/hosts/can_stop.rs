@@ -7,8 +7,9 @@ use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::fleet::{Fleet, some_of};
+use super::fleet::Fleet;
 use crate::api::directory::DirectoryReport;
+use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{PAUSE, Session};
 use crate::health::StopVerdict;

@@ -6,9 +6,10 @@ use clap::Args;
 use raft_core::units::HumanDuration;
 use serde_json::Value;
 
-use super::fleet::{Fleet, some_of};
+use super::fleet::Fleet;
 use super::groups::{replicas, survey_of};
 use crate::api::{CopyList, CopyReport, GroupReport};
+use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::{Table, complain};

@@ -71,13 +71,3 @@ impl Fleet {
         join_all(each.map(async |(host, url)| (host.id, work(url).await))).await
     }
 }
-
-/// The first few ids, and the number of the others.
-pub(super) fn some_of(ids: &[u64]) -> String {
-    const SHOWN: usize = 10;
-    let shown: Vec<String> = ids.iter().take(SHOWN).map(u64::to_string).collect();
-    match ids.len().saturating_sub(SHOWN) {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
-}

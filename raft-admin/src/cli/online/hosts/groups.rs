@@ -4,8 +4,9 @@ use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use super::fleet::{Fleet, some_of};
+use super::fleet::Fleet;
 use crate::api::{Deleted, Extended, GroupList, GroupReport, NewGroup, NewMember};
+use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::{Table, complain};

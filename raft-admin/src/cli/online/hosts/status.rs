@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::fleet::some_of;
 use crate::api::directory::{DirectoryReport, HostState};
 use crate::api::{HostView, name};
+use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::online::status::watch_with;
