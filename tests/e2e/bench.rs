@@ -86,6 +86,7 @@ fn many_groups_take_writes_and_outlive_a_host() {
         "{report}"
     );
     assert!(fact(&report, "loss of a host until all groups are led") > 0.0);
+    assert!(fact(&report, "offline recovery of all groups") > 0.0);
 }
 
 #[test]

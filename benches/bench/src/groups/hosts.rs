@@ -1,4 +1,4 @@
-//! One run of many groups: creates them, lets them idle, writes, overloads one, and loses and restarts a host.
+//! One run of many groups: creates them, lets them idle, writes, overloads one, loses and restarts a host, and recovers it.
 
 use std::fs::{read_dir, read_to_string};
 use std::ops::Range;
@@ -20,6 +20,7 @@ use raft_store_wal::{WalConfig, open_host};
 use raft_transport_tcp::{TcpTransport, TransportConfig};
 use tokio::time::{Instant, sleep};
 
+use super::recovery::recover_all;
 use crate::load::{CallError, Counts, Load, Measured, Operation, measure};
 use crate::sink::Sink;
 use crate::usage::{cpu, number};
@@ -69,7 +70,7 @@ const LIGHT_RATE: u32 = 1_000;
 pub(super) async fn measure_here(
     plan: &Plan,
     directory: &Path,
-) -> Result<(Measured, [f64; 6], [f64; 2]), Failure> {
+) -> Result<(Measured, [f64; 6], [f64; 3]), Failure> {
     let mut machines = Vec::new();
     for id in 1..=u64::from(HOSTS) {
         machines.push(start(id, "127.0.0.1:0", directory.join(id.to_string()), plan).await?);
@@ -92,11 +93,16 @@ pub(super) async fn measure_here(
 
     let (writes, slowdown) = write(&hosts, plan).await?;
     drop(hosts);
-    let (failover, restart) = lose_host(machines, plan).await?;
+    let (failover, restart) = lose_host(&mut machines, plan).await?;
+    let recovery = lose_quorum(machines, directory, plan).await?;
     let ([memory, threads, descriptors], idle) = (used, cores * 100.0 / f64::from(HOSTS));
     let (created, failover) = (created.as_secs_f64(), failover.as_secs_f64());
     let facts = [created, memory, threads, descriptors, idle, failover];
-    Ok((writes, facts, [restart.as_secs_f64(), slowdown]))
+    Ok((
+        writes,
+        facts,
+        [restart.as_secs_f64(), slowdown, recovery.as_secs_f64()],
+    ))
 }
 
 async fn start(
@@ -181,15 +187,15 @@ async fn write(hosts: &[Host], plan: &Plan) -> Result<(Measured, f64), Failure> 
 /// Closes the connections of a host, as the end of its process would. Returns the time until the others lead all groups, and
 /// the time from its next start until it knows the leader of each.
 async fn lose_host(
-    mut machines: Vec<Machine>,
+    machines: &mut Vec<Machine>,
     plan: &Plan,
 ) -> Result<(Duration, Duration), Failure> {
     let all = plan.groups as usize;
-    await_groups(&machines, all, |it| it.leader).await?;
+    await_groups(machines, all, |it| it.leader).await?;
     let (victim, lost) = (machines.remove(0), Instant::now());
     victim.transport.stop();
     let (stopped, led) = tokio::join!(victim.host.shutdown(), async {
-        await_groups(&machines, all, |it| it.leader).await?;
+        await_groups(machines, all, |it| it.leader).await?;
         Ok::<_, Failure>(lost.elapsed())
     });
     stopped.or_fail(|| "the lost host has failed".into())?;
@@ -199,8 +205,35 @@ async fn lose_host(
     );
     drop(victim.transport);
     let restarted = start(victim.host.id().get(), &address, victim.directory, plan).await?;
-    await_groups(&[restarted], all, |it| it.leader + it.follower).await?;
+    await_groups(std::slice::from_ref(&restarted), all, |it| {
+        it.leader + it.follower
+    })
+    .await?;
+    machines.push(restarted);
     Ok((led?, began.elapsed()))
+}
+
+/// Stops all hosts, and returns the time to recover the first one. Checks that it then leads every group.
+async fn lose_quorum(
+    machines: Vec<Machine>,
+    directory: &Path,
+    plan: &Plan,
+) -> Result<Duration, Failure> {
+    for machine in &machines {
+        machine.transport.stop();
+    }
+    for machine in machines {
+        machine
+            .host
+            .shutdown()
+            .await
+            .or_fail(|| "a host has failed".into())?;
+    }
+    let directory = directory.join("1");
+    let time = recover_all(&directory)?;
+    let survivor = start(1, "127.0.0.1:0", directory, plan).await?;
+    await_groups(&[survivor], plan.groups as usize, |it| it.leader).await?;
+    Ok(time)
 }
 
 /// Waits until these hosts together have this many groups of one kind.

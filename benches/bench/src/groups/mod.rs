@@ -3,6 +3,7 @@
 //! Each run has a process of its own, because memory that an earlier run has freed would hide that of the next.
 
 mod hosts;
+mod recovery;
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -70,9 +71,10 @@ const FACTS: [(&str, &str); 6] = [
     ("share of one core of an idle host", "%"),
     ("loss of a host until all groups are led", "s"),
 ];
-const OWN_FACTS: [(&str, &str); 2] = [
+const OWN_FACTS: [(&str, &str); 3] = [
     ("restart of a host until it knows all leaders", "s"),
     ("p99 of light writes beside an overloaded group", "times"),
+    ("offline recovery of all groups", "s"),
 ];
 const PEER: &str = "dragonboat";
 
