@@ -16,10 +16,10 @@ use super::creation::{Creation, check_label};
 use super::local::{ANSWER_WITHIN, Current, Local, invalid, no_group, rejected};
 use super::messages::{Answer, Outside, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
-use super::placement::{host, target, without};
+use super::placement::without;
 use super::report::{self, Sums, is_reachable};
 use super::search::{Shortfall, select};
-use super::state::{Command, GroupChange, HostChange, lock};
+use super::state::{Command, GroupChange, HostChange, Note, lock};
 use super::tasks;
 use crate::api::Problem;
 use crate::api::directory::{
@@ -195,22 +195,6 @@ impl Directory {
         self.local.refreshed().await.map(drop)
     }
 
-    /// The other hosts that may have a replica of the group: its members, then those that it moves to. Silent ones come last.
-    pub fn route(&self, id: GroupId) -> Vec<HostRecord> {
-        let Some(group) = self.cached(id) else {
-            return Vec::new();
-        };
-        let hosts = self.hosts();
-        let mut ids = [group.voters.as_slice(), &group.learners].concat();
-        if group.state == RecordState::Live {
-            ids.extend(without(&target(&hosts, &group), &ids));
-        }
-        ids.retain(|id| *id != self.local.id);
-        let mut route = Vec::from_iter(ids.iter().filter_map(|id| host(&hosts, *id)).cloned());
-        route.sort_by_key(|it| it.is_silent || group.missing.contains(&it.id));
-        route
-    }
-
     /// All hosts in this host's copy, in the order of their ids. Empty if it has none.
     pub fn hosts(&self) -> Vec<HostRecord> {
         self.local.roster()
@@ -268,7 +252,9 @@ impl Directory {
         Box::pin(async move {
             let local = &self.local;
             let mut reason = "its voters are silent".to_owned();
-            for voter in group.voters.iter().copied() {
+            let mut voters = group.voters.clone();
+            voters.retain(|it| !self.has_rival(*it, group.id));
+            for voter in voters {
                 let answer = match voter == local.id {
                     true => destroy_here(local, group.id)
                         .await
@@ -288,6 +274,21 @@ impl Directory {
                 "the destruction of group {id} is not confirmed: {reason}. Repeat it, or use `raftctl forget-group {id}` if the group is lost"
             )))
         })
+    }
+
+    /// Whether a host's replica with this id belongs to a different group than the record.
+    fn has_rival(&self, host: u64, group: u64) -> bool {
+        let note = || {
+            self.local
+                .copy()?
+                .read()
+                .groups
+                .get(&group)?
+                .notes
+                .get(&host)
+                .copied()
+        };
+        note() == Some(Note::Rival)
     }
 
     /// Records a lost group as destroyed, so that it is no longer reported and its name is free. Deletes no data: a group that

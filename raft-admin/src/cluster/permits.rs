@@ -114,3 +114,46 @@ impl Permits {
         grant
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOM: Room = Room {
+        host: 9,
+        closed: None,
+        replicas: 100,
+        bytes: 1_000,
+        moves_max: 6,
+    };
+
+    /// The number of permits that a leader gets for ten such moves.
+    fn granted(permits: &mut Permits, leader: u64, bytes: u64, is_repair: bool) -> usize {
+        let claim = |group| Claim {
+            group,
+            bootstrap: None,
+            epoch: 0,
+            bytes,
+            is_repair,
+        };
+        let wanted = Vec::from_iter((0..10).map(claim));
+        permits.grant(leader, &[], &wanted, &ROOM).granted.len()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn half_of_the_permits_are_kept_for_repairs() {
+        let mut permits = Permits::default();
+        assert_eq!(granted(&mut permits, 1, 0, false), 3);
+        assert_eq!(granted(&mut permits, 2, 0, false), 0);
+        assert_eq!(granted(&mut permits, 2, 0, true), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_bytes_of_other_leaders_count_until_their_permits_end() {
+        let mut permits = Permits::default();
+        assert_eq!(granted(&mut permits, 1, 400, true), 2);
+        assert_eq!(granted(&mut permits, 2, 400, true), 0);
+        tokio::time::advance(PERMITS_LAST).await;
+        assert_eq!(granted(&mut permits, 2, 400, true), 2);
+    }
+}

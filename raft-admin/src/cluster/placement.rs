@@ -154,3 +154,97 @@ pub(super) fn without(all: &[u64], others: &[u64]) -> Vec<u64> {
         .filter(|it| !others.contains(it))
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::group_name::ids_of;
+
+    /// The ids begin at 0.
+    fn hosts(count: u64, zones: u64) -> Vec<HostRecord> {
+        let host = |id| HostRecord::active(id, (id % zones).to_string().as_str(), 100);
+        (0..count).map(host).collect()
+    }
+
+    fn tenants(count: u32) -> impl Iterator<Item = GroupId> {
+        (0..count).map(|number| GroupId::new(*ids_of(&format!("tenant-{number}")).start()))
+    }
+
+    /// The largest difference between a host's replicas and its share, in percent.
+    fn imbalance(hosts: &[HostRecord], groups: u32, replicas: u8) -> f64 {
+        let mut counts = vec![0_u32; hosts.len()];
+        for id in tenants(groups).flat_map(|group| place(hosts, group, replicas)) {
+            counts[usize::try_from(id).unwrap()] += 1;
+        }
+        let weights: u32 = hosts.iter().map(|it| it.weight).sum();
+        let per_weight = f64::from(groups * u32::from(replicas)) / f64::from(weights);
+        let ratios = hosts
+            .iter()
+            .zip(counts)
+            .map(|(host, count)| f64::from(count) / f64::from(host.weight) / per_weight);
+        let percent = ratios
+            .map(|it| 100.0 * (it - 1.0).abs())
+            .fold(0.0, f64::max);
+        println!("{} hosts, {groups} groups: {percent:.1} %", hosts.len());
+        percent
+    }
+
+    #[test]
+    fn hosts_get_their_share() {
+        assert!(imbalance(&hosts(9, 3), 10_000, 3) < 5.0);
+        assert!(imbalance(&hosts(100, 5), 100_000, 3) < 10.0);
+    }
+
+    #[test]
+    fn a_share_follows_the_weight() {
+        let mut hosts = hosts(3, 1);
+        hosts[1].weight = 200;
+        hosts[2].weight = 500;
+        assert!(imbalance(&hosts, 40_000, 1) < 5.0);
+    }
+
+    #[test]
+    fn replicas_move_only_to_a_new_host() {
+        for zones in [1, 2, 3, 5] {
+            let mut hosts = hosts(10, zones);
+            hosts[9].weight = 150;
+            for group in tenants(500) {
+                let gained = without(&place(&hosts, group, 3), &place(&hosts[..9], group, 3));
+                assert!(
+                    gained.iter().all(|id| *id == 9),
+                    "{zones} zones: {gained:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn replicas_are_in_as_many_zones_as_possible() {
+        for zones in 1..=4 {
+            let hosts = hosts(7, zones);
+            for group in tenants(100) {
+                let placed = place(&hosts, group, 3);
+                let used = BTreeSet::from_iter(placed.iter().map(|id| id % zones));
+                assert_eq!(placed.len(), 3);
+                assert_eq!(used.len() as u64, zones.min(3));
+            }
+        }
+    }
+
+    #[test]
+    fn the_results_never_change() {
+        let mut hosts = hosts(9, 4);
+        let digests = [100, 250].map(|weight| {
+            hosts.reverse();
+            hosts[4].weight = weight;
+            let placed = tenants(1_000).flat_map(|group| place(&hosts, group, 5));
+            placed.fold(0, |digest, id| mix(digest ^ id))
+        });
+        assert_eq!(
+            digests,
+            [11_530_176_893_727_185_282, 6_352_225_825_034_283_640]
+        );
+    }
+}

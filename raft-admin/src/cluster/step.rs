@@ -135,3 +135,43 @@ fn crowding(hosts: &[HostRecord], voters: &[u64], step: &Step) -> usize {
         .max()
         .unwrap_or(0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The next step of a group on the hosts 1 to 3, of which 1 and 2 leave.
+    fn step_with(unreliable: &[u64]) -> Result<Step, String> {
+        let zones = (1..).zip(["a", "b", "c", "b", "a"]);
+        let mut hosts = Vec::from_iter(zones.map(|(id, zone)| HostRecord {
+            address: format!("host-{id}"),
+            ..HostRecord::active(id, zone, 100)
+        }));
+        hosts[0].state = HostState::Leaving;
+        hosts[1].state = HostState::Leaving;
+        let group = GroupRecord {
+            replicas: Some(3),
+            voters: vec![1, 2, 3],
+            ..GroupRecord::default()
+        };
+        Gap::of(&hosts, &group).next_step(&hosts, &group.voters, unreliable)
+    }
+
+    #[test]
+    fn a_faulty_voter_is_replaced_first_and_within_its_zone() {
+        for (faulty, successor) in [(1, 5), (2, 4)] {
+            let repair = Step {
+                add: Some(successor),
+                remove: Some(faulty),
+                is_repair: true,
+            };
+            assert_eq!(step_with(&[faulty]), Ok(repair));
+        }
+    }
+
+    #[test]
+    fn no_healthy_voter_leaves_while_one_is_faulty() {
+        assert!(step_with(&[]).is_ok());
+        assert!(step_with(&[3]).unwrap_err().contains("host 3"));
+    }
+}

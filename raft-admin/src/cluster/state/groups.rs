@@ -19,6 +19,10 @@ impl State {
         let mut group = match (known, change) {
             (_, GroupChange::Reserve(new)) => self.reserve(id, new)?,
             (Some(known), _) => self.changed(known.clone(), change),
+            // Its empty replica may belong to a group in use, which must never be abandoned.
+            (None, GroupChange::Seen(new)) if self.is_complete && new.phase == Phase::Creating => {
+                return Err(format!("this directory has not reserved group {id}"));
+            }
             (None, GroupChange::Led(new) | GroupChange::Seen(new)) => new.clone(),
             (None, GroupChange::Forget { label }) => GroupEntry::new(id, label, Phase::Forgotten),
             (None, GroupChange::Destroyed { .. }) => {
@@ -97,6 +101,14 @@ impl State {
             return;
         }
         self.is_complete = true;
+        // A creation may have succeeded on hosts that were given up. If they return, their data must stay.
+        let has_reported = |id| self.hosts.get(&id).is_some_and(|it| it.has_reported);
+        for group in self.groups.values_mut() {
+            let is_unfinished = group.phase == Phase::Creating && !group.has_given_id;
+            if is_unfinished && !group.members.all().all(has_reported) {
+                group.phase = Phase::Forgotten;
+            }
+        }
         let mut losers = Vec::new();
         for (id, group) in self.groups.iter().filter(|(_, it)| it.claims_name()) {
             let claims = self.claims(&group.label);
@@ -127,7 +139,8 @@ impl GroupEntry {
     fn follow_leader(&mut self, reported: &Self, is_complete: bool) {
         let is_different = self.differs_from(reported.bootstrap);
         let is_accepted = match self.phase {
-            Phase::Abandoned => false,
+            // An abandoned group never changes its members, so this is one that a host has brought along.
+            Phase::Abandoned => reported.members.all().any(|it| !self.members.contains(it)),
             Phase::Creating => {
                 let is_on_its_hosts = reported.members.all().any(|it| self.members.contains(it));
                 self.label == reported.label && (is_on_its_hosts || !is_complete)

@@ -19,14 +19,8 @@ impl State {
         match change {
             HostChange::Expect(_) if self.is_complete => return Err("the census is over".into()),
             HostChange::Expect(former) => {
-                if known.is_none() {
-                    host = HostEntry::clone(former);
-                    host.has_reported = false;
-                    host.is_awaited = host.state != HostState::Retired;
-                } else if host.state == HostState::Joining && former.state.is_removed() {
-                    host.state = former.state;
-                    host.moves_pinned = former.moves_pinned;
-                    host.is_awaited &= host.state != HostState::Retired;
+                if known.is_none() || former.decisions > host.decisions {
+                    host.inherit(former);
                 }
             }
             HostChange::Register(_) if host.state == HostState::Retired => {
@@ -89,6 +83,13 @@ impl State {
         if host.state == HostState::Joining && host.has_reported {
             host.state = HostState::Active;
         }
+        let is_decision = matches!(
+            change,
+            HostChange::Add { .. } | HostChange::Remove { .. } | HostChange::Retire
+        );
+        if is_decision && known != Some(&host) {
+            host.decisions += 1;
+        }
         self.check_host(id, &host)?;
         Ok(host)
     }
@@ -138,9 +139,21 @@ impl HostEntry {
             stated: None,
             state: HostState::Joining,
             moves_pinned: false,
+            decisions: 0,
             has_reported: false,
             is_awaited: false,
         }
+    }
+
+    /// Takes over the record of a former directory, and keeps all that the host has told this one.
+    fn inherit(&mut self, former: &Self) {
+        let own = std::mem::replace(self, former.clone());
+        if let Some(stated) = &own.stated {
+            self.register(stated);
+        }
+        let is_retired = self.state == HostState::Retired;
+        self.has_reported = own.has_reported && !is_retired;
+        self.is_awaited = !own.has_reported && !is_retired;
     }
 
     /// A zone or a weight that an operator has set stays until the host's own setting changes.

@@ -7,6 +7,8 @@ mod groups;
 mod hosts;
 mod machine;
 mod records;
+#[cfg(test)]
+mod tests;
 
 pub(super) use command::{Command, GroupChange, HostChange};
 pub(super) use hosts::{WEIGHT_DEFAULT, check_zone_and_weight};

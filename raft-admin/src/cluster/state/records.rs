@@ -38,6 +38,8 @@ pub(crate) struct HostEntry {
     pub(crate) stated: Option<Profile>,
     pub(crate) state: HostState,
     pub(crate) moves_pinned: bool,
+    /// The number of changes by an operator, and of retirements. It tells the latest among copies of former directories.
+    pub(crate) decisions: u64,
     /// Whether it has told its groups since the census began, or since it joined.
     pub(crate) has_reported: bool,
     /// Whether the census waits for that.
@@ -67,7 +69,7 @@ pub(crate) enum Phase {
     /// No caller has been given the group yet.
     Creating,
     Live,
-    /// The creation was given up, so no caller ever gets the group. This is final.
+    /// The creation was given up, so no caller ever gets the group.
     Abandoned,
     /// An operator or a single member says that the group is gone. Any leader overrules that.
     Forgotten,

@@ -219,7 +219,7 @@ enum Duty {
     Start,
     /// The replica is of a creation that was given up.
     DiscardUnused,
-    /// The replica has missed the destruction of its group.
+    /// The replica has missed the destruction of its group, or is empty and of a forgotten creation.
     DiscardRemains,
 }
 
@@ -230,7 +230,11 @@ fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
     let note = match (entry.phase, holding) {
         (_, Holding::Replica(view)) if view.state == GroupState::Deleting => return None,
         (Phase::Abandoned, Holding::Replica(view)) => {
-            return (*view.info.label == entry.label).then_some(Duty::DiscardUnused);
+            return is_of_attempt(view, entry).then_some(Duty::DiscardUnused);
+        }
+        (Phase::Forgotten, Holding::Replica(view)) => {
+            let was_never_live = entry.is_named && entry.bootstrap.is_none();
+            return (was_never_live && is_empty(view)).then_some(Duty::DiscardRemains);
         }
         (Phase::Destroyed, Holding::Replica(view)) => {
             return has_missed_destruction(view, entry).then_some(Duty::DiscardRemains);
@@ -254,6 +258,16 @@ fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
     (entry.notes.get(&own).copied() != note).then_some(Duty::Note(note))
 }
 
+/// A name has the same ids in every cluster, so a host that joins may bring a group in use with the id of a failed attempt.
+fn is_of_attempt(view: &ReplicaView, entry: &GroupEntry) -> bool {
+    let has_same_hosts = Members::of(view).all().all(|it| entry.members.contains(it));
+    *view.info.label == entry.label && (has_same_hosts || is_empty(view))
+}
+
+fn is_empty(view: &ReplicaView) -> bool {
+    view.bootstrap.is_none() && view.state == GroupState::Leaderless
+}
+
 fn has_missed_destruction(view: &ReplicaView, entry: &GroupEntry) -> bool {
     let is_same_group = match view.bootstrap {
         Some(_) => view.bootstrap == entry.bootstrap,
@@ -267,8 +281,7 @@ fn has_missed_destruction(view: &ReplicaView, entry: &GroupEntry) -> bool {
 
 /// Whether the replica still waits for an initial voter that the creation has given up.
 fn is_reassigned(view: &ReplicaView, entry: &GroupEntry) -> bool {
-    let is_empty = view.bootstrap.is_none() && view.state == GroupState::Leaderless;
-    is_empty && !without(&Members::of(view).voters, &entry.members.voters).is_empty()
+    is_empty(view) && !without(&Members::of(view).voters, &entry.members.voters).is_empty()
 }
 
 /// During a census: tells the hosts that this one knows, and the records of former directories. Only those have the groups whose
