@@ -90,6 +90,15 @@ fn many_groups_take_writes_and_outlive_a_host() {
 }
 
 #[test]
+fn a_cluster_that_places_its_groups_grows_and_shrinks() {
+    let report = report("placement --groups 20", &[]);
+    assert!(fact(&report, "creations by name") > 0.0, "{report}");
+    for what in ["moves to grow", "moves to shrink"] {
+        assert!(fact(&report, what) >= 1.0, "{what}: {report}");
+    }
+}
+
+#[test]
 fn reads_are_measured_in_every_mode() {
     let report = report("reads --only tcp --writers 1", &[]);
     assert_eq!(report["lines"].as_array().unwrap().len(), 9, "{report}");

@@ -16,6 +16,7 @@ mod load;
 mod machine;
 mod options;
 mod peers;
+mod placement;
 mod process;
 mod reads;
 mod report;
@@ -35,6 +36,7 @@ pub use compare::CompareOptions;
 pub use groups::GroupsOptions;
 pub use large_state::KeyValues;
 pub use options::{BenchOptions, Work};
+pub use placement::PlacementOptions;
 pub use rows::WriteRows;
 pub use service::ServiceOptions;
 pub use setting::Setting;
@@ -108,6 +110,14 @@ pub fn run_groups(options: &GroupsOptions) -> ExitCode {
     let general = options.general();
     let mut report = Report::begin(&general);
     let measured = in_runtime(options.serve_one_run()).and_then(|()| options.measure(&mut report));
+    exit_code(measured.and_then(|()| publish(&report, &general)))
+}
+
+/// Measures a cluster that places its groups, and prints the figures.
+pub fn run_placement(options: &PlacementOptions) -> ExitCode {
+    let general = options.general();
+    let mut report = Report::begin(&general);
+    let measured = in_runtime(options.measure(&mut report));
     exit_code(measured.and_then(|()| publish(&report, &general)))
 }
 

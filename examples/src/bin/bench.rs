@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, value_parser};
 use raft_bench::{
-    BenchOptions, CompareOptions, GroupsOptions, ServiceOptions, WriteRows, run_compare,
-    run_groups, run_restore, run_service, run_with_rows,
+    BenchOptions, CompareOptions, GroupsOptions, PlacementOptions, ServiceOptions, WriteRows,
+    run_compare, run_groups, run_placement, run_restore, run_service, run_with_rows,
 };
 
 #[derive(Parser)]
@@ -35,6 +35,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     Groups(GroupsOptions),
+    Placement(PlacementOptions),
     Service(ServiceOptions),
     Compare(CompareOptions),
 }
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
     } = Arguments::parse();
     match command {
         Some(Command::Groups(options)) => return run_groups(&options),
+        Some(Command::Placement(options)) => return run_placement(&options),
         Some(Command::Service(options)) => return run_service(&options),
         Some(Command::Compare(options)) => return run_compare(&options),
         None => {}
