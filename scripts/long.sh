@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages image diagnostics platforms versions rolling cluster s3 complete loom seeds mutations mutants coverage simulation fuzz)
+steps=(advisories peers packages image diagnostics platforms versions rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -28,6 +28,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   mutants      the tests catch a seeded sample of the mutants that cargo-mutants generates
   coverage     the simulator executes more than 95 % of the protocol's lines
   simulation   1,000 simulated hours of one group and 1,000 of hosts, with the seeds of today
+  directory    300 simulated hours of clusters that place their groups, with the seeds of today
   fuzz         ten minutes for each parser
 END
 }
@@ -127,6 +128,12 @@ step_coverage() {
 step_simulation() {
   cargo run --locked --release -p raft-sim -- run --lone --hours 1000
   cargo run --locked --release -p raft-sim -- run --hosts --hours 1000
+}
+
+step_directory() {
+  local day=$(($(date +%s) / 86400))
+  CLUSTER_HOURS=300 RAFT_SEED=$((day * 1000000000)) \
+    cargo test --locked --release -p raft-admin --lib a_cluster_keeps_its_promises_under_faults -- --nocapture
 }
 
 step_fuzz() {

@@ -4,10 +4,13 @@
 //! one promise against the true state of the simulation, and has [mutations](Mutation) that the check must find. The
 //! simulator's own safety checkers run throughout. The mutations of hosts are in `raft-sim/tests/faults/health.txt`.
 //!
+//! `cluster` simulates the directory and placement, in a world of its own.
+//!
 //! `RAFT_LONG=1` runs many more seeds, from `RAFT_SEED` on. `HEALTH_SEEDS=7..8` repeats one run.
 
 mod advice;
 mod autopilot;
+mod cluster;
 mod faults;
 mod group;
 mod host_advice;

@@ -1,0 +1,6 @@
+//! One situation for each rule, in the world of the random runs.
+
+mod creation;
+mod formation;
+mod moves;
+mod setting;
