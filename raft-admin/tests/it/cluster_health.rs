@@ -104,6 +104,9 @@ async fn a_directory_without_a_quorum_still_routes_and_calls_no_group_missing() 
         )
         .await;
     until(async || directory.cached(group), Option::is_some).await;
+    // Both fail at once, or else the directory could replace the first.
+    hosts.network.isolate(voters[1]);
+    hosts.network.isolate(voters[2]);
     for voter in &voters[1..] {
         hosts.stop(usize::try_from(*voter).unwrap()).await;
     }
