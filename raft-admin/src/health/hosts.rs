@@ -135,7 +135,8 @@ impl HostHealth {
                 has_outage(host, &reports)
                     || (knows_all_leaders && has_stopped_group(host, &reports))
             });
-        let mut troubles = troubles_of_hosts(hosts, &placement, has_outage);
+        let mut troubles = placement.urgent_troubles();
+        troubles.extend(troubles_of_hosts(hosts, &placement, has_outage));
         troubles.extend(placement.troubles());
         let (state, word) = match () {
             () if has_outage => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),

@@ -66,8 +66,8 @@ impl Placement<'_> {
         }
     }
 
-    /// Each problem, with its remedy.
-    pub(super) fn troubles(&self) -> Vec<String> {
+    /// The problems that put data at risk, each with its remedy. They come before all others.
+    pub(super) fn urgent_troubles(&self) -> Vec<String> {
         let directory = self.directory;
         let mut troubles = Vec::new();
         if self.unreachable() > 0 {
@@ -84,6 +84,13 @@ impl Placement<'_> {
                 sample(&directory.conflicts)
             ));
         }
+        troubles
+    }
+
+    /// The other problems, each with its remedy.
+    pub(super) fn troubles(&self) -> Vec<String> {
+        let directory = self.directory;
+        let mut troubles = Vec::new();
         // A cluster has no directory until all of its hosts are upgraded, and needs none.
         if directory.state != DirectoryState::Absent {
             troubles.extend(directory.problem.as_deref().map(printable::line));

@@ -82,7 +82,8 @@ pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
     browser.sees("#zones tr.faulty", "1 group without a quorum");
     runtime.block_on(hosts.stop(3));
     browser.sees("#health", "PARTLY UNAVAILABLE: 1 group");
-    browser.sees("#zones tr.down", "it is down");
+    browser.sees("#troubles li:first-child", "too few voters");
+    browser.sees("#zones tr.down", "it is already down");
     browser.click("#under-replicated-groups.degraded");
     browser.sees("#groups tr.faulty", name);
     browser.click("#unavailable-groups.unavailable");

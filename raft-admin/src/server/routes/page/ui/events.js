@@ -45,8 +45,11 @@ function time(at) {
 
 $("zone").textContent = `Times in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}, by the clock of the node that serves this page`;
 
-/** @param {Pick<NodeView, "events" | "clock_ahead">[]} nodes */
-export function showEvents(nodes) {
+/**
+ * @param {Pick<NodeView, "events" | "clock_ahead">[]} nodes
+ * @param {string} noun
+ */
+export function showEvents(nodes, noun = "node") {
   const wanted = KINDS[/** @type {HTMLInputElement} */ ($("filter").querySelector(":checked")).value];
   // With one clock for all, a cause comes before its effect, and reports of one event share a line.
   const all = nodes.flatMap(({ events, clock_ahead = 0 }) => events.map((event) => ({ ...event, at: event.at - clock_ahead })));
@@ -56,7 +59,7 @@ export function showEvents(nodes) {
       "li",
       { className: KINDS.fault?.test(line.kind) ? "fault" : "" },
       time(line.at),
-      make("span", { className: "node" }, `node ${[...line.nodes].sort((a, b) => a - b).join(", ")}`),
+      make("span", { className: "node" }, `${noun} ${[...line.nodes].sort((a, b) => a - b).join(", ")}`),
       make("span", { className: "text" }, NEEDS_KIND.test(line.kind) ? `${line.kind.replaceAll("_", " ")}: ${line.text}` : line.text),
     ),
   );

@@ -31,7 +31,7 @@ function show(all) {
   showPlacement(all);
   const most = Math.max(1, ...reports.map((report) => report.groups.leader));
   fillTable($("hosts"), COLUMNS, hosts.map((host) => describe(host, most, all.directory)));
-  showEvents(reports);
+  showEvents(reports, "host");
   $("token").hidden = !token.get();
 }
 
@@ -163,6 +163,6 @@ document.addEventListener("click", async (event) => {
     tell(messageOf(failure), true);
   }
 });
-$("filter").addEventListener("change", () => showEvents(hosts.flatMap((host) => host.report ?? [])));
+$("filter").addEventListener("change", () => showEvents(hosts.flatMap((host) => host.report ?? []), "host"));
 fill($("zone"), `Times in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}, by the clock of each host`);
 pollHosts();

@@ -70,7 +70,7 @@ function describeZone(zone, { health, hosts, directory }) {
       zone.hosts.join(", "),
       `${answering} of ${zone.hosts.length}`,
       shares.reduce((sum, { replicas }) => sum + replicas, 0).toLocaleString(),
-      answering ? condition(isNeeded ? harm : harmless, zone.holds_directory ? "creations and moves wait" : "") : condition("it is down"),
+      answering ? condition(isNeeded ? harm : harmless, zone.holds_directory ? "creations and moves wait" : "") : condition("it is already down"),
     ],
   };
 }
@@ -82,7 +82,7 @@ export async function refreshMoves(count) {
   try {
     /** @type {MoveList} */
     const { moves } = await pollExactly(`directory/moves?limit=${MOVES_SHOWN}`);
-    fill($("moves-left"), `${count.toLocaleString()} left${count > moves.length ? `, of which ${moves.length} are shown` : ""}`);
+    fill($("moves-left"), count > MOVES_SHOWN ? `The first ${moves.length} of ${count.toLocaleString()}` : `${moves.length} left`);
     const rows = moves.map(({ group, label, from, to, waits }) => ({
       className: waits ? "faulty" : "up",
       cells: [searchButton(group, label), from.join(", "), to.join(", "), condition(waits ? "waits" : "under way", waits ?? "")],
