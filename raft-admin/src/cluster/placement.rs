@@ -137,7 +137,6 @@ pub(super) fn is_removed(hosts: &[HostRecord], id: u64) -> bool {
     host(hosts, id).is_some_and(|it| it.state.is_removed())
 }
 
-/// A retired host may be added to a pinned group again.
 pub(super) fn moves_pinned(hosts: &[HostRecord], id: u64) -> bool {
     host(hosts, id).is_some_and(|it| it.state == HostState::Leaving && it.moves_pinned)
 }

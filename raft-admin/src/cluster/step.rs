@@ -58,7 +58,7 @@ impl Gap {
                 "no host is left to take the replica of host {id}: add a host, or lower the number of replicas with `raftctl place`"
             ),
             false => format!(
-                "the group is pinned to host {id}: use `raftctl hosts remove {id} --move-pinned`, or `raftctl replace`"
+                "the group is pinned to host {id}: use `raftctl hosts remove {id} --move-pinned`, or `raftctl replace`. To keep the host, use `raftctl hosts add {id}`"
             ),
         })
     }

@@ -72,9 +72,14 @@ pub(crate) enum GroupChange {
 impl GroupChange {
     /// The report of a replica that leads with a committed membership. `replicas` is for a group that has no record.
     pub(crate) fn of_leader(view: &ReplicaView, replicas: u8) -> Option<Self> {
+        Self::of_member(view, replicas).filter(|_| view.state == GroupState::Leader)
+    }
+
+    /// The same report from any member, for a leader that cannot make it.
+    pub(crate) fn of_member(view: &ReplicaView, replicas: u8) -> Option<Self> {
         let membership = view.membership.as_ref()?;
         let is_passing = membership.is_joint() || membership.is_being_destroyed();
-        if view.state != GroupState::Leader || !view.is_committed || is_passing {
+        if !view.is_committed || is_passing {
             return None;
         }
         let mut entry = GroupEntry::of_replica(view, replicas);

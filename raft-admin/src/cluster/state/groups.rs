@@ -123,6 +123,9 @@ impl State {
                 group.yield_name();
             }
         }
+        for id in Vec::from_iter(self.groups.keys().copied()) {
+            self.recall_members(id);
+        }
     }
 }
 

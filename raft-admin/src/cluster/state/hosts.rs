@@ -114,6 +114,24 @@ impl State {
         check_zone_and_weight(&profile.zone, profile.weight)
     }
 
+    /// A retired host that is a member of this group must not be switched off, so it is leaving again.
+    pub(super) fn recall_members(&mut self, group: u64) {
+        let group = self
+            .groups
+            .get(&group)
+            .filter(|it| it.exists() && self.is_complete);
+        for id in group.iter().flat_map(|it| it.members.all()) {
+            if let Some(host) = self.hosts.get_mut(&id)
+                && host.state == HostState::Retired
+            {
+                host.state = HostState::Leaving;
+                // The operator may have chosen it for a pinned group.
+                host.moves_pinned = false;
+                host.decisions += 1;
+            }
+        }
+    }
+
     pub(super) fn begin_census(&mut self, epoch: u64) {
         if self.census_epoch.replace(epoch) == Some(epoch) {
             return;

@@ -174,6 +174,7 @@ impl State {
             Command::Group(id, change) => {
                 let group = self.revised_group(*id, change)?;
                 self.groups.insert(*id, group);
+                self.recall_members(*id);
             }
         }
         Ok(())

@@ -147,6 +147,12 @@ impl State {
             .is_some_and(|it| it.state == HostState::Active)
     }
 
+    pub(crate) fn is_retired(&self, host: u64) -> bool {
+        self.hosts
+            .get(&host)
+            .is_some_and(|it| it.state == HostState::Retired)
+    }
+
     /// Whether any group has this host as a member.
     pub(crate) fn is_in_use(&self, host: u64) -> bool {
         self.groups

@@ -166,6 +166,17 @@ impl Records {
                 .extend(news.map(|it| Command::Group(id, it)));
             let since = self.doubted.remove(&id).unwrap_or_else(Instant::now);
             let has_lasted = since.elapsed() >= GRACE;
+            if let Holding::Replica(view) = &holding
+                && view.leader.is_some_and(|it| state.is_retired(it.get()))
+                && state.groups.contains_key(&id)
+            {
+                // That leader has no directory until a record names it again.
+                let report = GroupChange::of_member(view, local.options.default_replicas());
+                duties
+                    .commands
+                    .extend(report.map(|it| Command::Group(id, it)));
+                self.doubted.insert(id, since);
+            }
             let Some(duty) = duty(&state, id, local.id, &holding) else {
                 continue;
             };

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use raft_core::MembershipChange;
+use raft_core::consensus::TransferTarget;
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use tokio::time::sleep;
@@ -227,4 +229,27 @@ fn the_autopilot_leaves_a_large_outage_to_the_operator() {
             assert!(world.was_told(reason));
         });
     }
+}
+
+#[test]
+fn a_retired_host_that_comes_to_lead_a_group_is_leaving_again() {
+    simulate(0, async |world| {
+        world.grow(4).await;
+        create_pinned(world, 7, &[1]).await;
+        world.at(1).remove_host(4.into(), true).await.unwrap();
+        world.calm().await;
+        // The first leader cannot tell the directory.
+        world.isolate(&[1, 4]);
+        sleep(10 * SECOND).await;
+        let node = world.host(1).unwrap().node(GroupId::new(7)).unwrap();
+        let change = MembershipChange::new().add_voter(4, world.address(4));
+        node.change_membership(change).await.unwrap();
+        node.transfer_leadership(TransferTarget::Node(4.into()))
+            .await
+            .unwrap();
+        world.heal();
+        world.moves_wait_for("pinned to host 4").await;
+        world.at(1).remove_host(4.into(), true).await.unwrap();
+        world.calm().await;
+    });
 }
