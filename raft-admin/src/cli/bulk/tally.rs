@@ -173,10 +173,9 @@ impl Summary {
         let mut lines = Vec::new();
         for (text, ids) in groups.iter().take(REASONS_SHOWN) {
             let noun = if ids.len() == 1 { "group" } else { "groups" };
-            let names = Vec::from_iter(ids.iter().map(|id| self.name(*id)));
             lines.push(format!(
                 "{noun} {}: {}",
-                some_of(&names),
+                self.some_of(ids),
                 printable::line(text)
             ));
         }
@@ -186,6 +185,11 @@ impl Summary {
             lines.push(format!("and {hidden} more groups: --json lists all"));
         }
         lines
+    }
+
+    /// The names or ids of the first few of these groups, and the number of the others.
+    pub(in crate::cli) fn some_of(&self, groups: &[u64]) -> String {
+        some_of(&Vec::from_iter(groups.iter().map(|id| self.name(*id))))
     }
 
     fn name(&self, group: u64) -> String {

@@ -19,6 +19,7 @@ use super::client::Session;
 use super::hashicorp;
 use crate::api::{Changed, Extended, NodeReport};
 use crate::backup::file::{Header, Verifier};
+use crate::backup::folder::BackupFolder;
 use crate::backup::stream::{BackupStream, write_piece};
 use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
@@ -115,6 +116,11 @@ async fn receive(
 pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {
     let name = BackupInput::name(file);
     let cannot = || format!("cannot restore {name}, so the group is unchanged");
+    if !is_standard_stream(file) && file.is_dir() && BackupFolder::is_at(file) {
+        return Err(Failure::new(format!(
+            "nothing was done: {name} is the backup of a cluster. It needs hosts that answer, and --groups in place of --group. Or name one file in it"
+        )));
+    }
     let mut input = BackupInput::open(file).or_fail(cannot)?;
     let raw_above = raw_index(session, file).or_fail(cannot)?;
     if !yes {

@@ -64,6 +64,10 @@ async fn one_command_restores_a_cluster_onto_a_different_number_of_new_hosts() {
     let mut site = backed_up().await;
     site.run("backup saved", 1, "already has a complete backup")
         .await;
+    site.run("backup saved/g0.backup", 1, "is not a folder")
+        .await;
+    site.run("restore saved --group acme", 1, "--groups in place of")
+        .await;
     site.run("backup 1", 1, "is not empty").await;
     site.run("inspect saved", 0, "groups intact: 3 of 3").await;
     site.stop(&[1, 2, 3]).await;

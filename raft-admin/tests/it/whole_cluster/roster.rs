@@ -39,7 +39,8 @@ async fn a_host_gets_the_share_that_the_dry_run_has_shown_and_a_dead_one_is_reti
         .await;
     site.run("hosts remove 3 --no-wait", 0, "recorded").await;
     site.run("hosts plan", 0, "leaving").await;
-    site.run(
+    // The directory may still be electing a leader.
+    site.comes_to(
         "hosts plan --wait --within 1s",
         1,
         "group 7: the group is pinned",
@@ -48,7 +49,7 @@ async fn a_host_gets_the_share_that_the_dry_run_has_shown_and_a_dead_one_is_reti
     site.run("hosts remove 3 --move-pinned", 0, "retired").await;
     assert_eq!(voters_of_tenants(&site).await, [[1, 2, 4]; 6]);
     site.run("hosts plan", 0, "moves left: 0").await;
-    site.run("hosts rebuild", 1, "").await;
+    site.run("hosts rebuild", 1, "needs no rebuild").await;
 }
 
 #[tokio::test]
@@ -88,6 +89,8 @@ async fn groups_are_placed_and_pinned() {
         "group \"acme\": would stay",
     )
     .await;
+    site.run("place --replicas 5 --groups 7", 1, "only 3 of the 5")
+        .await;
     site.run("pin --groups 7", 0, "pinned: 1 of 1").await;
     assert_eq!(site.record(7).await.replicas, None);
 }
@@ -101,9 +104,35 @@ async fn a_recovered_host_spreads_its_groups_over_new_ones() {
     site.place
         .run("recover 3 --lost 1,2 --yes", 0, "hosts remove 1 2");
     site.start(&[3, 4, 5]).await;
+    site.comes_to(
+        "hosts plan --wait --within 1s",
+        1,
+        "the moves are not known",
+    )
+    .await;
     site.run("hosts remove 1 2", 0, "retired").await;
     site.run("hosts plan --wait", 0, "groups moved").await;
     assert_eq!(voters_of_tenants(&site).await, [[3, 4, 5]; 6]);
     site.run("verify", 0, "6 of 6").await;
     assert_eq!(site.state("f").await, "f");
+}
+
+#[tokio::test]
+async fn settings_show_tenants_by_name_and_a_dry_run_finds_a_typo() {
+    let site = Site::with_tenants(&[1, 2], &["acme", "globex"]).await;
+    site.run("settings read_max=7 --dry-run", 1, "read_max")
+        .await;
+    site.run("settings reads_max=7 --groups name=acme", 0, "1 of 1")
+        .await;
+    site.run("settings", 0, "\"acme\"").await;
+}
+
+#[tokio::test]
+async fn a_directory_without_a_quorum_is_rebuilt() {
+    let mut site = Site::with_tenants(&[1, 2, 3], &[]).await;
+    site.await_directory_voters(3).await;
+    site.stop(&[2, 3]).await;
+    site.comes_to("hosts rebuild", 0, "is rebuilt").await;
+    site.run("hosts remove 2 3", 0, "retired").await;
+    site.set("acme", "new").await;
 }

@@ -1,6 +1,7 @@
 //! Hosts with a directory, on disks that the offline commands can use.
 
 use std::collections::BTreeMap;
+use std::process::Output;
 
 use futures_util::future::join_all;
 use raft_admin::backup::BackupConfig;
@@ -13,7 +14,7 @@ use raft_core::memory::Network;
 use raft_core::units::HumanDuration;
 use tokio_util::sync::DropGuard;
 
-use crate::common::{Last, address, listen, output_of, raftctl, says, unhurried, until};
+use crate::common::{Last, address, listen, output_of, raftctl, said, says, unhurried, until};
 use crate::host_directories::{Place, write};
 use crate::hosts::serve;
 
@@ -171,11 +172,22 @@ impl Site {
 
     /// Runs `raftctl` beside the hosts' directories. It must end with this code, and print these words.
     pub(super) async fn run(&self, words: &str, code: i32, expected: &str) -> String {
+        says(&self.output(words).await, code, expected)
+    }
+
+    /// As [`Self::run`], and repeats the command until it prints the words.
+    pub(super) async fn comes_to(&self, words: &str, code: i32, expected: &str) {
+        let run = async || self.output(words).await;
+        let output = until(run, |it| said(it).contains(expected)).await;
+        says(&output, code, expected);
+    }
+
+    async fn output(&self, words: &str) -> Output {
         let mut command = raftctl(words);
         command
             .current_dir(self.place.path(""))
             .env("RAFT_NODES", &self.first().url);
-        says(&output_of(command).await, code, expected)
+        output_of(command).await
     }
 
     fn first(&self) -> &Running {

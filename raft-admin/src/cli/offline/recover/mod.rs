@@ -111,7 +111,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
         Some(store) => return on_host(options, &store),
         None if options.many.is_given() => {
             return Err(Failure::new(format!(
-                "{} is not the directory of a host: leave --lost and --write-survey out",
+                "{} is not the directory of a host: correct the path, or for a lone node leave --lost and --write-survey out",
                 options.directory.display()
             )));
         }

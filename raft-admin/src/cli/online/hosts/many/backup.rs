@@ -144,6 +144,7 @@ fn earlier_run(path: &Path, new: &Manifest) -> Result<Option<String>, Failure> {
             }
             "is not empty"
         }
+        Err(error) if error.kind() == ErrorKind::NotADirectory => "is not a folder",
         Err(error) => return Err(error).or_fail(cannot),
     };
     Err(Failure::new(format!(

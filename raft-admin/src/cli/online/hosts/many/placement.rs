@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::directory::DirectoryClient;
 use super::moves::{follow, foresee, planned};
-use crate::api::directory::{GroupRecord, NewPlacement, RecordState};
+use crate::api::directory::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState};
 use crate::cli::bulk::{Candidate, Outcome, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, Session};
@@ -125,7 +125,22 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
         tally.expect(candidate(&group));
         tally.record(id, Ok(outcome));
     }
-    tally.finish().conclude(session.is_for_program())
+    tally.finish().conclude(session.is_for_program())?;
+    replicas.map_or(Ok(()), |it| check_enough(&directory.report.hosts, it))
+}
+
+/// The directory lists no move for a replica that has no host.
+fn check_enough(hosts: &[HostRecord], replicas: u8) -> Result<(), Failure> {
+    let active = hosts
+        .iter()
+        .filter(|it| it.state == HostState::Active)
+        .count();
+    if active >= replicas.into() {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the active hosts can take only {active} of the {replicas} replicas of a group: add hosts, which then get the others, or lower --replicas"
+    )))
 }
 
 fn candidate(group: &GroupRecord) -> Candidate<'_> {

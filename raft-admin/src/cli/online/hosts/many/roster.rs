@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep};
 use super::directory::DirectoryClient;
 use super::moves::{follow, foresee, planned};
 use crate::api::directory::{
-    DirectoryReport, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport, NewHost,
-    RecordState,
+    DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport,
+    NewHost, RecordState,
 };
 use crate::cli::bulk::{Candidate, Tally, some_of};
 use crate::cli::failure::Failure;
@@ -281,6 +281,7 @@ impl ShowPlan {
         let session = self.client.open_hosts()?;
         let directory = DirectoryClient::require(&session, &[]).await?;
         if self.wait {
+            await_ready(&directory).await?;
             let tally = Tally::new("groups moved", 0);
             follow(&directory, &tally, |_| true).await?;
             return tally.finish().conclude(session.is_for_program());
@@ -337,6 +338,22 @@ fn table_of(moves: &[MoveReport]) -> Table {
         table.row(["...", "", "", "", "--json lists all"]);
     }
     table
+}
+
+/// A directory that is not ready may not know all moves.
+async fn await_ready(directory: &DirectoryClient<'_>) -> Result<(), Failure> {
+    let began = Instant::now();
+    loop {
+        let report: DirectoryReport = directory.look("").await?;
+        if report.state == DirectoryState::Ready {
+            return Ok(());
+        }
+        if began.elapsed() >= directory.session.wait_max() {
+            let reason = report.problem.unwrap_or_default();
+            return Err(Failure::new(format!("the moves are not known: {reason}")));
+        }
+        sleep(PAUSE).await;
+    }
 }
 
 async fn await_state(

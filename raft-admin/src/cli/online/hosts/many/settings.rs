@@ -4,12 +4,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
+use raft_core::Config;
 use serde_json::json;
 
 use super::each::at_leaders;
 use super::inventory::{Group, Inventory, Leader};
-use crate::api::{Extended, SettingValues, SettingsChanged, SettingsReport};
-use crate::cli::bulk::{Outcome, some_of};
+use crate::api::{Extended, SettingValues, SettingsChanged, SettingsReport, with_values};
+use crate::cli::bulk::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
 use crate::cli::online::hosts::fleet::Fleet;
@@ -62,7 +63,7 @@ async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
             groups.sort_unstable();
             let among = match groups.len() as u64 == summary.total {
                 true => "all".to_owned(),
-                false => some_of(groups),
+                false => summary.some_of(groups),
             };
             table.row([name, value, &among]);
         }
@@ -79,6 +80,10 @@ async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
 
 async fn change(inventory: &Inventory<'_>, values: &SettingValues) -> Result<(), Failure> {
     let session = inventory.session;
+    // A real run leaves this to the hosts, which may be of a later release.
+    if session.overrides().is_dry_run {
+        with_values(&Config::default(), values.clone()).map_err(Failure::new)?;
+    }
     let change = async |fleet: &Fleet, group: &Group, leader: Leader| {
         let mut replicas = reports(session, fleet, group, &leader).await?;
         sort_for_change(&mut replicas, Some(leader.report.id), values);
