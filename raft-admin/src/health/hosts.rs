@@ -23,7 +23,7 @@ pub(crate) struct HostsReport {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HostHealth {
-    /// Unavailable if any group cannot commit, or any running replica knows no leader and is not about to be repaired.
+    /// Unavailable if any group cannot commit or is in conflict, or any running replica knows no leader and is not about to be repaired.
     pub(crate) state: HealthState,
     /// How many more hosts every group can lose. `None` without groups, and if a host of an older release leads some.
     pub(crate) tolerance: Option<u64>,
@@ -135,19 +135,23 @@ impl HostHealth {
                 has_outage(host, &reports)
                     || (knows_all_leaders && has_stopped_group(host, &reports))
             });
+        // Clients of such a group may read and write two different states.
+        let has_conflict =
+            directory.conflicts.count > 0 || reports.iter().copied().any(leads_conflict);
+        let is_unavailable = has_outage || has_conflict;
         let mut troubles = placement.urgent_troubles();
         troubles.extend(troubles_of_hosts(hosts, &placement, has_outage));
         troubles.extend(placement.troubles());
         let (state, word) = match () {
-            () if has_outage => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
+            () if is_unavailable => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
             () => (HealthState::Degraded, "works"),
         };
-        let tolerance = match has_outage {
+        let tolerance = match is_unavailable {
             true => Some(0),
             false => least_tolerance(&reports).map(|it| it.saturating_sub(uncertain)),
         };
-        let can_lose = match tolerance.filter(|_| !has_outage) {
+        let can_lose = match tolerance.filter(|_| !is_unavailable) {
             None => String::new(),
             Some(0) => "; not every group can lose another host".to_owned(),
             Some(1) => "; every group can lose 1 more host".to_owned(),
@@ -247,6 +251,12 @@ fn has_link(id: u64, state: &str, all: &[&HostReport]) -> bool {
 fn has_outage(host: &HostReport, all: &[&HostReport]) -> bool {
     let verdict = host.verdict.as_ref();
     without_leader(host, all) > 0 || verdict.is_some_and(|it| it.count(Finding::Unavailable) > 0)
+}
+
+/// A follower's report of a conflict may be outdated. A leader's comes with a fault of the member that it ignores.
+fn leads_conflict(host: &HostReport) -> bool {
+    let verdict = host.verdict.as_ref();
+    verdict.is_some_and(|it| it.count(Finding::Conflict) > 0 && it.count(Finding::Degraded) > 0)
 }
 
 /// Whether the host has a stopped replica that no leader misses. Its group then has none.
@@ -359,6 +369,19 @@ mod tests {
         ] {
             directory.state = state;
             assert_eq!(HostHealth::of(&hosts, &directory).state, health);
+        }
+    }
+
+    #[test]
+    fn a_conflict_fails_the_status_unless_only_a_follower_reports_it() {
+        let (mut hosts, directory) = in_zones();
+        for (finding, state) in [
+            ("conflict", HealthState::Degraded),
+            ("degraded", HealthState::Unavailable),
+        ] {
+            let verdict = hosts[0].report.as_mut().unwrap().verdict.as_mut().unwrap();
+            verdict.findings.insert(finding.into(), 1);
+            assert_eq!(HostHealth::of(&hosts, &directory).state, state);
         }
     }
 

@@ -136,7 +136,7 @@ async fn two_groups_with_one_id_are_reported_although_they_share_no_host() {
     hosts
         .create_on(2, [7], &Membership::of_voters([(2, "b:1")]).unwrap())
         .await;
-    shows(&hosts, "/hosts", "the same id or name as 1 group (7)").await;
+    prints(&hosts, "status", 1, "the same id or name as 1 group (7)").await;
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ pub(crate) async fn show(session: &Session<'_>) -> Result<(), Failure> {
     match report.health.is_available() {
         true => Ok(()),
         false => Err(Failure::new(
-            "some groups cannot commit, or some replicas know no leader",
+            "some groups cannot commit or are in conflict, or some replicas know no leader",
         )),
     }
 }
@@ -64,7 +64,7 @@ fn text(report: &HostsReport) -> String {
 
 fn placement(directory: &DirectoryReport) -> String {
     let mut lines = vec![format!(
-        "directory: {}, with voters {}; groups: {}, of which {} are pinned",
+        "directory: {}, with voters {}; groups: {} ({} pinned)",
         name(directory.state).replace('_', " "),
         some_of(&directory.voters),
         thousands(directory.groups as u64),
