@@ -77,7 +77,7 @@ pub struct RecoverOptions {
     #[arg(conflicts_with_all = ["membership", "new_disks", "follow", "resume", "from", "accept_loss", "label", "json"])]
     undo_restore: Option<u64>,
     #[command(flatten)]
-    many: ManyOptions,
+    many: Box<ManyOptions>,
     /// Print the plan as JSON.
     #[arg(long)]
     json: bool,
