@@ -28,7 +28,8 @@ use crate::replicated::Replicated;
 /// [`Service::many_groups`](crate::Service::many_groups). Clone it freely. Every call works on any host, and waits for the
 /// start of the service.
 ///
-/// A name has 1 to 256 bytes, and no control characters. It is also the group's [label](GroupInfo::label).
+/// A name has 1 to 256 bytes, and no control characters. It is also the group's [label](GroupInfo::label). A host looks names up in its
+/// own copy of the directory, so for a moment it may return a group that a different host has destroyed.
 pub struct Groups<S> {
     link: Arc<Link>,
     timeout: Duration,
