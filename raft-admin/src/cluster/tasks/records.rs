@@ -160,7 +160,7 @@ impl Records {
         let state = current.copy.read();
         let mut duties = Duties::default();
         for (id, holding) in groups.iter().copied().zip(holdings) {
-            let news = news(&holding, local.options.default_replicas());
+            let news = news(&state, &holding, local.options.default_replicas());
             duties
                 .commands
                 .extend(news.map(|it| Command::Group(id, it)));
@@ -203,7 +203,7 @@ impl Records {
 }
 
 /// The facts about a group that this host can vouch for.
-fn news(holding: &Holding, replicas: u8) -> Option<GroupChange> {
+fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
     let Holding::Replica(view) = holding else {
         return GroupChange::of_tombstone(holding);
     };
@@ -215,8 +215,11 @@ fn news(holding: &Holding, replicas: u8) -> Option<GroupChange> {
     }
     GroupChange::of_leader(view, replicas).or_else(|| {
         let mut entry = GroupEntry::of_replica(view, replicas);
-        // A replica that did not start may have anything.
-        if view.bootstrap.is_none() && view.state != GroupState::Stopped {
+        // A catalog of 0.1.2 lacks the bootstrap id, so a replica that did not start may have data. That guess waits for the end
+        // of the census, because it must not confirm an unfinished creation.
+        let may_have_data =
+            view.state == GroupState::Stopped && !entry.is_named && state.is_complete;
+        if view.bootstrap.is_none() && !may_have_data {
             entry.phase = Phase::Creating;
         }
         // A creation with explicit members is its caller's business until it has succeeded.

@@ -99,7 +99,7 @@ pub(super) async fn restore_calm(world: &World) {
         if report.leader.is_some() {
             led_at = Instant::now();
             if began.elapsed() > 150 * SECOND && was_directory_harmed(world) {
-                give_up_failed_attempts(world, &report);
+                give_up_failed_attempts(world, &directory, &report).await;
             }
             follow_advice(world, &directory, &report).await;
         } else if led_at.elapsed() > 30 * SECOND {
@@ -129,13 +129,19 @@ fn was_directory_harmed(world: &World) -> bool {
 }
 
 /// A new directory cannot know that the former one has abandoned a creation, so it reports the remains.
-fn give_up_failed_attempts(world: &World, report: &DirectoryReport) {
-    for group in report
-        .conflicts
-        .examples
-        .iter()
-        .chain(&report.unreachable.examples)
-    {
+async fn give_up_failed_attempts(world: &World, directory: &Directory, report: &DirectoryReport) {
+    let mut remains = report.conflicts.examples.clone();
+    remains.extend(&report.unreachable.examples);
+    // Without its record, a creation with a given id is like one by `Host::create`, and its host reports it as leaderless.
+    for (_, replica) in world.replicas().await {
+        let is_placed = directory
+            .cached(replica.info.id)
+            .is_some_and(|it| it.replicas.is_some());
+        if replica.bootstrap.is_none() && &*replica.info.label == "by id" && !is_placed {
+            remains.push(replica.info.id.get());
+        }
+    }
+    for group in &remains {
         let is_unused = world
             .state()
             .writes

@@ -1,5 +1,7 @@
 //! The beginning and the loss of the directory.
 
+use std::sync::atomic::Ordering;
+
 use futures_util::FutureExt as _;
 use raft_core::Membership;
 use raft_core::host::{GroupError, GroupQuery, HostEvent};
@@ -234,5 +236,29 @@ fn a_group_that_a_host_brings_along_outlasts_a_failed_creation_of_its_name() {
         assert!(directory.cached(GroupId::new(group.id)).is_some());
         world.restart(4, |it| it.listed = Some(vec![2]));
         world.calm().await;
+    });
+}
+
+#[test]
+fn a_replica_that_does_not_start_confirms_no_creation_in_a_census() {
+    simulate(0, async |world| {
+        world.grow(3).await;
+        world.lose(3);
+        timeout(SECOND / 2, world.at(1).get_or_create("acme"))
+            .await
+            .unwrap_err();
+        assert_eq!(world.report_after(10).await.creating.count, 1);
+        world.server(2, |it| {
+            it.machines.fail_to_open.store(true, Ordering::Relaxed);
+        });
+        recover_directory(world, 1).await;
+        let report = world.report_after(20).await;
+        assert_eq!(report.creating.count, 1);
+        world.at(1).remove_host(3.into(), false).await.unwrap();
+        world.restart(2, |it| {
+            it.machines.fail_to_open.store(false, Ordering::Relaxed);
+        });
+        world.grow(1).await;
+        use_name(world, &world.at(1), "acme").await.unwrap();
     });
 }
