@@ -316,7 +316,7 @@ impl Replacement<'_> {
         Some(match host.verdict.and_then(|it| it.decline_reason) {
             Some(reason) => format!("host {id} declines replicas: {reason}"),
             None => format!(
-                "host {id} does not respond at {address}: check that it runs, and the address"
+                "host {id} does not respond at {address}: check the address, and that it runs and has room for more groups"
             ),
         })
     }
