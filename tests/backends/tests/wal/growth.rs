@@ -119,6 +119,7 @@ fn the_newest_segment_and_a_spare_one_have_their_disk_space_from_the_start() {
 
 /// An empty directory on a file system that allocates space in advance, if there is one.
 #[cfg(target_os = "linux")]
+#[expect(clippy::print_stdout, reason = "a skipped test must say so")]
 fn with_preallocation() -> Option<Used> {
     const EXT4: rustix::fs::FsWord = 0xef53;
     const XFS: rustix::fs::FsWord = 0x5846_5342;
