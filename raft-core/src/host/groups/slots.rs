@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::deletion::{Disposal, ReplicaFacts};
 use super::verdicts::Judged;
+use crate::consensus::RoleName;
 use crate::host::catalog::{INITIAL, Tombstone};
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupCounts, GroupState};
@@ -406,7 +407,13 @@ impl<W> Hosted<W> {
     /// A member whose replica belongs to a different group with the same id.
     pub(super) fn namesake(&self) -> Option<NodeId> {
         let is_member = |peer| self.peer_states.iter().any(|it| it.peer == peer);
-        let differs = |it: &&Meeting| it.outcome.differs() && is_member(it.peer);
+        // Two followers exchange no messages, so one would never learn that the other was replaced.
+        let is_in_contact = |peer| {
+            let now = self.replica.raft().leadership();
+            now.role == RoleName::Leader || now.leader.is_none_or(|it| it == peer)
+        };
+        let differs =
+            |it: &&Meeting| it.outcome.differs() && is_member(it.peer) && is_in_contact(it.peer);
         self.meetings.iter().find(differs).map(|it| it.peer)
     }
 

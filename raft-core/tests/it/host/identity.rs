@@ -1,5 +1,6 @@
 //! One id names one group, with one label and one bootstrap.
 
+use raft_core::consensus::TransferTarget;
 use raft_core::host::{Finding, GroupError, GroupState};
 use raft_core::internal::LOST_RECORD;
 use raft_core::membership::Membership;
@@ -218,8 +219,13 @@ async fn a_group_with_too_many_members_is_rejected() {
     assert_says(error, "at most 1024");
 }
 
-#[cluster_test(start_paused = true, host = "only a host has findings")]
-async fn a_second_group_with_the_same_id_and_label_is_reported_until_it_is_discarded() {
+async fn reports_conflict(hosts: &Hosts, id: u64) -> bool {
+    let summary = succeeds(hosts.host(id).group(group(1))).await.unwrap();
+    summary.health.findings.contains(&Finding::Conflict)
+}
+
+/// Host 3 has bootstrapped group 1 again, and host 1 reports that.
+async fn with_namesake() -> Hosts {
     let mut hosts = with_orders(3).await;
     hosts.crash(3).await;
     hosts.disks.insert(3, Disk::default());
@@ -229,13 +235,33 @@ async fn a_second_group_with_the_same_id_and_label_is_reported_until_it_is_disca
     let create = hosts.host(3).create(group(1), alone).label("orders");
     succeeds(create.into_future()).await;
     hosts.network.heal();
-    let summary = async || succeeds(hosts.host(1).group(group(1))).await.unwrap();
-    let is_reported = async || summary().await.health.findings.contains(&Finding::Conflict);
-    hosts.until(is_reported).await;
-    assert_says(summary().await.problem.unwrap(), "host 3");
+    hosts
+        .until(async || reports_conflict(&hosts, 1).await)
+        .await;
+    hosts
+}
+
+#[cluster_test(start_paused = true, host = "only a host has findings")]
+async fn a_second_group_with_the_same_id_and_label_is_reported_until_it_is_discarded() {
+    let hosts = with_namesake().await;
+    let summary = succeeds(hosts.host(1).group(group(1))).await.unwrap();
+    assert_says(summary.problem.unwrap(), "host 3");
     succeeds(hosts.host(3).discard(group(1))).await;
     hosts.holds(3, 1, 0..3).await;
-    assert!(!is_reported().await);
+    assert!(!reports_conflict(&hosts, 1).await);
+}
+
+#[cluster_test(start_paused = true, host = "only a host has findings")]
+async fn a_former_leader_does_not_report_a_second_group_that_is_gone() {
+    let hosts = with_namesake().await;
+    let successor = TransferTarget::Node(2.into());
+    succeeds(hosts.node(1, 1).transfer_leadership(successor)).await;
+    hosts
+        .until(async || reports_conflict(&hosts, 2).await)
+        .await;
+    succeeds(hosts.host(3).discard(group(1))).await;
+    hosts.holds(3, 1, 0..3).await;
+    assert!(!reports_conflict(&hosts, 1).await);
 }
 
 #[cluster_test(start_paused = true, host = "only a host has a catalog")]
