@@ -232,6 +232,9 @@ impl StateDirectory {
         named: impl FnOnce() -> Result<BTreeSet<u64>, StoreError>,
     ) -> io::Result<()> {
         let mut needless = self.checkpoints()?;
+        if needless.is_empty() {
+            return Ok(());
+        }
         // A checkpoint is held until a snapshot names it, so the holds are looked at first.
         let holds = lock(&self.0.holds);
         let held: Vec<u64> = holds.iter().filter_map(|it| Some(*it.upgrade()?)).collect();
