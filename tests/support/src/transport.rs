@@ -1,7 +1,8 @@
 //! A transport that behaves like the usual one, except where a test says otherwise.
 
+use std::collections::BTreeSet;
 use std::io::{self};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use raft_core::Identity;
 use raft_core::address::AddressForm;
@@ -18,6 +19,8 @@ pub struct AlteredTransport {
     pub stated_address: Option<String>,
     /// The inbox of the node or host that has started it.
     pub inbox: Arc<OnceLock<Inbox>>,
+    /// The addresses to which a host has sent messages of its groups.
+    pub addressed: Arc<Mutex<BTreeSet<String>>>,
 }
 
 impl AlteredTransport {
@@ -28,6 +31,7 @@ impl AlteredTransport {
             bytes_max: None,
             stated_address: None,
             inbox: Arc::default(),
+            addressed: Arc::default(),
         }
     }
 }
@@ -44,6 +48,9 @@ impl Transport for AlteredTransport {
     }
 
     fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        if matches!(envelope, Envelope::Message { .. }) {
+            self.addressed.lock().unwrap().insert(to.address.clone());
+        }
         self.transport.send_envelope(to, envelope);
     }
 

@@ -147,3 +147,30 @@ async fn a_former_leader_does_not_repeat_the_reports_of_others() {
     sleep(50 * TIMEOUT).await;
     assert_eq!(address_of(&hosts, 3).await, "first:3");
 }
+
+/// The host's own heartbeats try all known addresses in turn, because a lone node answers none of them.
+#[tokio::test(start_paused = true)]
+async fn a_lone_member_gets_its_messages_at_the_address_in_the_membership() {
+    let mut hosts = Hosts::unstarted(1);
+    let transport = AlteredTransport::new(hosts.network.transport(1));
+    let inbox = Arc::clone(&transport.inbox);
+    let addressed = Arc::clone(&transport.addressed);
+    let store = hosts.disks[&1].open();
+    let builder = Host::builder(1, store, transport, hosts.books[&1].clone());
+    let host = succeeds(builder.runtime(Handle::current()).start()).await;
+    succeeds(host.create(group(1), members(1)).into_future()).await;
+    hosts.running.insert(1, host);
+    hosts
+        .change(1, 1, MembershipChange::new().add_learner(2, "former:2"))
+        .await;
+    inbox.get().unwrap().lone_node(2.into());
+    hosts
+        .change(1, 1, MembershipChange::new().set_address(2, "present:2"))
+        .await;
+    addressed.lock().unwrap().clear();
+    sleep(10 * TIMEOUT).await;
+    assert_eq!(
+        Vec::from_iter(addressed.lock().unwrap().iter()),
+        ["present:2"]
+    );
+}
