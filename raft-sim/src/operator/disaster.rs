@@ -99,6 +99,8 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
             plan.membership, plan.new_disks
         ),
     );
+    let mut chance = Chance::new(cluster.plan.seed, 147);
+    let mut emptied = Vec::new();
     for id in cluster.ids() {
         if id == best {
             on_stores(cluster, id, |stores| {
@@ -106,11 +108,16 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
             })?;
         } else if plan.membership.contains(id) && !plan.new_disks.contains(&id) {
             on_stores(cluster, id, |stores| recover::follow(stores, plan))?;
+        } else if plan.new_disks.contains(&id) && chance.below(4) > 0 && empty_replica(cluster, id)
+        {
+            emptied.push(id);
         } else {
             replace_disk(cluster, id);
         }
     }
-    for node in cluster.group.nodes.values_mut() {
+    // The operator runs no command on those hosts, so they must learn of the recovery from their group.
+    let nodes = cluster.group.nodes.values_mut();
+    for node in nodes.filter(|it| !emptied.contains(&it.id)) {
         node.epoch = plan.epoch;
         if let Some(record) = &mut node.disk.durable_mut().filing.record
             && let Ok(Some(recovered)) =
@@ -181,6 +188,20 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
 fn stays_lost(cluster: &Cluster, id: NodeId) -> bool {
     let mut nodes = cluster.groups().filter_map(|group| group.nodes.get(&id));
     cluster.hosting.has_hosts() && (cluster.is_lost(id) || nodes.any(|it| it.disk.is_replaced()))
+}
+
+/// A host rebuilds its store, and keeps only the record of its replica. Returns whether it has such a replica.
+fn empty_replica(cluster: &mut Cluster, id: NodeId) -> bool {
+    // Only the messages of hosts have an epoch.
+    if cluster.has_lone_nodes() || cluster.is_impaired(id) || !cluster.group.is_stored_on(id) {
+        return false;
+    }
+    if let Some(node) = cluster.group.nodes.get_mut(&id) {
+        node.rebuild("simulated", true, false);
+        node.overwritten.clear();
+    }
+    cluster.note(id, "empty replicas of a former epoch");
+    true
 }
 
 /// The server loses everything of the group.

@@ -339,6 +339,9 @@ fn a_correct_machine_passes_on_hosts() {
     for seed in seeds_or(0..sampled(4, 300)) {
         total.add(&run_on_hosts(seed).unwrap_or_else(|violation| panic!("{violation}")));
     }
+    if std::env::var_os("SIM_SEEDS").is_some() {
+        return;
+    }
     assert!(total.counts.contains_key("placeholders"));
     // Rare situations need all seeds.
     if sampled(false, true) {

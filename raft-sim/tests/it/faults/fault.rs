@@ -36,6 +36,8 @@ pub(crate) enum Finder {
     Seeds(u64),
     /// `found by N host seeds`: the same for the simulator of hosts.
     HostSeeds(u64),
+    /// `found by N durable host seeds`: the same for hosts whose state machines are on disk.
+    DurableHostSeeds(u64),
     /// `found by random stories`.
     RandomStories,
     /// `found by story CHAPTER/NAME`: the mutation changes the output of this scenario test.
@@ -151,6 +153,7 @@ fn parse_finder(text: &str) -> Finder {
     match words[..] {
         [count, "seeds"] => Finder::Seeds(number(count)),
         [count, "host", "seeds"] => Finder::HostSeeds(number(count)),
+        [count, "durable", "host", "seeds"] => Finder::DurableHostSeeds(number(count)),
         ["random", "stories"] => Finder::RandomStories,
         ["story", name] => Finder::Story(name.to_owned()),
         ["model", name] => Finder::Model(name.to_owned()),
@@ -159,7 +162,7 @@ fn parse_finder(text: &str) -> Finder {
         ["wal", name] => Finder::Wal(name.to_owned()),
         ["admin", filter] => Finder::Admin(filter.to_owned()),
         _ => panic!(
-            "`found by {text}`: by N seeds, N host seeds, random stories, story NAME, model NAME, unit NAME, core NAME, wal NAME or admin FILTER"
+            "`found by {text}`: by N seeds, N host seeds, N durable host seeds, random stories, story NAME, model NAME, unit NAME, core NAME, wal NAME or admin FILTER"
         ),
     }
 }

@@ -26,7 +26,9 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
     let mut tasks: Vec<(&str, &Finder)> = tasks.collect();
     // The longest tests come first, so that nobody waits for them at the end.
     tasks.sort_by_key(|(_, finder)| match finder {
-        Finder::Seeds(count) | Finder::HostSeeds(count) => u64::MAX - count,
+        Finder::Seeds(count) | Finder::HostSeeds(count) | Finder::DurableHostSeeds(count) => {
+            u64::MAX - count
+        }
         _ => u64::MAX,
     });
     let next = AtomicUsize::new(0);
@@ -85,7 +87,9 @@ fn pass_without_a_fault(copy: &Copy) {
 
 fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
     let mut command = match finder {
-        Finder::Seeds(count) | Finder::HostSeeds(count) => seeds(copy, finder, 0..*count),
+        Finder::Seeds(count) | Finder::HostSeeds(count) | Finder::DurableHostSeeds(count) => {
+            seeds(copy, finder, 0..*count)
+        }
         Finder::RandomStories => {
             let mut command = copy.test("raft-sim", "raft_sim");
             command.args([
@@ -145,11 +149,12 @@ fn ended_alone(copy: &Copy, finder: &Finder, seed: u64) -> Ended {
 fn seeds(copy: &Copy, finder: &Finder, seeds: Range<u64>) -> Command {
     let mut command = copy.test("raft-sim", "it");
     command.env("SIM_SEEDS", format!("{}..{}", seeds.start, seeds.end));
-    let module = match finder {
-        Finder::HostSeeds(_) => "hosts",
-        _ => "simulation",
+    let test = match finder {
+        Finder::HostSeeds(_) => "hosts::no_seed_breaks_a_promise",
+        Finder::DurableHostSeeds(_) => "large_state::a_correct_machine_passes_on_hosts",
+        _ => "simulation::no_seed_breaks_a_promise",
     };
-    command.args(["--exact", &format!("{module}::no_seed_breaks_a_promise")]);
+    command.args(["--exact", test]);
     command
 }
 
