@@ -73,6 +73,7 @@ mod frozen;
 mod groups;
 mod guard;
 mod options;
+mod read_queue;
 mod reader;
 mod records;
 #[cfg(feature = "service")]

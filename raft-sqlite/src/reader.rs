@@ -1,18 +1,18 @@
 //! A bounded pool of connections for reads.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{fmt, panic};
 
 use rusqlite::{Connection, InterruptHandle};
-use tokio::sync::Semaphore;
 
 use crate::connection;
 use crate::error::Error;
 use crate::files::Files;
 use crate::guard::Guard;
 use crate::options::Options;
+use crate::read_queue::ReadQueue;
 
 /// Reads this node's copy of a [`Database`](crate::Database), while commands are applied. Clones share a pool of connections.
 ///
@@ -24,7 +24,7 @@ struct Pool {
     files: Files,
     options: Options,
     /// Lets tasks wait for a connection without a thread each.
-    threads: Arc<Semaphore>,
+    queue: Arc<ReadQueue>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -69,11 +69,11 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Reader {
     pub(crate) fn new(files: Files, options: Options) -> Self {
-        let threads = options.readers_max.get().min(Semaphore::MAX_PERMITS);
+        let queue = ReadQueue::new(options.readers_max.get());
         Self(Arc::new(Pool {
             files,
             options,
-            threads: Arc::new(Semaphore::new(threads)),
+            queue,
             state: Mutex::default(),
             changed: Condvar::new(),
         }))
@@ -89,17 +89,9 @@ impl Reader {
         T: Send + 'static,
         F: FnOnce(&mut Connection) -> Result<T, Error> + Send + 'static,
     {
-        let permit = Arc::clone(&self.0.threads).acquire_owned().await;
         let reader = self.clone();
-        let task = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            reader.blocking_read(read)
-        });
-        task.await
-            .unwrap_or_else(|error| match error.try_into_panic() {
-                Ok(payload) => panic::resume_unwind(payload),
-                Err(cancelled) => Err(Error::Failed(cancelled.into())),
-            })
+        let result = self.0.queue.run(move || reader.blocking_read(read)).await;
+        result.unwrap_or_else(|| Err(Error::Failed("the runtime is shutting down".into())))
     }
 
     /// As [`Reader::read`], on the current thread. Do not call it within a different read, which may have the last connection.
