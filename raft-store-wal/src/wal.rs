@@ -31,6 +31,7 @@ pub(crate) struct Wal {
     committer: Mutex<Committer>,
     /// Readers of entries do not use it, but its [published](GroupState::published) part.
     state: RwLock<State>,
+    /// Dropped last, because the writer may be writing zeros until it is dropped.
     _lock: DirectoryLock,
 }
 

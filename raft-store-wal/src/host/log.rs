@@ -24,6 +24,7 @@ pub(super) struct Log {
     committer: Mutex<Committer>,
     staged: Mutex<Staged>,
     pub(super) files: Files,
+    /// Dropped last, because the writer may be writing zeros until it is dropped.
     _lock: DirectoryLock,
 }
 

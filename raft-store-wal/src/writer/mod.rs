@@ -4,6 +4,7 @@ pub(crate) mod draft;
 mod room;
 mod spares;
 pub(crate) mod synced_file;
+mod zeroing;
 
 use std::fs;
 use std::io;
@@ -86,11 +87,8 @@ impl Writer {
             file,
             end,
             previous: check,
-            room: Room {
-                // The file may be cut short in the padding of its last commit, which must not be written again.
-                size: size.max(end),
-                written: end,
-            },
+            // The file may be cut short in the padding of its last commit, which must not be written again.
+            room: Room::new(size.max(end), end),
             limit: config.segment.0,
             has_begun: false,
         };
@@ -178,12 +176,16 @@ impl Writer {
             content.fill_block();
             (self.head, self.end) = (head, 0);
             let written = self.seal(commit, lengths, &mut content, start);
-            self.begin_segment(&mut content)?;
+            self.begin_segment(&content)?;
             return Ok(written);
         }
         let written = self.seal(commit, lengths, frames, 0);
         let reserve = if uses_reserve { 0 } else { self.reserve() };
+        let start = self.end;
         self.append(frames, reserve)?;
+        if let Some(zeros) = self.room.zeros_after(start..end) {
+            self.file.zero_in_background(&self.newest_path(), zeros);
+        }
         Ok(written)
     }
 
@@ -317,7 +319,7 @@ impl Writer {
     }
 
     /// Writes frames at the end, durably. The file grows if less than `reserve` bytes would be left after them.
-    fn append(&mut self, frames: &mut Blocks, reserve: u64) -> Result<(), StoreError> {
+    fn append(&mut self, frames: &Blocks, reserve: u64) -> Result<(), StoreError> {
         let end = self.end + frames.len() as u64;
         let size = match frames.len() <= SMALL_COMMIT_BYTES {
             true => WriteSize::Small,
@@ -325,14 +327,13 @@ impl Writer {
         };
         let has_to_grow = end + reserve > self.room.size;
         let full = self.full_bytes();
-        self.room.zero_ahead(frames, self.end);
         let data = data_directory(&self.directory);
         // The commit is not acknowledged, and no earlier one shares its blocks, so it may be written again.
         with_reserve(data, size, || {
             let written = self.file.write(frames, self.end);
             let failed = |operation| failed(&self.directory, self.head.number, operation);
             written.map_err(failed("write"))?;
-            self.room.note_write(self.end + frames.len() as u64);
+            self.room.note_write(end);
             if !has_to_grow {
                 return Ok(());
             }
@@ -349,17 +350,14 @@ impl Writer {
     }
 
     /// Begins the next segment. Its file gets the segment's name when it contains the state.
-    fn begin_segment(&mut self, content: &mut Blocks) -> Result<(), StoreError> {
+    fn begin_segment(&mut self, content: &Blocks) -> Result<(), StoreError> {
         let spare = spares::next(&self.directory)?;
         let place = spare.display().to_string();
         let open = || SyncedFile::open(&spare, true);
         let opened = with_reserve(data_directory(&self.directory), WriteSize::Small, open);
         self.file = opened.map_err(StoreError::io(&place, "open"))?;
         let size = self.file.len().map_err(StoreError::io(&place, "stat"))?;
-        self.room = Room {
-            size,
-            written: size,
-        };
+        self.room = Room::new(size, size);
         (self.limit, self.has_begun) = (self.config.segment.0, true);
         self.append(content, self.reserve())?;
         let rename = || fs::rename(&spare, self.newest_path());

@@ -5,17 +5,20 @@
 //!            end                     written                        size
 //! ```
 //!
-//! The first write to a block also updates the file system's metadata. That takes about as long as a small commit, so such
-//! a commit writes a few zeros for the next ones. For a large commit the zeros would cost more than they save.
+//! The first write to a block also updates the file system's metadata. That takes about as long as a commit of one block,
+//! so a thread writes zeros ahead of a run of those. For larger commits the zeros would cost more than they save.
 
 use std::io;
+use std::ops::Range;
 
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::writer::synced_file::SyncedFile;
 
-/// Only commits of up to this size write zeros ahead.
-const ZEROING_COMMIT_BYTES_MAX: usize = 16 << 10;
-const ZEROS_AHEAD_BYTES: u64 = 64 << 10;
+/// Zeros are written after this many commits of one block in a row.
+const SMALL_COMMITS_MIN: u32 = 16;
+/// Zeros begin this far after the end of the log, so that they are on the disk before a commit reaches them.
+const ZEROS_LEAD_BYTES: u64 = 256 << 10;
+const ZEROS_BYTES: u64 = 1 << 20;
 /// Without preallocation, a file grows by writes of zeros within these bounds.
 const GROWTH_BYTES_MIN: u64 = 128 << 10;
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
@@ -28,17 +31,33 @@ pub(super) struct Room {
     /// The file has its disk space up to here, and a write before it need not store a new size.
     pub(super) size: u64,
     /// Only speed depends on this, so it may be an estimate.
-    pub(super) written: u64,
+    written: u64,
+    /// The number of commits since the last one of more than a block.
+    small_commits: u32,
 }
 
 impl Room {
-    /// Adds zeros to a small commit at `at`, if it reaches blocks that were never written.
-    pub(super) fn zero_ahead(&self, frames: &mut Blocks, at: u64) {
-        let end = at + frames.len() as u64;
-        if end > self.written && frames.len() <= ZEROING_COMMIT_BYTES_MAX {
-            let zeros = self.size.saturating_sub(end).min(ZEROS_AHEAD_BYTES);
-            frames.fill_to(frames.len() + usize::try_from(zeros).unwrap_or_default());
+    /// A file of `size` bytes, of which the first `written` are known to have been written.
+    pub(super) fn new(size: u64, written: u64) -> Self {
+        Self {
+            size,
+            written,
+            small_commits: 0,
         }
+    }
+
+    /// Counts a commit, and returns the part of the file to fill with zeros now.
+    pub(super) fn zeros_after(&mut self, commit: Range<u64>) -> Option<Range<u64>> {
+        self.small_commits = match commit.end - commit.start <= BLOCK_BYTES as u64 {
+            true => self.small_commits.saturating_add(1),
+            false => 0,
+        };
+        let start = commit.end + ZEROS_LEAD_BYTES;
+        if self.small_commits < SMALL_COMMITS_MIN || !(self.written..self.size).contains(&start) {
+            return None;
+        }
+        self.written = self.size.min(start + ZEROS_BYTES);
+        Some(start..self.written)
     }
 
     /// Records a write that ends at `end`.
@@ -95,32 +114,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_small_commit_in_new_blocks_writes_zeros_and_never_past_the_file() {
-        let room = Room {
-            size: 400 << 10,
-            written: 100 << 10,
+    fn zeros_stay_ahead_of_a_run_of_small_commits_and_within_the_file() {
+        let zeros_kib = |written_kib: u64, commit_kib: fn(u64) -> u64| {
+            let mut room = Room::new(2_048 << 10, written_kib << 10);
+            let mut zeros = Vec::new();
+            let mut end = 0;
+            for number in 0..480 {
+                let start = end;
+                end += commit_kib(number) << 10;
+                let range = room.zeros_after(start..end);
+                zeros.extend(range.map(|range| range.start >> 10..range.end >> 10));
+            }
+            zeros
         };
-        let written_kib = |at_kib: u64, kib: usize| {
-            let mut frames = Blocks::from(vec![1; kib << 10]);
-            room.zero_ahead(&mut frames, at_kib << 10);
-            frames.len() >> 10
-        };
-        assert_eq!(written_kib(96, 4), 4);
-        assert_eq!(written_kib(100, 4), 68);
-        assert_eq!(written_kib(100, 16), 80);
-        assert_eq!(written_kib(100, 20), 20);
-        assert_eq!(written_kib(388, 4), 12);
-        assert_eq!(written_kib(400, 4), 4);
+        assert_eq!(zeros_kib(0, |_| 4), [320..1_344, 1_344..2_048]);
+        assert_eq!(zeros_kib(2_048, |_| 4), []);
+        let mixed = |number| if number % 16 == 0 { 8 } else { 4 };
+        assert_eq!(zeros_kib(0, mixed), []);
     }
 
     #[test]
     fn a_file_without_preallocated_space_grows_by_zeros_in_proportion_to_the_commit() {
         let directory = tempfile::tempdir().unwrap();
         let mut file = SyncedFile::open(&directory.path().join("file"), true).unwrap();
-        let mut room = Room {
-            size: 0,
-            written: 0,
-        };
+        let mut room = Room::new(0, 0);
         room.grow_to(&mut file, 2 << 20).unwrap();
         for (commit_kib, step_kib) in [(4, 128), (32, 256), (500, 1_024)] {
             let needed = room.size + BLOCK_BYTES as u64;

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use raft_core::store::file_bytes;
 
 use crate::format::blocks::{BLOCK_BYTES, Blocks};
 use crate::simulated::{Device, current_device};
+use crate::writer::zeroing::Zeroing;
 
 /// An open file. Only one thread writes.
 #[derive(Debug)]
@@ -20,6 +22,7 @@ pub(crate) struct SyncedFile {
     /// Whether writes go past the cache.
     is_direct: bool,
     simulated: Option<Arc<dyn Device>>,
+    zeroing: Option<Zeroing>,
 }
 
 impl SyncedFile {
@@ -34,6 +37,7 @@ impl SyncedFile {
             file: options.open(path)?,
             is_direct: false,
             simulated: Some(device),
+            zeroing: None,
         })
     }
 
@@ -62,6 +66,8 @@ impl SyncedFile {
     /// written.
     pub(crate) fn write(&mut self, blocks: &Blocks, at: u64) -> io::Result<()> {
         debug_assert!(blocks.is_aligned(), "the last block was not filled");
+        let end = at + blocks.len() as u64;
+        drop(self.zeroing.take_if(|zeroing| end > zeroing.start));
         if let Some(device) = &self.simulated {
             return device.write(&self.file, blocks, at);
         }
@@ -74,6 +80,25 @@ impl SyncedFile {
             }
             written => written,
         }
+    }
+
+    /// Begins to fill unused blocks of this file, which is at `path`, with zeros. A write that reaches them waits, and so
+    /// does closing the file. Only speed depends on the zeros, so they may be left out.
+    pub(crate) fn zero_in_background(&mut self, path: &Path, range: Range<u64>) {
+        // Through the cache, the sync of a commit could wait for the zeros.
+        if !self.is_direct {
+            return;
+        }
+        self.zeroing = None;
+        // With a shared descriptor, the thread could receive the error that belongs to a commit.
+        let begun = Self::open(path, false).and_then(|mut file| {
+            Zeroing::begin(range.start, move || {
+                let mut zeros = Blocks::default();
+                zeros.fill_to(usize::try_from(range.end - range.start).unwrap_or_default());
+                file.write(&zeros, range.start)
+            })
+        });
+        self.zeroing = begun.ok();
     }
 
     /// Takes disk space for the first `bytes` of the file, so that other programs cannot. The size and the content of
@@ -121,11 +146,13 @@ mod system {
                 file: with(libc::O_DSYNC)?,
                 is_direct: false,
                 simulated: None,
+                zeroing: None,
             }),
             opened => Ok(SyncedFile {
                 file: opened?,
                 is_direct: true,
                 simulated: None,
+                zeroing: None,
             }),
         }
     }
@@ -184,6 +211,7 @@ mod system {
             file,
             is_direct: false,
             simulated: None,
+            zeroing: None,
         })
     }
 
@@ -221,6 +249,28 @@ mod tests {
         let synced = SyncedFile::open(&directory.path().join("file"), true).unwrap();
         let flags = rustix::fs::fcntl_getfl(&synced.file).unwrap();
         assert_eq!(flags.bits().cast_signed() & libc::O_SYNC, libc::O_DSYNC);
+    }
+
+    #[test]
+    fn zeros_never_land_on_a_later_write() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("file");
+        let ones = Blocks::from(vec![1; 2 * BLOCK_BYTES]);
+        for reopens in [false, true] {
+            let mut file = SyncedFile::open(&path, true).unwrap();
+            file.zero_in_background(&path, BLOCK_BYTES as u64..8 << 20);
+            let bytes = if file.is_direct { 8 << 20 } else { ones.len() };
+            if reopens {
+                file = SyncedFile::open(&path, false).unwrap();
+            }
+            file.write(&ones, 0).unwrap();
+            assert!(file.zeroing.is_none());
+            let content = std::fs::read(&path).unwrap();
+            assert_eq!(content.len(), bytes);
+            assert!(content.starts_with(&ones));
+            drop(file);
+            std::fs::remove_file(&path).unwrap();
+        }
     }
 
     #[test]

@@ -135,7 +135,7 @@ fn with_preallocation() -> Option<Used> {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_new_log_writes_few_zeros_with_small_commits_and_none_with_large_ones() {
+fn the_commits_of_a_new_log_carry_no_zeros() {
     let Some(mut used) = with_preallocation() else {
         return;
     };
@@ -146,15 +146,17 @@ fn a_new_log_writes_few_zeros_with_small_commits_and_none_with_large_ones() {
         used.append(&mut stores, 1, 1, bytes);
         (crate::io::written_bytes() - before) >> 10
     };
-    let small: Vec<usize> = (0..171).map(|_| written_kib(256)).collect();
-    assert_eq!(small.iter().max(), Some(&68));
-    assert_eq!(small.iter().sum::<usize>(), 171 * 4 + 10 * 64);
+    for _ in 0..171 {
+        assert_eq!(written_kib(256), 4);
+    }
     for _ in 0..30 {
         // The header of a segment takes a further block.
         let written = written_kib(158 << 10);
         assert!([160, 164].contains(&written), "{written}");
     }
     assert_eq!(used.segments().len(), 2);
+    drop(stores);
+    used.verify().expect("no zeros have replaced an entry");
 }
 
 /// The number of segments and spare files that have been written to.

@@ -1,0 +1,33 @@
+//! Zeros that a thread writes ahead of the commits.
+
+use std::io;
+use std::thread::{self, JoinHandle};
+
+/// A write of zeros that may be under way. Dropping it waits for its end, so the zeros never land on a later commit.
+#[derive(Debug)]
+pub(super) struct Zeroing {
+    /// The position of the first zero in the file.
+    pub(super) start: u64,
+    thread: Option<JoinHandle<io::Result<()>>>,
+}
+
+impl Zeroing {
+    /// Runs `write`, which must write nothing before `start`, on a new thread.
+    pub(super) fn begin(
+        start: u64,
+        write: impl FnOnce() -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Self> {
+        let builder = thread::Builder::new().name("raft-wal-zeros".to_owned());
+        let thread = Some(builder.spawn(write)?);
+        Ok(Self { start, thread })
+    }
+}
+
+impl Drop for Zeroing {
+    fn drop(&mut self) {
+        // Only speed depends on the zeros. If the disk is faulty, the commit that reaches these blocks fails.
+        if let Some(Ok(Err(error))) = self.thread.take().map(JoinHandle::join) {
+            tracing::debug!(%error, "cannot write zeros ahead of the write-ahead log");
+        }
+    }
+}
