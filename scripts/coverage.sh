@@ -1,14 +1,12 @@
 #!/usr/bin/env bash
-# Measures which lines of raft-core/src/consensus the simulator executes, and fails below the required share.
+# Measures which lines of the protocol and of the event loop the simulator executes, and fails below the required shares.
 # usage: scripts/coverage.sh [HOURS]     simulated cluster-hours from seed 0, of lone nodes and of hosts, by default 20 each
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-percent_min=95
 hours="${1:-20}"
-sources=raft-core/src/consensus
 
 # Prints the path of an LLVM tool. The format of a profile changes with LLVM, so the version must be that of rustc.
 llvm_tool() {
@@ -51,11 +49,19 @@ profile nodes --lone
 profile hosts --hosts
 "$profdata" merge --sparse "$target/nodes.profraw" "$target/hosts.profraw" --output "$target/run.profdata"
 
-measured=("$program" --instr-profile "$target/run.profdata" --sources "$sources")
-"$cov" show "${measured[@]}" >"$target/lines.txt"
-"$cov" report --show-region-summary=false --show-branch-summary=false "${measured[@]}" | tee "$target/report.txt"
+# usage: require FOLDER PERCENT
+require() {
+  local measured=("$program" --instr-profile "$target/run.profdata" --sources "$1")
+  local output="$target/${1##*/}"
+  "$cov" show "${measured[@]}" >"$output-lines.txt"
+  "$cov" report --show-region-summary=false --show-branch-summary=false "${measured[@]}" | tee "$output-report.txt"
 
-read -r lines missed < <(awk '$1 == "TOTAL" { print $5, $6 }' "$target/report.txt") || fail "the report has no total"
-say "$((lines - missed)) of $lines lines were executed; $target/lines.txt has the count of each"
-(((lines - missed) * 100 > lines * percent_min)) ||
-  fail "the simulator must execute more than $percent_min % of $sources: add the missing situations, or delete dead code"
+  local lines missed
+  read -r lines missed < <(awk '$1 == "TOTAL" { print $5, $6 }' "$output-report.txt") || fail "the report has no total"
+  say "$((lines - missed)) of $lines lines were executed; $output-lines.txt has the count of each"
+  (((lines - missed) * 100 > lines * $2)) ||
+    fail "the simulator must execute more than $2 % of $1: add the missing situations, or delete dead code"
+}
+
+require raft-core/src/consensus 95
+require raft-core/src/host/groups 95

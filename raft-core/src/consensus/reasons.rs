@@ -111,8 +111,8 @@ impl fmt::Display for Obstacle {
                 "the stores of this node were found corrupt before it heard a leader, and may have held data of \
                  the group: it waits for a member that has the data, and does not vote in a bootstrap election. If \
                  no member has an intact log, stop the nodes and join their logs (`raftctl recover DIRECTORY \
-                 --from OTHER`). Only if the group never held data, move the directory of this node aside and \
-                 start it again. {ON_A_HOST}"
+                 --from OTHER`). If a recovery plan names this node, use `--follow PLAN` instead. Only if the \
+                 group never held data, move the directory of this node aside and start it again. {ON_A_HOST}"
             ),
             Self::MajorityReplaced(replaced) => write!(
                 f,

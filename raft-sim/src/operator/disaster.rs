@@ -108,14 +108,14 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
             })?;
         } else if plan.membership.contains(id) && !plan.new_disks.contains(&id) {
             on_stores(cluster, id, |stores| recover::follow(stores, plan))?;
-        } else if plan.new_disks.contains(&id) && chance.below(4) > 0 && empty_replica(cluster, id)
+        } else if !plan.membership.contains(id) && chance.below(4) > 0 && empty_replica(cluster, id)
         {
             emptied.push(id);
         } else {
             replace_disk(cluster, id);
         }
     }
-    // The operator runs no command on those hosts, so they must learn of the recovery from their group.
+    // The plan names no command for those hosts, so they must learn of the recovery from their group.
     let nodes = cluster.group.nodes.values_mut();
     for node in nodes.filter(|it| !emptied.contains(&it.id)) {
         node.epoch = plan.epoch;

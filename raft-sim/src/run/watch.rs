@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_core::consensus::Raft;
+use raft_core::host::GroupQuery;
 use raft_core::id::{GroupId, NodeId, Term};
 use raft_core::time::Timestamp;
 
@@ -106,7 +107,23 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
         .count();
     let cached = replicas.iter().map(|it| it.cached_bytes).sum();
     let unapplied = replicas.iter().map(|it| it.unapplied_bytes).sum();
+    let listed = |leader| {
+        let mut query = GroupQuery::default();
+        query.limit = 3;
+        query.leader = leader;
+        let mut count = 0;
+        loop {
+            let page = host.list(&query);
+            count += page.groups.len();
+            query.after = page.next;
+            if query.after.is_none() {
+                return count;
+            }
+        }
+    };
     let mut sums = vec![
+        ("groups to list", listed(None), slots),
+        ("leaders to list", listed(Some(id)), led_by(Some(id))),
         ("groups", status.groups.total(), slots),
         ("leaders", status.groups.leader, led_by(Some(id))),
         ("leaderless groups", status.groups.leaderless, led_by(None)),
