@@ -141,6 +141,7 @@ fn the_commits_of_a_new_log_carry_no_zeros() {
     };
     let config = segments_of(ByteSize(4 << 20));
     let mut stores = open_with(used.path(), &config).expect("open");
+    stores.stable.set(StableKey::HardState, VOTE).expect("set");
     let mut written_kib = |bytes| {
         let before = crate::io::written_bytes();
         used.append(&mut stores, 1, 1, bytes);
