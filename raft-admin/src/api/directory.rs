@@ -3,6 +3,9 @@
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
+/// The largest number of voters of a placed group.
+pub(crate) const REPLICAS_MAX: u8 = 9;
+
 /// A host in the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

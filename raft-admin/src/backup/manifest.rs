@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::document::Document;
-use crate::api::directory::{GroupRecord, RecordState};
+use crate::api::directory::{GroupRecord, REPLICAS_MAX, RecordState};
 
 /// The beginning of the name of every manifest.
 pub(crate) const PREFIX: &str = "manifest";
@@ -95,8 +95,7 @@ impl SavedGroup {
 
 /// The number of replicas with which a pinned group is restored.
 pub(crate) fn replicas_for(voters: usize) -> Option<u8> {
-    const REPLICAS_MAX: usize = 9;
-    u8::try_from(voters.min(REPLICAS_MAX))
+    u8::try_from(voters.min(REPLICAS_MAX.into()))
         .ok()
         .filter(|it| *it > 0)
 }

@@ -11,6 +11,7 @@ use raft_core::units::HumanDuration;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Copies, WEIGHT_DEFAULT, check_zone_and_weight};
+use crate::api::directory::REPLICAS_MAX;
 
 /// Gives a host its part in the cluster's directory. Make one for each start of a host, [install](Self::install) it, and pass it
 /// to [`AdminOptions::directory`](crate::server::AdminOptions::directory).
@@ -41,7 +42,6 @@ pub struct PlacementConfig {
 }
 
 const REPLICAS_DEFAULT: u8 = 3;
-const REPLICAS_MAX: u8 = 9;
 
 impl DirectoryOptions {
     /// For a host whose transport the others reach at `address`.

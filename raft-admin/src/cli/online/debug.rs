@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::client::{AdminClient, Session, block_on};
 use super::flags::ExtraFlags;
-use super::hosts::many;
+use super::hosts::many::{self, or_error};
 use crate::api::{Extended, NodeReport, now};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
@@ -96,9 +96,6 @@ async fn collect(session: &Session<'_>) -> Result<Value, Failure> {
 }
 
 async fn of_node(session: &Session<'_>, id: u64, url: &str) -> Value {
-    let or_error = |part: Result<Value, Failure>| {
-        part.unwrap_or_else(|failure| json!({ "error": failure.to_string() }))
-    };
     let (settings, history, metrics) = join3(
         session.look(url, "/settings"),
         session.look(url, "/history"),

@@ -98,6 +98,7 @@ fn has_problem(inventory: &Inventory<'_>, group: &Group) -> bool {
     })
 }
 
-fn or_error(part: Result<Value, Failure>) -> Value {
+/// A part of a bundle, or the reason why it is missing.
+pub(in crate::cli::online) fn or_error(part: Result<Value, Failure>) -> Value {
     part.unwrap_or_else(|failure| json!({ "error": failure.to_string() }))
 }

@@ -16,7 +16,7 @@ mod settings;
 mod verify;
 
 pub(in crate::cli::online) use backup::backup;
-pub(in crate::cli::online) use debug::collect as collect_debug;
+pub(in crate::cli::online) use debug::{collect as collect_debug, or_error};
 pub(in crate::cli::online) use events::HostEvents;
 pub(super) use placement::{ForgetGroup, PinGroups, PlaceGroups};
 pub(in crate::cli::online) use replace::replace;

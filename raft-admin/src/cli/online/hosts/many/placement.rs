@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 
 use super::directory::DirectoryClient;
 use super::moves::{follow, foresee, planned};
-use crate::api::directory::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState};
+use crate::api::directory::{
+    GroupRecord, HostRecord, HostState, NewPlacement, REPLICAS_MAX, RecordState,
+};
 use crate::cli::bulk::{Candidate, Outcome, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, Session};
@@ -21,7 +23,7 @@ const GROUPS_PER_REQUEST: usize = 10_000;
 #[command(arg = ExtraFlags::of_selection().required(true), arg = ExtraFlags::of_dry_run())]
 pub struct PlaceGroups {
     /// The number of voters of each group.
-    #[arg(long, value_parser = value_parser!(u8).range(1..=9))]
+    #[arg(long, value_parser = value_parser!(u8).range(1..=i64::from(REPLICAS_MAX)))]
     replicas: u8,
     #[command(flatten)]
     client: AdminClient,

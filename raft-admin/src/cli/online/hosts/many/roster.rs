@@ -12,6 +12,7 @@ use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport,
     NewHost, RecordState,
 };
+use crate::api::name;
 use crate::cli::bulk::{Candidate, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, PAUSE, Session};
@@ -294,7 +295,7 @@ impl ShowPlan {
             let is_missed = host.is_silent && host.state != HostState::Retired;
             hosts.row([
                 host.id.to_string(),
-                json!(host.state).as_str().unwrap_or_default().to_owned(),
+                name(host.state),
                 host.zone.clone(),
                 host.weight.to_string(),
                 share.map_or(0, |it| it.replicas).to_string(),
@@ -342,18 +343,11 @@ fn table_of(moves: &[MoveReport]) -> Table {
 
 /// A directory that is not ready may not know all moves.
 async fn await_ready(directory: &DirectoryClient<'_>) -> Result<(), Failure> {
-    let began = Instant::now();
-    loop {
-        let report: DirectoryReport = directory.look("").await?;
-        if report.state == DirectoryState::Ready {
-            return Ok(());
-        }
-        if began.elapsed() >= directory.session.wait_max() {
-            let reason = report.problem.unwrap_or_default();
-            return Err(Failure::new(format!("the moves are not known: {reason}")));
-        }
-        sleep(PAUSE).await;
-    }
+    let is_ready = |report: &DirectoryReport| report.state == DirectoryState::Ready;
+    let explain = |problem: Option<String>| {
+        format!("the moves are not known: {}", problem.unwrap_or_default())
+    };
+    await_report(directory, is_ready, explain).await
 }
 
 async fn await_state(
@@ -361,24 +355,34 @@ async fn await_state(
     id: u64,
     wanted: HostState,
 ) -> Result<(), Failure> {
+    let has_state = |report: &DirectoryReport| {
+        let mut hosts = report.hosts.iter();
+        hosts.any(|host| host.id == id && host.state == wanted)
+    };
+    let explain = |problem: Option<String>| {
+        let reason = problem.unwrap_or_else(|| match wanted {
+            HostState::Active => "it has not joined. Start it, and repeat the command, with --url if its configuration names no running host. If the id is wrong, use `hosts remove`".into(),
+            _ => "it is still a member of a group. See `hosts plan`, and repeat the command".into(),
+        });
+        format!("the change of host {id} is recorded, but not complete: {reason}")
+    };
+    await_report(directory, has_state, explain).await
+}
+
+/// After the timeout, `explain` makes the error from the problem that the last report names.
+async fn await_report(
+    directory: &DirectoryClient<'_>,
+    is_wanted: impl Fn(&DirectoryReport) -> bool,
+    explain: impl FnOnce(Option<String>) -> String,
+) -> Result<(), Failure> {
     let began = Instant::now();
     loop {
         let report: DirectoryReport = directory.look("").await?;
-        if report
-            .hosts
-            .iter()
-            .any(|host| host.id == id && host.state == wanted)
-        {
+        if is_wanted(&report) {
             return Ok(());
         }
         if began.elapsed() >= directory.session.wait_max() {
-            let reason = report.problem.unwrap_or_else(|| match wanted {
-                HostState::Active => "it has not joined. Start it, and repeat the command, with --url if its configuration names no running host. If the id is wrong, use `hosts remove`".into(),
-                _ => "it is still a member of a group. See `hosts plan`, and repeat the command".into(),
-            });
-            return Err(Failure::new(format!(
-                "the change of host {id} is recorded, but not complete: {reason}"
-            )));
+            return Err(Failure::new(explain(report.problem)));
         }
         sleep(PAUSE).await;
     }
