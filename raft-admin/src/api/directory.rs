@@ -134,6 +134,8 @@ pub struct NewHost {
 pub struct HostRemoval {
     /// Whether the replicas of pinned groups move too.
     pub moves_pinned: bool,
+    /// Whether the host's data is gone permanently, so that a new, rebuilt or recovered directory need not wait for it.
+    pub is_lost: bool,
 }
 
 /// Places or pins groups.

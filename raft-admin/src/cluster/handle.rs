@@ -367,13 +367,44 @@ impl Directory {
     }
 
     /// Begins to move the replicas of a running or dead host to the others. It is retired when no group has it as a member.
-    /// Pinned groups move only with `moves_pinned`.
+    /// Pinned groups move only with `moves_pinned`. A new, rebuilt or recovered directory still waits for the host to tell its groups.
     ///
     /// # Errors
     /// Status 409 for an unknown host, and for the last active one.
     pub async fn remove_host(&self, id: NodeId, moves_pinned: bool) -> Result<HostRecord, Problem> {
         self.change_host(id.get(), HostChange::Remove { moves_pinned })
             .await
+    }
+
+    /// As [`Self::remove_host`], for a host whose data is gone permanently. The directory stops waiting for it, so **a name that
+    /// only this host knows can be created again**, as an empty group.
+    ///
+    /// # Errors
+    /// As [`Self::remove_host`], and status 409 if the host answers.
+    pub async fn remove_lost_host(
+        &self,
+        id: NodeId,
+        moves_pinned: bool,
+    ) -> Result<HostRecord, Problem> {
+        if self.answers(id.get()).await {
+            return Err(rejected(&format!(
+                "host {id} is not lost, because it answers: check the id, or remove the host without --lost"
+            )));
+        }
+        self.remove_host(id, moves_pinned).await?;
+        self.change_host(id.get(), HostChange::Lost).await
+    }
+
+    /// A link stays up for a moment after its host has died, and a new directory has no link with some hosts. So this asks.
+    fn answers(&self, host: u64) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let local = &self.local;
+            host == local.id
+                || matches!(
+                    local.ask(host, Question::Observation, ANSWER_WITHIN).await,
+                    Answer::Observation(_)
+                )
+        })
     }
 
     async fn change_host(&self, id: u64, change: HostChange) -> Result<HostRecord, Problem> {
@@ -404,7 +435,7 @@ impl Directory {
     }
 
     /// Begins a new directory on this host, in place of one that has permanently lost its quorum or cannot form. The other hosts
-    /// follow, and fill it from their catalogs and copies. It is ready when every host has done so, or was removed.
+    /// follow, and fill it from their catalogs and copies. It is ready when every host has done so, or was [removed as lost](Self::remove_lost_host).
     ///
     /// # Errors
     /// Status 409 if any host that answers knows a leader of the directory.

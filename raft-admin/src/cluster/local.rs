@@ -332,8 +332,8 @@ impl Current {
             true => "the cluster's directory is collecting the groups of the hosts: try again"
                 .to_owned(),
             false => format!(
-                "the cluster's directory waits for these hosts to tell their groups: {}. Start them, or give each up with \
-                 `raftctl hosts remove ID`",
+                "the cluster's directory waits for these hosts to tell their groups: {}. Start them, or use \
+                 `raftctl hosts remove ID --lost` for each whose data is gone permanently",
                 awaited.join(", ")
             ),
         }))

@@ -39,6 +39,8 @@ pub(crate) enum HostChange {
         moves_pinned: bool,
     },
     Retire,
+    /// An operator says that the host's data is gone, so the census does not wait for it.
+    Lost,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

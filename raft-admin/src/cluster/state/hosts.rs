@@ -68,11 +68,11 @@ impl State {
                     ));
                 }
                 host.moves_pinned |= moves_pinned;
-                host.is_awaited = false;
                 if host.state != HostState::Retired {
                     host.state = HostState::Leaving;
                 }
             }
+            HostChange::Lost => host.is_awaited &= !host.state.is_removed(),
             HostChange::Retire => {
                 if host.state == HostState::Leaving && self.is_complete && !self.is_in_use(id) {
                     host.state = HostState::Retired;
@@ -85,7 +85,10 @@ impl State {
         }
         let is_decision = matches!(
             change,
-            HostChange::Add { .. } | HostChange::Remove { .. } | HostChange::Retire
+            HostChange::Add { .. }
+                | HostChange::Remove { .. }
+                | HostChange::Retire
+                | HostChange::Lost
         );
         if is_decision && known != Some(&host) {
             host.decisions += 1;

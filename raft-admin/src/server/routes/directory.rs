@@ -129,8 +129,12 @@ async fn remove_host(
     // The path at which the API is mounted may have parameters too.
     let id = path.iter().last().map_or("", |(_, id)| id);
     let id = NodeId::new(parse("the host", id, "a number")?);
-    let moves_pinned = removal.unwrap_or_default().moves_pinned;
-    Ok(Json(directory.remove_host(id, moves_pinned).await?))
+    let removal = removal.unwrap_or_default();
+    let host = match removal.is_lost {
+        true => directory.remove_lost_host(id, removal.moves_pinned).await?,
+        false => directory.remove_host(id, removal.moves_pinned).await?,
+    };
+    Ok(Json(host))
 }
 
 async fn rebuild(Own(directory): Own) -> Reply<Done> {

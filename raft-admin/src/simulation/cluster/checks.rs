@@ -154,6 +154,28 @@ pub(super) async fn no_write_is_lost(world: &World) {
     assert_eq!(world.state().violation, None);
 }
 
+pub(super) fn was_directory_harmed(world: &World) -> bool {
+    let is_harm = |event: &&str| event.starts_with("directories") || *event == "needless rebuilds";
+    world.events().iter().any(is_harm)
+}
+
+/// The reports lead the operator to give up only the remains of a creation that a lost directory has abandoned.
+pub(super) fn may_be_given_up(world: &World, group: u64) {
+    let is_unused = world
+        .state()
+        .writes
+        .get(&group)
+        .is_none_or(BTreeSet::is_empty);
+    assert!(
+        is_unused,
+        "advice: group {group} has data, and is reported as hopeless"
+    );
+    assert!(
+        was_directory_harmed(world),
+        "convergence: the directory leaves group {group} to the operator"
+    );
+}
+
 /// A pinned group keeps the voters that the operator has not asked to move.
 pub(super) fn only_requested_changes(world: &World) {
     let mut pinned = world.state().pinned.clone();

@@ -1,14 +1,19 @@
 //! The operator: gives commands at any host and at any moment, and afterwards follows the directory's advice.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use raft_core::MembershipChange;
+use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::checks::{best_report, is_calm};
+use super::checks::{best_report, is_calm, is_directory, may_be_given_up, was_directory_harmed};
 use super::world::{SECOND, World};
 use crate::cluster::{Directory, DirectoryReport, DirectoryState, HostState, NewHost, RecordState};
+
+/// The operator gives a group up that a ready directory has reported for this long.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(120);
 
 /// Gives one command, which may be a mistake, and waits only a moment for its outcome.
 pub(super) async fn command(world: &World) {
@@ -21,7 +26,7 @@ pub(super) async fn command(world: &World) {
     let is_pinned = world.state().pinned.contains_key(&group.get());
     let given = async {
         match chance.below(9) {
-            0 | 1 if is_current(&directory).await => {
+            0 | 1 => {
                 remove(world, &directory, host, chance.one_in(2)).await;
             }
             2 => {
@@ -70,26 +75,22 @@ pub(super) async fn command(world: &World) {
     drop(timeout(chance.millis_below(5_000), Box::pin(given)).await);
 }
 
-/// During a census, the removal of a host says that its data is lost. The manual warns of that mistake.
-async fn is_current(directory: &Directory) -> bool {
-    directory
-        .groups(None, 1)
-        .await
-        .is_ok_and(|it| it.is_current)
-}
-
-pub(super) async fn remove(world: &World, directory: &Directory, host: u64, moves_pinned: bool) {
+async fn remove(world: &World, directory: &Directory, host: u64, moves_pinned: bool) {
     world.note("removals", (host, moves_pinned));
     for voters in world.state().pinned.values_mut().filter(|_| moves_pinned) {
         voters.retain(|it| *it != host);
     }
-    drop(directory.remove_host(host.into(), moves_pinned).await);
+    match world.ids().contains(&host) {
+        true => drop(directory.remove_host(host.into(), moves_pinned).await),
+        false => drop(directory.remove_lost_host(host.into(), moves_pinned).await),
+    }
 }
 
 /// The cluster must become calm with no more help than its reports ask for.
 pub(super) async fn restore_calm(world: &World) {
     let began = Instant::now();
     let mut led_at = Instant::now();
+    let mut reported_since = BTreeMap::new();
     // Requests of the troubled time may still arrive.
     sleep(15 * SECOND).await;
     while let Err(reason) = is_calm(world).await {
@@ -98,8 +99,13 @@ pub(super) async fn restore_calm(world: &World) {
         let directory = world.directory(at).unwrap();
         if report.leader.is_some() {
             led_at = Instant::now();
-            if began.elapsed() > 150 * SECOND && was_directory_harmed(world) {
-                give_up_failed_attempts(world, &directory, &report).await;
+            let reported = hopeless_groups(world, &directory, &report).await;
+            reported_since.retain(|group, _| reported.contains(group));
+            for group in reported {
+                let since = reported_since.entry(group).or_insert_with(Instant::now);
+                if since.elapsed() >= GIVE_UP_AFTER {
+                    give_up(world, group);
+                }
             }
             follow_advice(world, &directory, &report).await;
         } else if led_at.elapsed() > 30 * SECOND {
@@ -123,33 +129,33 @@ pub(super) async fn restore_calm(world: &World) {
     }
 }
 
-fn was_directory_harmed(world: &World) -> bool {
-    let is_harm = |event: &&str| event.starts_with("directories") || *event == "needless rebuilds";
-    world.events().iter().any(is_harm)
-}
-
-/// A new directory cannot know that the former one has abandoned a creation, so it reports the remains.
-async fn give_up_failed_attempts(world: &World, directory: &Directory, report: &DirectoryReport) {
-    let mut remains = report.conflicts.examples.clone();
-    remains.extend(&report.unreachable.examples);
-    // Without its record, a creation with a given id is like one by `Host::create`, and its host reports it as leaderless.
+/// The groups that are reported as a conflict, as unreachable, or as waiting for their first leader.
+async fn hopeless_groups(
+    world: &World,
+    directory: &Directory,
+    report: &DirectoryReport,
+) -> Vec<u64> {
+    if report.state != DirectoryState::Ready {
+        return Vec::new();
+    }
+    let mut groups = report.conflicts.examples.clone();
+    groups.extend(&report.unreachable.examples);
+    // Without its record, a creation with a given id is like one by `Host::create`, and only its host reports it.
     for (_, replica) in world.replicas().await {
-        let is_placed = directory
-            .cached(replica.info.id)
-            .is_some_and(|it| it.replicas.is_some());
-        if replica.bootstrap.is_none() && &*replica.info.label == "by id" && !is_placed {
-            remains.push(replica.info.id.get());
+        let record = directory.cached(replica.info.id);
+        let is_recorded = record.is_some_and(|it| it.state != RecordState::Destroyed);
+        let is_waiting = replica.state == GroupState::Leaderless && replica.bootstrap.is_none();
+        if is_waiting && !is_recorded && !is_directory(&replica) {
+            groups.push(replica.info.id.get());
         }
     }
-    for group in &remains {
-        let is_unused = world
-            .state()
-            .writes
-            .get(group)
-            .is_none_or(BTreeSet::is_empty);
-        if is_unused && world.state().doomed.insert(*group) {
-            world.note("failed attempts given up", group);
-        }
+    groups
+}
+
+fn give_up(world: &World, group: u64) {
+    if world.state().doomed.insert(group) {
+        world.note("failed attempts given up", group);
+        may_be_given_up(world, group);
     }
 }
 

@@ -102,7 +102,7 @@ async fn a_recovered_host_spreads_its_groups_over_new_ones() {
     site.stop(&[1, 2, 3]).await;
     site.place.run("recover 3 --lost 1,2", 0, "(directory)");
     site.place
-        .run("recover 3 --lost 1,2 --yes", 0, "hosts remove 1 2");
+        .run("recover 3 --lost 1,2 --yes", 0, "hosts remove 1 2 --lost");
     site.start(&[3, 4, 5]).await;
     site.comes_to(
         "hosts plan --wait --within 1s",
@@ -110,7 +110,7 @@ async fn a_recovered_host_spreads_its_groups_over_new_ones() {
         "the moves are not known",
     )
     .await;
-    site.run("hosts remove 1 2", 0, "retired").await;
+    site.run("hosts remove 1 2 --lost", 0, "retired").await;
     site.run("hosts plan --wait", 0, "groups moved").await;
     assert_eq!(voters_of_tenants(&site).await, [[3, 4, 5]; 6]);
     site.run("verify", 0, "6 of 6").await;
@@ -133,6 +133,8 @@ async fn a_directory_without_a_quorum_is_rebuilt() {
     site.await_directory_voters(3).await;
     site.stop(&[2, 3]).await;
     site.comes_to("hosts rebuild", 0, "is rebuilt").await;
-    site.run("hosts remove 2 3", 0, "retired").await;
+    site.run("hosts remove 2 3 --within 1s", 1, "--lost").await;
+    site.run("hosts remove 1 --lost", 1, "is not lost").await;
+    site.run("hosts remove 2 3 --lost", 0, "retired").await;
     site.set("acme", "new").await;
 }

@@ -208,7 +208,11 @@ impl Recovery<'_> {
             lost.join(", ")
         ));
         steps.push("start the surviving hosts".into());
-        steps.push(format!("{} hosts remove {}", program(), lost.join(" ")));
+        steps.push(format!(
+            "{} hosts remove {} --lost",
+            program(),
+            lost.join(" ")
+        ));
         steps.join("\n  ")
     }
 }

@@ -102,6 +102,7 @@ fn commands() -> Vec<Command> {
         },
         HostChange::Remove { moves_pinned: true },
         HostChange::Retire,
+        HostChange::Lost,
     ];
     let of_groups = [
         GroupChange::Reserve(group(Phase::Creating)),

@@ -94,6 +94,7 @@ fn a_creation_that_may_have_succeeded_on_lost_hosts_is_never_abandoned() {
     assert_eq!(state.tell(GroupChange::Abandon), Phase::Creating);
     state.hear(&[1, 2]);
     state.tell_host(3, REMOVE);
+    state.tell_host(3, HostChange::Lost);
     state.end_census();
     assert_eq!(state.tell(GroupChange::Abandon), Phase::Forgotten);
     assert_eq!(state.tell(led(&[3], 1)), Phase::Live);

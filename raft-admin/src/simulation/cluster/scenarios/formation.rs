@@ -162,6 +162,9 @@ fn a_new_directory_creates_nothing_until_every_host_has_told_its_groups() {
         lose_directory(world, &world.ids()).await;
         world.crash(4);
         world.at(1).rebuild().await.unwrap();
+        world.at(1).remove_host(4.into(), false).await.unwrap();
+        let mistaken = world.at(1).remove_lost_host(2.into(), false).await;
+        assert_eq!(mistaken.unwrap_err().status(), 409);
         let problem = world.at(2).get_or_create(&name).await.unwrap_err();
         assert!(problem.message.contains("their groups: 4."), "{problem}");
         world.start(4);
@@ -180,7 +183,11 @@ fn a_rebuilt_directory_remembers_the_groups_of_lost_hosts() {
         sleep(10 * SECOND).await;
         world.at(1).rebuild().await.unwrap();
         for host in [2, 3] {
-            world.at(1).remove_host(host.into(), false).await.unwrap();
+            world
+                .at(1)
+                .remove_lost_host(host.into(), false)
+                .await
+                .unwrap();
         }
         let report = world.report_after(10).await;
         assert_eq!(report.state, DirectoryState::Ready);
@@ -254,7 +261,7 @@ fn a_replica_that_does_not_start_confirms_no_creation_in_a_census() {
         recover_directory(world, 1).await;
         let report = world.report_after(20).await;
         assert_eq!(report.creating.count, 1);
-        world.at(1).remove_host(3.into(), false).await.unwrap();
+        world.at(1).remove_lost_host(3.into(), false).await.unwrap();
         world.restart(2, |it| {
             it.machines.fail_to_open.store(false, Ordering::Relaxed);
         });

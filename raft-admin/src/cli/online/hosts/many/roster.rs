@@ -73,6 +73,10 @@ pub struct RemoveHosts {
     /// Also move the replicas of pinned groups, to hosts that the cluster chooses.
     #[arg(long)]
     move_pinned: bool,
+    /// Their data is gone permanently, so a rebuilt or recovered directory need not wait for them. A name that only they know
+    /// can then be created again.
+    #[arg(long)]
+    lost: bool,
     /// Only record the change. `hosts plan` shows the moves.
     #[arg(long)]
     no_wait: bool,
@@ -96,6 +100,7 @@ pub(super) struct RosterChange {
     pub(super) added: Option<NewHost>,
     pub(super) removed: Vec<u64>,
     pub(super) moves_pinned: bool,
+    pub(super) are_lost: bool,
     /// The groups that the caller moves and counts itself.
     pub(super) handled: BTreeSet<u64>,
 }
@@ -123,6 +128,7 @@ impl RosterCommand {
                 let change = RosterChange {
                     removed: options.ids.clone(),
                     moves_pinned: options.move_pinned,
+                    are_lost: options.lost,
                     ..RosterChange::default()
                 };
                 change
@@ -203,6 +209,7 @@ impl RosterChange {
         }
         let removal = HostRemoval {
             moves_pinned: self.moves_pinned,
+            is_lost: self.are_lost,
         };
         for id in &self.removed {
             hosts.push(
@@ -397,6 +404,6 @@ async fn rebuild(session: &Session<'_>) -> Result<(), Failure> {
     let done: Value = session.post(url, "/directory/rebuild", &json!({})).await?;
     session.tell(
         &done,
-        &"the directory is rebuilt. Next: `hosts remove` for the hosts that are lost",
+        &"the directory is rebuilt. Next: `hosts remove ID --lost` for each host that is gone permanently",
     )
 }
