@@ -1,6 +1,9 @@
 //! Disaster recovery: a group that has lost its quorum is recovered from its survivors by the real
 //! [`raft_core::recover`], or a new group is bootstrapped from a backup.
 
+use std::time::Duration;
+
+use raft_core::change::MembershipChange;
 use raft_core::host::StoredGroup;
 use raft_core::id::{ChainLink, NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
@@ -12,6 +15,10 @@ use crate::check::{Broken, CheckResult, compare_logs};
 use crate::node::Condition;
 use crate::rng::Chance;
 use crate::world::{Cluster, FIRST_GROUP, Happening};
+
+/// The operator tries to add a host this often, at this interval. Both together end before the cluster must be calm.
+const ADD_ATTEMPTS: u32 = 20;
+const ADD_EVERY: Duration = Duration::from_millis(200);
 
 /// All nodes crash, and all but a minority lose their disks. The operator forces a new membership on the survivor
 /// with the greatest log. Returns the entry with that membership, or `None` if no minority is fit to survive.
@@ -141,6 +148,34 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
     cluster.group.checks.appended(&entries)?;
     cluster.group.appended.note(&entries);
     Ok(forced)
+}
+
+/// The hosts whose empty replicas have missed a recovery become learners of the recovered group.
+pub(crate) fn take_emptied_back(cluster: &mut Cluster) {
+    let nodes = cluster.group.nodes.values();
+    let latest = nodes.clone().map(|it| it.epoch).max();
+    let emptied = nodes.filter(|it| Some(it.epoch) < latest).map(|it| it.id);
+    for id in Vec::from_iter(emptied) {
+        add_learner(cluster, id, ADD_ATTEMPTS);
+    }
+}
+
+fn add_learner(cluster: &mut Cluster, id: NodeId, attempts: u32) {
+    cluster.after(ADD_EVERY, move |cluster| {
+        if cluster.members().contains(&id) {
+            cluster.note(id, "empty replicas taken back");
+            return Ok(());
+        }
+        if attempts == 0 || cluster.group.is_doomed() || cluster.is_to_be_replaced(id) {
+            return Ok(());
+        }
+        add_learner(cluster, id, attempts - 1);
+        let Some((_, leader)) = cluster.newest_leadership() else {
+            return Ok(());
+        };
+        let change = MembershipChange::new().add_learner(id, cluster.address(id));
+        cluster.request_change(leader, change)
+    });
 }
 
 /// All disks are lost. The first nodes bootstrap a new group, with the state that any node had as their backup.

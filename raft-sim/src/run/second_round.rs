@@ -10,7 +10,7 @@ use crate::check::CheckResult;
 use crate::faults::corrupt_messages::CorruptMessages;
 use crate::faults::late_messages::LateMessages;
 use crate::faults::tampering::Reverts;
-use crate::operator::disaster::{lose_quorum, restore_into_new_group};
+use crate::operator::disaster::{lose_quorum, restore_into_new_group, take_emptied_back};
 use crate::operator::settings::OddSettings;
 use crate::rng::Chance;
 use crate::world::Cluster;
@@ -30,10 +30,13 @@ pub(super) fn repeat_faults(
     // The reference for a user's state machine cannot forget what it has applied.
     if cluster.group.subject.is_none() && !cluster.group.is_doomed() {
         match chance.below(4) {
-            0 | 1 => forced = lose_quorum(cluster, chance)?,
             // Only a lone node has an initial state. A hosted group gets a backup through its log.
             2 if !cluster.hosting.has_hosts() => restore_into_new_group(cluster, chance)?,
-            _ => {}
+            3 if !cluster.hosting.has_hosts() => {}
+            _ => {
+                forced = lose_quorum(cluster, chance)?;
+                take_emptied_back(cluster);
+            }
         }
     }
     suffer(cluster, chance)?;

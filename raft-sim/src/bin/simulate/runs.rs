@@ -110,7 +110,9 @@ impl Hall {
             Ok(report) if report.is_weak() => board.weak += 1,
             Ok(report) => {
                 board.seeds += 1;
+                let before = board.total.time;
                 board.total.add(&report);
+                self.tell_progress(before, board.total.time);
             }
             Err(violation) => {
                 board.violations += 1;
@@ -130,6 +132,18 @@ impl Hall {
         self.bar.set_position(board.total.time.as_secs());
         if board.total.time >= self.goal || board.violations >= self.options.violations {
             self.is_over.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Without a terminal there is no bar, so a line tells of every ten simulated hours.
+    fn tell_progress(&self, before: Duration, now: Duration) {
+        let tens = |time: Duration| time.as_secs() / 36_000;
+        if self.bar.is_hidden() && tens(now) > tens(before) {
+            complain(format_args!(
+                "{} of {} hours",
+                10 * tens(now),
+                self.options.hours
+            ));
         }
     }
 
