@@ -23,6 +23,8 @@ pub(super) struct Hazards {
     pub(super) size: Option<u64>,
     /// The power fails during the write after this many further ones.
     pub(super) writes_left: Option<u64>,
+    /// The next write finds no space even within its file, as on a full copy-on-write file system.
+    pub(super) rejects_overwrite: bool,
 }
 
 #[derive(Debug)]
@@ -51,6 +53,10 @@ impl SimDevice {
         let mut state = self.state();
         state.hazards = hazards;
         state.has_power = true;
+    }
+
+    pub(super) fn allow_overwrites(&self) {
+        self.state().hazards.rejects_overwrite = false;
     }
 
     pub(super) fn has_power(&self) -> bool {
@@ -106,6 +112,9 @@ impl SimDevice {
 impl Device for SimDevice {
     fn write(&self, file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
         let state = &mut *self.state();
+        if std::mem::take(&mut state.hazards.rejects_overwrite) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let fitting = match state.hazards.size {
             Some(size) => self.fitting(size, file, bytes, at)?,
             None => bytes,

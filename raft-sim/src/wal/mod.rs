@@ -70,6 +70,8 @@ const WORKS: &str = "the WAL fails only with its device";
 const COMMITS_MAX: u64 = 400;
 /// The power fails during one commit in this many, besides the crashes of the plan.
 const ONE_CUT_IN: u64 = 50;
+/// One commit in this many finds the device full although its file has room.
+const ONE_REJECTED_OVERWRITE_IN: u64 = 100;
 
 impl Wal {
     pub(crate) fn new(seed: u64, server: NodeId) -> Result<Self, Broken> {
@@ -141,8 +143,15 @@ impl Wal {
         let size = Some(self.size);
         let is_cut = is_cut || self.chance.below(ONE_CUT_IN) == 0;
         let writes_left = is_cut.then(|| self.chance.below(4) / 3);
-        self.device.set(Hazards { size, writes_left });
-        let error = match self.write(&changed) {
+        let rejects_overwrite = self.chance.below(ONE_REJECTED_OVERWRITE_IN) == 0;
+        self.device.set(Hazards {
+            size,
+            writes_left,
+            rejects_overwrite,
+        });
+        let written = self.write(&changed);
+        self.device.allow_overwrites();
+        let error = match written {
             Err(error) if error.is_disk_full() => {
                 self.counts.push("full WALs");
                 self.size += self.config.segment.0 << self.chance.below(4);
@@ -160,7 +169,7 @@ impl Wal {
         // It must open before the device is larger.
         self.device.set(Hazards {
             size,
-            writes_left: None,
+            ..Hazards::default()
         });
         let found = self.reopen().map_err(failed)?;
         let mut undone = Vec::new();
