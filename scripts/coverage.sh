@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures which lines of the protocol and of the event loop the simulator executes, and fails below the required shares.
+# Measures which lines of the protocol and of the event loop the simulations execute, and fails below the required shares.
 # usage: scripts/coverage.sh [HOURS]     simulated cluster-hours from seed 0, of lone nodes and of hosts, by default 20 each
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -26,10 +26,14 @@ mkdir -p "$target"
 target="$(cd "$target" && pwd)"
 program="$target/release/simulate"
 
-# Build scripts are instrumented too, and would leave their profiles among the sources.
+# usage: instrumented CARGO_COMMAND [OPTION...]
+instrumented() {
+  # Build scripts are instrumented too, and would leave their profiles among the sources.
+  LLVM_PROFILE_FILE="$target/build.profraw" RUSTFLAGS="-C instrument-coverage" cargo "$@" --locked --target-dir "$target"
+}
+
 say "building the instrumented simulator"
-LLVM_PROFILE_FILE="$target/build.profraw" RUSTFLAGS="-C instrument-coverage" \
-  cargo build --locked --release -p raft-sim --bin simulate --target-dir "$target"
+instrumented build --release -p raft-sim --bin simulate
 
 simulate=("$program" run --hours "$hours" --seed 0)
 # Threads share the counters, so that two of them are several times slower than one.
@@ -47,21 +51,29 @@ profile() {
 # Only a host delegates liveness, and with it lets a group become idle.
 profile nodes --lone
 profile hosts --hosts
-"$profdata" merge --sparse "$target/nodes.profraw" "$target/hosts.profraw" --output "$target/run.profdata"
 
-# usage: require FOLDER PERCENT
+# Only the simulation of the directory runs the layer above the host. It is short, so it is not optimised.
+say "building the simulation of the directory"
+tests="$(instrumented test -p raft-admin --lib --no-run --profile dev --message-format json-render-diagnostics |
+  sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
+LLVM_PROFILE_FILE="$target/directory.profraw" "$tests" simulation::cluster:: --test-threads 1
+
+"$profdata" merge --sparse "$target"/{nodes,hosts,directory}.profraw --output "$target/run.profdata"
+
+# usage: require FOLDER PERCENT [FURTHER_PROGRAM]
 require() {
-  local measured=("$program" --instr-profile "$target/run.profdata" --sources "$1")
-  local output="$target/${1##*/}"
-  "$cov" show "${measured[@]}" >"$output-lines.txt"
-  "$cov" report --show-region-summary=false --show-branch-summary=false "${measured[@]}" | tee "$output-report.txt"
+  local measured=("$program" ${3:+--object "$3"} --instr-profile "$target/run.profdata" --sources "$1")
+  local listing="$target/${1##*/}-lines.txt"
+  "$cov" show --show-instantiations=false "${measured[@]}" >"$listing"
 
-  local lines missed
-  read -r lines missed < <(awk '$1 == "TOTAL" { print $5, $6 }' "$output-report.txt") || fail "the report has no total"
-  say "$((lines - missed)) of $lines lines were executed; $output-lines.txt has the count of each"
-  (((lines - missed) * 100 > lines * $2)) ||
-    fail "the simulator must execute more than $2 % of $1: add the missing situations, or delete dead code"
+  # `llvm-cov report` would count only the best instance of a generic function, and each program has its own.
+  local lines executed
+  read -r lines executed < <("$cov" export --format lcov "${measured[@]}" |
+    awk -F '[:,]' '$1 == "DA" { lines += 1; executed += $3 > 0 } END { print lines + 0, executed + 0 }')
+  say "$executed of $lines lines of $1 were executed; $listing has the count of each"
+  ((executed * 100 > lines * $2)) ||
+    fail "the simulations must execute more than $2 % of $1: add the missing situations, or delete dead code"
 }
 
 require raft-core/src/consensus 95
-require raft-core/src/host/groups 95
+require raft-core/src/host/groups 95 "$tests"

@@ -26,7 +26,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   seeds        random scenarios, property tests and kills, with the seeds of today
   mutations    the tests find every mutation
   mutants      the tests catch a seeded sample of the mutants that cargo-mutants generates
-  coverage     the simulator executes more than 95 % of the lines of the protocol and of the event loop
+  coverage     the simulations execute more than 95 % of the lines of the protocol and of the event loop
   simulation   1,000 simulated hours of one group and 1,000 of hosts, with the seeds of today
   directory    300 simulated hours of clusters that place their groups, with the seeds of today
   fuzz         ten minutes for each parser
