@@ -56,8 +56,8 @@ struct ReplicaFacts {
     incarnation: Incarnation,
     /// Its last entry that is committed and stored.
     committed: ChainLink,
-    /// The index of the last membership that it has applied.
-    membership_index: LogIndex,
+    /// The entry of the last membership that it has applied.
+    membership_at: LogId,
     knows_its_removal: bool,
     /// The time for which it has run while no other disk had that entry.
     sole_copy_for: Duration,
@@ -223,7 +223,10 @@ impl GroupFacts {
         replica: &ReplicaFacts,
     ) -> CheckResult {
         let removes_it = |((at, _), membership): (&(LogId, u32), &Arc<Membership>)| {
-            at.index >= replica.membership_index && !membership.contains(id)
+            // After a fork, a snapshot can bring a membership of a later term with a lower index.
+            let applied = replica.membership_at;
+            let is_later = at.index >= applied.index || at.term > applied.term;
+            is_later && !membership.contains(id)
         };
         // A former member's word counts for a replica that does not know of the removal.
         let is_current = !is_forked(cluster)
@@ -287,11 +290,11 @@ impl ReplicaFacts {
             return Ok(());
         };
         self.incarnation = node.incarnation;
-        self.membership_index = node
+        self.membership_at = node
             .machine
             .membership
             .as_ref()
-            .map_or(LogIndex::ZERO, |(at, _)| at.index);
+            .map_or_else(LogId::default, |(at, _)| *at);
         self.knows_its_removal = !raft.membership().contains(node.id);
         let stored = raft
             .link_at(brief.committed)
