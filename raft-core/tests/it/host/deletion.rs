@@ -209,6 +209,19 @@ async fn a_destruction_that_every_member_has_waits_for_no_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_destruction_does_not_wait_for_a_learner_that_is_down() {
+    let mut hosts = Hosts::with_groups(2, 0).await;
+    succeeds(hosts.host(1).create(group(1), members(1)).into_future()).await;
+    hosts.change(1, 1, add_learner(2)).await;
+    hosts.become_idle().await;
+    hosts.crash(2).await;
+    sleep(3 * TIMEOUT).await;
+    let began = Instant::now();
+    succeeds(hosts.host(1).destroy(group(1))).await;
+    assert!(began.elapsed() < TIMEOUT / 2, "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_destruction_waits_for_a_quorum_that_is_only_slow() {
     let hosts = Hosts::with_groups(3, 1).await;
     hosts

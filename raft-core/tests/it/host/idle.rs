@@ -60,6 +60,23 @@ async fn the_commits_of_many_groups_share_the_heartbeats_of_their_hosts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_answer_to_a_late_offer_of_an_earlier_term_ends_no_newer_delegation() {
+    // Host 2 must hear the new leader before that host repeats its offer to follow host 2.
+    for millis in (0..60).step_by(3) {
+        let hosts = Hosts::with_groups(3, 1).await;
+        hosts.network.cut_one_way(3, 2);
+        for (from, to) in [(1, 2), (2, 1), (1, 3)] {
+            let target = TransferTarget::Node(id(to));
+            succeeds(hosts.node(from, 1).transfer_leadership(target)).await;
+            sleep(Duration::from_millis(millis)).await;
+        }
+        hosts.network.heal();
+        hosts.write(1..=1, 0..1).await;
+        hosts.become_idle().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_learns_of_a_commit_whose_notice_was_lost() {
     // The link outlasts only the first cut.
     for cut in [TIMEOUT / 2, 3 * TIMEOUT] {

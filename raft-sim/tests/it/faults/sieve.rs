@@ -161,7 +161,9 @@ fn first_failure(mut command: Command, timeout: Duration) -> Option<String> {
 
 fn is_harmless(mutant: &Fault) -> bool {
     let name = lasting_name(mutant);
-    HARMLESS.lines().any(|line| line == name)
+    let (_, mutated) = mutant.edits[0].lines.last().expect("a mutant adds a line");
+    let exact = format!("{name}: {}", mutated.trim());
+    HARMLESS.lines().any(|line| line == name || line == exact)
 }
 
 #[test]
@@ -181,23 +183,24 @@ fn every_sampled_mutant_is_caught_or_harmless() {
         let (report, reports) = mpsc::channel();
         let work = |report: mpsc::Sender<_>| {
             while let Some(mutant) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
+                // A harmless mutant would pass every stage, which takes minutes.
+                let result = match is_harmless(mutant) {
+                    true => Some(("harmless", String::new())),
+                    false => sieve.catch(mutant),
+                };
                 report
-                    .send((mutant, sieve.catch(mutant)))
+                    .send((mutant, result))
                     .expect("the test waits for all");
             }
         };
         for report in vec![report; thread::available_parallelism().map_or(1, NonZero::get)] {
             scope.spawn(move || work(report));
         }
-        for (number, (mutant, caught)) in (1..).zip(reports) {
-            let (result, failure) = match caught {
-                Some(caught) => caught,
-                None if is_harmless(mutant) => ("harmless", String::new()),
-                None => {
-                    survivors.push(mutant.name.as_str());
-                    ("SURVIVED", String::new())
-                }
-            };
+        for (number, (mutant, result)) in (1..).zip(reports) {
+            let (result, failure) = result.unwrap_or_else(|| {
+                survivors.push(mutant.name.as_str());
+                ("SURVIVED", String::new())
+            });
             *counts.entry(result).or_default() += 1;
             println!(
                 "{number} of {}: {}: {result} {failure}",
