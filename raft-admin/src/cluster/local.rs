@@ -153,10 +153,15 @@ impl Local {
                     self.id, self.options.address
                 )
             }
-            _ if hellos.any(|it| it.directory.is_some()) => NO_QUORUM.to_owned(),
-            None | Some([]) => {
-                "the hosts are forming the cluster's directory: try again".to_owned()
-            }
+            _ if hellos.clone().any(|it| it.directory.is_some()) => NO_QUORUM.to_owned(),
+            None | Some([]) => match hellos.find(|it| !it.reaches_all) {
+                Some(waiting) => format!(
+                    "the cluster has no directory until host {} reaches all hosts that it knows. If one is gone permanently, use \
+                     `raftctl hosts rebuild`",
+                    waiting.id
+                ),
+                None => "the hosts are forming the cluster's directory: try again".to_owned(),
+            },
             Some(hosts) => format!(
                 "the cluster has no directory until these run version 0.1.3 or later, and answer: {}. If they are gone permanently, use \
                  `raftctl hosts rebuild`",

@@ -214,7 +214,7 @@ fn planned_move(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> Option<
         return None;
     }
     let waits = match is_reachable(hosts, group) {
-        true => gap.obstacle(hosts, group).filter(|_| !gap.has_steps()),
+        true => gap.obstacle(hosts).filter(|_| !gap.has_steps()),
         false => Some("the group has no quorum: start its hosts, recover it, or give it up with `raftctl forget-group`".to_owned()),
     };
     let from = gap.outgoing.iter().chain(&gap.surplus).chain(&gap.stranded);

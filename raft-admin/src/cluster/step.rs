@@ -17,6 +17,7 @@ pub(super) struct Gap {
     pub(super) surplus: Vec<u64>,
     /// The members that keep their hosts from retiring, and have nowhere to go.
     pub(super) stranded: Vec<u64>,
+    is_pinned: bool,
 }
 
 /// One membership change.
@@ -42,6 +43,7 @@ impl Gap {
             surplus,
             stranded,
             target,
+            is_pinned: group.replicas.is_none(),
         }
     }
 
@@ -51,16 +53,20 @@ impl Gap {
     }
 
     /// The reason why a member is stranded, with the remedy.
-    pub(super) fn obstacle(&self, hosts: &[HostRecord], group: &GroupRecord) -> Option<String> {
+    pub(super) fn obstacle(&self, hosts: &[HostRecord]) -> Option<String> {
         let id = *self.stranded.first()?;
-        Some(match group.replicas.is_some() || moves_pinned(hosts, id) {
+        Some(self.obstacle_for(hosts, id))
+    }
+
+    fn obstacle_for(&self, hosts: &[HostRecord], id: u64) -> String {
+        match !self.is_pinned || moves_pinned(hosts, id) {
             true => format!(
                 "no host is left to take the replica of host {id}: add a host, or lower the number of replicas with `raftctl place`"
             ),
             false => format!(
                 "the group is pinned to host {id}: use `raftctl hosts remove {id} --move-pinned`, or `raftctl replace`. To keep the host, use `raftctl hosts add {id}`"
             ),
-        })
+        }
     }
 
     /// The next change, if [there is one](Self::has_steps). `unreliable` are the members that the leader cannot count on. The
@@ -112,6 +118,9 @@ impl Gap {
         });
         let mut step = best.ok_or("the group is where it belongs")?;
         if let Some(id) = voters.iter().find(|id| !step.is_repair && is_faulty(**id)) {
+            if self.stranded.contains(id) {
+                return Err(self.obstacle_for(hosts, *id));
+            }
             return Err(format!(
                 "the voter on host {id} is silent or behind, and the group keeps its other voters meanwhile"
             ));
@@ -173,5 +182,19 @@ mod tests {
     fn no_healthy_voter_leaves_while_one_is_faulty() {
         assert!(step_with(&[]).is_ok());
         assert!(step_with(&[3]).unwrap_err().contains("host 3"));
+    }
+
+    #[test]
+    fn a_move_that_waits_for_a_dead_pinned_voter_names_the_remedy() {
+        let mut hosts = Vec::from_iter((1..=4).map(|id| HostRecord::active(id, "", 100)));
+        hosts[0].state = HostState::Leaving;
+        hosts[1].state = HostState::Leaving;
+        hosts[1].moves_pinned = true;
+        let group = GroupRecord {
+            voters: vec![1, 2, 3],
+            ..GroupRecord::default()
+        };
+        let step = Gap::of(&hosts, &group).next_step(&hosts, &group.voters, &[1]);
+        assert!(step.unwrap_err().contains("remove 1 --move-pinned"));
     }
 }

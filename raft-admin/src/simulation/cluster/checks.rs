@@ -159,6 +159,11 @@ pub(super) fn was_directory_harmed(world: &World) -> bool {
     world.events().iter().any(is_harm)
 }
 
+/// The first directory waits for every host, so only the operator can begin it after such a loss.
+pub(super) fn was_host_lost_before_formation(world: &World, best: &DirectoryReport) -> bool {
+    best.group.is_none() && world.events().contains(&"lost hosts")
+}
+
 /// The reports lead the operator to give up only the remains of a creation that a lost directory has abandoned.
 pub(super) fn may_be_given_up(world: &World, group: u64) {
     let is_unused = world

@@ -8,7 +8,9 @@ use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::checks::{best_report, is_calm, is_directory, may_be_given_up, was_directory_harmed};
+use super::checks::{
+    best_report, is_calm, may_be_given_up, was_directory_harmed, was_host_lost_before_formation,
+};
 use super::world::{SECOND, World};
 use crate::cluster::{Directory, DirectoryReport, DirectoryState, HostState, NewHost, RecordState};
 
@@ -110,11 +112,16 @@ pub(super) async fn restore_calm(world: &World) {
             follow_advice(world, &directory, &report).await;
         } else if led_at.elapsed() > 30 * SECOND {
             assert!(
-                was_directory_harmed(world),
+                was_directory_harmed(world) || was_host_lost_before_formation(world, &report),
                 "the directory is lost: {reason}"
             );
-            world.note("rebuilds", at);
-            drop(directory.rebuild().await);
+            if report
+                .problem
+                .is_some_and(|it| it.contains("hosts rebuild"))
+            {
+                world.note("rebuilds", at);
+                drop(directory.rebuild().await);
+            }
         }
         sleep(5 * SECOND).await;
     }
@@ -145,7 +152,7 @@ async fn hopeless_groups(
         let record = directory.cached(replica.info.id);
         let is_recorded = record.is_some_and(|it| it.state != RecordState::Destroyed);
         let is_waiting = replica.state == GroupState::Leaderless && replica.bootstrap.is_none();
-        if is_waiting && !is_recorded && !is_directory(&replica) {
+        if is_waiting && !is_recorded && &*replica.info.label == "by id" {
             groups.push(replica.info.id.get());
         }
     }

@@ -102,6 +102,20 @@ fn the_directory_waits_for_the_last_upgrade_and_pins_the_groups_that_it_finds() 
 }
 
 #[test]
+fn a_host_says_that_the_directory_waits_for_a_peer_that_only_others_know() {
+    simulate(0, async |world| {
+        for listed in [vec![1, 2], vec![1, 2, 3], vec![]] {
+            world.server(world.add_server(), |it| it.listed = Some(listed));
+        }
+        world.start(1);
+        world.start(2);
+        sleep(20 * SECOND).await;
+        let problem = world.at(1).report().await.problem.unwrap();
+        assert!(problem.contains("until host 2 reaches all"), "{problem}");
+    });
+}
+
+#[test]
 fn a_host_that_has_begun_alone_brings_its_groups_into_the_older_cluster() {
     simulate(0, async |world| {
         world.grow(3).await;
