@@ -134,7 +134,10 @@ async fn a_directory_without_a_quorum_is_rebuilt() {
     site.stop(&[2, 3]).await;
     site.comes_to("hosts rebuild", 0, "is rebuilt").await;
     site.run("hosts remove 2 3 --within 1s", 1, "--lost").await;
-    site.run("hosts remove 1 --lost", 1, "is not lost").await;
+    for mistake in ["hosts remove 2 1 --lost", "hosts remove 1 --lost --dry-run"] {
+        site.run(mistake, 1, "nothing was done: host 1 is not lost")
+            .await;
+    }
     site.run("hosts remove 2 3 --lost", 0, "retired").await;
     site.set("acme", "new").await;
 }

@@ -150,6 +150,9 @@ impl RosterChange {
                 "nothing was done: the cluster has no host {id}. `hosts plan` lists them"
             )));
         }
+        if self.are_lost {
+            self.require_silence(session).await?;
+        }
         let is_dry_run = session.overrides().is_dry_run;
         if only_records && !is_dry_run {
             let hosts = self.record(&directory).await?;
@@ -219,6 +222,18 @@ impl RosterChange {
             );
         }
         Ok(hosts)
+    }
+
+    /// The directory checks this too, but only for one host at a time, and not in a dry run.
+    async fn require_silence(&self, session: &Session<'_>) -> Result<(), Failure> {
+        let fleet = Fleet::survey(session).await?;
+        let mut answering = fleet.answering().map(|(host, _)| host.id);
+        match answering.find(|id| self.removed.contains(id)) {
+            Some(id) => Err(Failure::new(format!(
+                "nothing was done: host {id} is not lost, because it answers. Check the id, or remove the host without --lost"
+            ))),
+            None => Ok(()),
+        }
     }
 
     fn causes(&self, next: &MoveReport) -> bool {
