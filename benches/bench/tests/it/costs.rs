@@ -32,8 +32,8 @@ pub(crate) struct Meter {
 /// The number of calls in a round.
 pub(crate) const CALLS: u32 = 32;
 pub(crate) const PAYLOAD_BYTES: usize = 256;
-/// On each of three new logs: a sector, the zeros that were there before, and the watermark.
-pub(crate) const WRITE_BYTES: f64 = 24_750.0;
+/// On each of three logs: a sector and the watermark. The zeros ahead of them come from a different thread.
+pub(crate) const WRITE_BYTES: f64 = 12_460.0;
 const ROUNDS_MAX: u32 = 100;
 const TOLERANCE: f64 = 1.1;
 
