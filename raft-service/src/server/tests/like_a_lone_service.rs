@@ -21,11 +21,19 @@ struct Answer {
 }
 
 async fn send(client: &HttpClient, (method, url): (&str, &str), token: &str, body: &str) -> Answer {
-    let request = Request::builder().method(method).uri(url);
-    let request = request.header("authorization", format!("Bearer {token}"));
-    let request = request.header("content-type", "application/json");
-    let answer = client.send(request.body(Body::from(body.to_owned())).unwrap());
-    let (head, body) = answer.await.unwrap().into_parts();
+    // On a busy machine a handshake can time out, and then the request was not sent.
+    let mut retries_left = 20;
+    let answer = loop {
+        let request = Request::builder().method(method).uri(url);
+        let request = request.header("authorization", format!("Bearer {token}"));
+        let request = request.header("content-type", "application/json");
+        let request = request.body(Body::from(body.to_owned())).unwrap();
+        match client.send(request).await {
+            Err(error) if error.is_unsent && retries_left > 0 => retries_left -= 1,
+            answer => break answer.unwrap(),
+        }
+    };
+    let (head, body) = answer.into_parts();
     Answer {
         status: head.status.as_u16(),
         headers: head.headers,
