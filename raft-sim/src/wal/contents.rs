@@ -5,9 +5,10 @@ use std::fmt;
 use std::io::{Read, Write};
 
 use bytes::Bytes;
+use raft_core::HardState;
 use raft_core::entry::Entry;
 use raft_core::host::{StoredGroup, StoredState};
-use raft_core::id::{ChainLink, GroupId};
+use raft_core::id::{ChainLink, GroupId, LogIndex};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{StableKey, StableRecord, StoreError, Stores};
 
@@ -90,8 +91,14 @@ impl Contents {
         self.stable.contains_key(&StableKey::Identity)
     }
 
-    pub(super) fn has_data(&self) -> bool {
-        !self.entries.is_empty() || self.snapshot.is_some()
+    /// Whether it is a replica as its creation leaves it: without a vote, and with at most the initial membership.
+    pub(super) fn is_unused(&self) -> bool {
+        let hard_state = self.stable.get(&StableKey::HardState);
+        let has_no_vote =
+            |record: &Vec<u8>| HardState::from_record(record).is_ok_and(|it| it.vote.is_none());
+        hard_state.is_none_or(has_no_vote)
+            && self.snapshot.is_none()
+            && self.entries.iter().all(|it| it.index() == LogIndex::FIRST)
     }
 
     pub(super) fn is_tombstone(&self, group: GroupId) -> bool {

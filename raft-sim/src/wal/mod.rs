@@ -234,11 +234,16 @@ impl Wal {
         let may_lack_groups = unnamed_loss(&self.path).is_some();
         found.retain(|group, it| self.durable.contains_key(group) || !it.is_rebuilt());
         for (group, expected) in &self.durable {
-            // If the commit that created a replica is lost, the tombstone before it remains.
-            let tombstone = self.tombstones.get(group).filter(|_| !expected.has_data());
-            if found.get(group).map_or(may_lack_groups, |it| {
-                it.is_rebuilt() || Some(it) == tombstone
-            }) {
+            // If the commit that created a replica is lost, the tombstone before it remains, or nothing.
+            let is_uncreated = expected.is_unused()
+                && match found.get(group) {
+                    Some(left) => Some(left) == self.tombstones.get(group),
+                    None => !expected.is_tombstone(*group),
+                };
+            let is_reported = found
+                .get(group)
+                .map_or(may_lack_groups, Contents::is_rebuilt);
+            if is_uncreated || is_reported {
                 found.insert(*group, expected.clone());
             }
         }
