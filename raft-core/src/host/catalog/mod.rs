@@ -137,30 +137,44 @@ fn replica(cluster: ClusterId, group: GroupId, node: NodeId) -> Box<Identity> {
     })
 }
 
+impl Origin {
+    fn is_extended(&self) -> bool {
+        // A build of the first version would give the directory to the user's state machines.
+        self.flags() != 0 || self.label == INTERNAL_LABEL
+    }
+
+    /// As [`Entry::encode`] for a replica with this origin, whose bytes are `encoded`. It need not decode them.
+    pub(super) fn record(&self, encoded: &Bytes, group: GroupId, owner: HostIdentity) -> Bytes {
+        Entry::Replica(encoded.clone()).encode_in_version(group, owner, self.is_extended())
+    }
+}
+
 impl Entry {
-    /// The earliest version that can hold the entry.
-    fn version(&self) -> u8 {
-        let is_extended = match self {
-            // A build of the first version would give the directory to the user's state machines.
-            Self::Replica(origin) => Origin::decode(origin)
-                .is_some_and(|it| it.flags() != 0 || it.label == INTERNAL_LABEL),
+    /// Whether the first version cannot hold the entry.
+    fn is_extended(&self) -> bool {
+        match self {
+            Self::Replica(origin) => Origin::decode(origin).is_some_and(|it| it.is_extended()),
             Self::Deleting { tombstone, .. } | Self::Deleted(tombstone) => matches!(
                 tombstone.cause,
                 Cause::DestroyedInLog { .. } | Cause::DestroyedBy { .. }
             ),
-        };
-        if is_extended { VERSION } else { FIRST_VERSION }
+        }
     }
 
     /// The record to store.
     pub(super) fn encode(&self, group: GroupId, owner: HostIdentity) -> Bytes {
+        self.encode_in_version(group, owner, self.is_extended())
+    }
+
+    fn encode_in_version(&self, group: GroupId, owner: HostIdentity, is_extended: bool) -> Bytes {
+        let version = if is_extended { VERSION } else { FIRST_VERSION };
         let record = Record {
             cluster: owner.cluster,
             node: owner.node,
             entry: self.clone(),
         };
         let value = codec::encode(PLACE, &record).expect("origins and labels are bounded");
-        let checked = [&[self.version()], value.as_slice()].concat();
+        let checked = [&[version], value.as_slice()].concat();
         [checked.as_slice(), &checksum(group, &checked)]
             .concat()
             .into()
@@ -209,7 +223,7 @@ mod tests {
             label: "orders".into(),
             epoch: RecoveryEpoch::new(1),
             since: log_id(4, 5),
-            membership: Some(Membership::new([(1, "a:1")], [(3, "c:1")]).unwrap()),
+            membership: Some(Membership::new([(1, "a:1")], [(3, "c:1")]).unwrap().into()),
             ..Origin::default()
         }
     }
@@ -267,7 +281,7 @@ mod tests {
             is_revived: true,
             ..Origin::default()
         };
-        let voters = origin().membership.unwrap().with_incarnations([(1, 9)]);
+        let voters = Membership::clone(&origin().membership.unwrap()).with_incarnations([(1, 9)]);
         let entries = [
             Entry::Replica(flagged.encode().unwrap()),
             Entry::Deleted(tombstone(Cause::destroyed_in_log(log_id(4, 5), &voters))),

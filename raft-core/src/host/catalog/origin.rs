@@ -1,5 +1,7 @@
 //! The part of a group's record that outlasts the loss of its replica's data.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +19,7 @@ pub(in crate::host) struct Origin {
     /// The entry of `membership`. Earlier memberships need not contain this node, so they never delete the replica.
     pub(in crate::host) since: LogId,
     /// A membership that contains this node. `None` if the replica was adopted from a lone node.
-    pub(in crate::host) membership: Option<Membership>,
+    pub(in crate::host) membership: Option<Arc<Membership>>,
     /// Whether a caller has created the group with this node as its only voter, and it is not bootstrapped yet.
     #[serde(skip)]
     pub(in crate::host) may_bootstrap_alone: bool,
@@ -87,7 +89,7 @@ impl Origin {
 
     /// The membership with which the replica on `node` bootstraps its group. `None` if it joins one.
     pub(in crate::host) fn initial_membership(&self, node: NodeId) -> Option<&Membership> {
-        let membership = self.membership.as_ref()?;
+        let membership = self.membership.as_deref()?;
         let is_first = self.since == INITIAL && self.epoch == RecoveryEpoch::default();
         let is_initial = membership.is_founding() && membership.founding().is_none();
         // Other voters would reject a second bootstrap.

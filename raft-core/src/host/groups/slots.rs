@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::deletion::{Disposal, ReplicaFacts};
 use super::verdicts::Judged;
 use crate::consensus::RoleName;
-use crate::host::catalog::{INITIAL, Tombstone};
+use crate::host::catalog::{INITIAL, Origin, Tombstone};
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupCounts, GroupState};
 use crate::id::{FoundingId, GroupId, Incarnation, LogId, NodeId, RecoveryEpoch, Term};
@@ -40,6 +40,8 @@ pub(super) struct Slot<W> {
     pub(super) info: GroupInfo,
     /// The encoded origin. Empty if the record is lost, or is a tombstone.
     pub(super) origin: Bytes,
+    /// The same origin while the replica starts and bootstraps, which read it many times. Later it would only take memory.
+    pub(super) decoded_origin: Option<Box<Origin>>,
     pub(super) stage: Stage<W>,
     /// Change it by [`Slots::set_state`].
     pub(super) state: GroupState,
@@ -262,6 +264,7 @@ impl<W> Slots<W> {
             key,
             info,
             origin,
+            decoded_origin: None,
             stage: Stage::Queued,
             state: GroupState::Starting,
             facts: None,
@@ -382,6 +385,14 @@ impl<W> Slots<W> {
 }
 
 impl<W> Slot<W> {
+    /// The default origin if the record is lost, or is a tombstone.
+    pub(super) fn read_origin(&self) -> Origin {
+        match &self.decoded_origin {
+            Some(origin) => Origin::clone(origin),
+            None => Origin::decode(&self.origin).unwrap_or_default(),
+        }
+    }
+
     /// Whether the replica waits to learn its label.
     pub(super) fn has_lost_record(&self) -> bool {
         self.is_stored && self.origin.is_empty() && self.tombstone.is_none()

@@ -57,12 +57,13 @@ impl<D: Driver> Groups<D> {
             since: INITIAL,
             may_bootstrap_alone: membership.voters().len() == 1,
             is_revived: false,
-            membership: Some(membership),
+            membership: Some(membership.into()),
         };
-        let origin = origin
+        let encoded = origin
             .encode()
             .map_err(|error| invalid(error.to_string()))?;
-        let slot = self.slots.insert(info, origin);
+        let slot = self.slots.insert(info, encoded);
+        slot.decoded_origin = Some(Box::new(origin));
         slot.is_founder = true;
         self.pacing.queue(Queue::Creations).push_back(slot.key);
         Ok(())
@@ -232,7 +233,9 @@ impl<D: Driver> Groups<D> {
         match self.check_room_for(&origin.label) {
             Ok(()) => {
                 let info = GroupInfo::new(group, &origin.label);
-                let key = self.slots.insert(info, encoded).key;
+                let slot = self.slots.insert(info, encoded);
+                slot.decoded_origin = Some(Box::new(origin));
+                let key = slot.key;
                 self.start(key);
             }
             Err(error) => self.agenda.declined = Some((group, error.to_string())),

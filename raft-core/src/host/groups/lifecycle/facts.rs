@@ -1,13 +1,11 @@
 //! Gathers the facts about a replica for [`decide`], and acts on its decision. Every deletion begins here.
 
-use std::sync::Arc;
-
 use crate::host::catalog::{Cause, Origin};
 use crate::host::error::GroupError;
 use crate::host::groups::deletion::{Contents, Deletion, Evidence, ReplicaFacts, decide};
 use crate::host::groups::driver::Driver;
 use crate::host::groups::lifecycle::identity::is_foreign;
-use crate::host::groups::slots::Hosted;
+use crate::host::groups::slots::{Hosted, Slot};
 use crate::host::groups::state::Groups;
 use crate::id::GroupId;
 use crate::node::requests::request::ReplicaKey;
@@ -86,7 +84,7 @@ impl<D: Driver> Groups<D> {
             epoch: tombstone.map_or(origin.epoch, |it| it.epoch),
             is_revived: origin.is_revived,
             membership_at: origin.since,
-            membership: origin.membership.map(Arc::new),
+            membership: origin.membership,
             leader: None,
             contents: match slot.is_stored {
                 true => Contents::Unread,
@@ -107,7 +105,7 @@ impl<D: Driver> Groups<D> {
             false => origin.since,
         };
         let membership = match at < since || in_force.members().is_empty() {
-            true => origin.membership.map(Arc::new),
+            true => origin.membership,
             false => Some(raft.membership()),
         };
         ReplicaFacts {
@@ -127,7 +125,6 @@ impl<D: Driver> Groups<D> {
 
     pub(super) fn origin_of(&self, key: ReplicaKey) -> Origin {
         let slot = self.slots.get(key);
-        slot.and_then(|it| Origin::decode(&it.origin))
-            .unwrap_or_default()
+        slot.map(Slot::read_origin).unwrap_or_default()
     }
 }

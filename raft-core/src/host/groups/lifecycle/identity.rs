@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use crate::host::catalog::{Entry, INITIAL, Origin};
+use crate::host::catalog::{INITIAL, Origin};
 use crate::host::error::GroupError;
 use crate::host::groups::deletion::Evidence;
 use crate::host::groups::driver::Driver;
@@ -99,7 +99,7 @@ impl<D: Driver> Groups<D> {
             label: slot.map(|it| it.info.label.to_string()).unwrap_or_default(),
             epoch: facts.epoch,
             since: facts.membership_at,
-            membership: facts.membership.as_deref().cloned(),
+            membership: facts.membership,
             may_bootstrap_alone: false,
             is_revived: facts.is_revived,
         }
@@ -331,8 +331,9 @@ impl<D: Driver> Groups<D> {
             Err(error) => return tracing::error!(%group, %error, "failed to update the catalog"),
         }
         slot.info = GroupInfo::new(group, &origin.label);
+        slot.decoded_origin = None;
         slot.is_founder = false;
-        let record = Entry::Replica(slot.origin.clone()).encode(group, self.settings.identity);
+        let record = origin.record(&slot.origin, group, self.settings.identity);
         self.driver.log(LogJob::Update(group, record));
     }
 }

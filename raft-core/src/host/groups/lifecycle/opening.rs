@@ -32,8 +32,10 @@ impl<D: Driver> Groups<D> {
         for (group, entry) in catalog.entries {
             match entry {
                 Entry::Replica(origin) => {
-                    let label = Origin::decode(&origin).unwrap_or_default().label;
-                    let slot = self.slots.insert(GroupInfo::new(group, &label), origin);
+                    let decoded = Origin::decode(&origin).unwrap_or_default();
+                    let info = GroupInfo::new(group, &decoded.label);
+                    let slot = self.slots.insert(info, origin);
+                    slot.decoded_origin = Some(Box::new(decoded));
                     slot.is_stored = true;
                     slot.is_awaited = true;
                     let key = slot.key;

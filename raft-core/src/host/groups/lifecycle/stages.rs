@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand_core::Rng;
 
-use crate::host::catalog::{Entry, Origin, Tombstone};
+use crate::host::catalog::Tombstone;
 use crate::host::error::GroupError;
 use crate::host::groups::deletion::ReplicaFacts;
 use crate::host::groups::driver::{Driver, Parts};
@@ -80,7 +80,7 @@ impl<D: Driver> Groups<D> {
 
     fn spec(&self, key: ReplicaKey) -> Option<ReplicaSpec> {
         let slot = self.slots.get(key)?;
-        let origin = Origin::decode(&slot.origin).unwrap_or_default();
+        let origin = slot.read_origin();
         Some(ReplicaSpec {
             cluster: self.settings.identity.cluster,
             group: slot.info.id,
@@ -105,8 +105,8 @@ impl<D: Driver> Groups<D> {
         };
         slot.stage = Stage::Starting(Some(machine));
         let is_new = !std::mem::replace(&mut slot.is_stored, true);
-        let record = is_new.then(|| Entry::Replica(slot.origin.clone()));
-        let record = record.map(|entry| entry.encode(spec.group, self.settings.identity));
+        let origin = is_new.then(|| slot.read_origin());
+        let record = origin.map(|it| it.record(&slot.origin, spec.group, self.settings.identity));
         self.counters.groups_created += u64::from(is_new && !slot.info.is_internal());
         self.tombstones.remove(&spec.group);
         self.agenda
@@ -157,7 +157,10 @@ impl<D: Driver> Groups<D> {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
-        let origin = Origin::decode(&slot.origin).unwrap_or_default();
+        let origin = slot.read_origin();
+        if origin.founding().is_some() {
+            slot.decoded_origin = None;
+        }
         let is_internal = slot.info.is_internal();
         slot.facts = None;
         slot.failed_starts = 0;
@@ -208,7 +211,11 @@ impl<D: Driver> Groups<D> {
             replica,
             since: origin.since,
             founding: origin.founding(),
-            introduced: origin.membership.as_ref().map(peers_of).unwrap_or_default(),
+            introduced: origin
+                .membership
+                .as_deref()
+                .map(peers_of)
+                .unwrap_or_default(),
             peer_states: Vec::new(),
             meetings: Vec::new(),
             quorum_checks: Vec::new(),
