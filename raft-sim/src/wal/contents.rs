@@ -18,8 +18,8 @@ use crate::node::disk::Image;
 pub(super) struct Contents {
     /// Its record in the catalog of a host. Empty if there is none.
     pub(super) record: Bytes,
-    stable: BTreeMap<StableKey, Vec<u8>>,
-    purged: ChainLink,
+    pub(super) stable: BTreeMap<StableKey, Vec<u8>>,
+    pub(super) purged: ChainLink,
     entries: Vec<Entry>,
     /// The newest snapshot. A host's WAL has small ones between the entries.
     snapshot: Option<(SnapshotMeta, Bytes)>,
@@ -98,6 +98,7 @@ impl Contents {
             |record: &Vec<u8>| HardState::from_record(record).is_ok_and(|it| it.vote.is_none());
         hard_state.is_none_or(has_no_vote)
             && self.snapshot.is_none()
+            && self.purged == ChainLink::default()
             && self.entries.iter().all(|it| it.index() == LogIndex::FIRST)
     }
 

@@ -4,6 +4,7 @@
 //! there, the WAL is opened again, and its contents decide whether the simulated disks keep the commit.
 
 mod contents;
+mod creations;
 mod device;
 mod opened;
 
@@ -21,6 +22,7 @@ use raft_store_wal::simulated::on_device;
 use tempfile::TempDir;
 
 use self::contents::Contents;
+use self::creations::Creations;
 use self::device::{Hazards, SimDevice};
 use self::opened::{Opened, Replicas};
 use crate::check::{Broken, CheckResult, broken};
@@ -32,8 +34,7 @@ pub(crate) struct Wal {
     is_host: bool,
     /// The data that the WAL must have.
     durable: Replicas,
-    /// The last tombstone of each group that has had one.
-    tombstones: Replicas,
+    creations: Creations,
     config: WalConfig,
     device: Arc<SimDevice>,
     /// The size of the device, in bytes. An operator enlarges it when a commit has found it full.
@@ -85,7 +86,7 @@ impl Wal {
             opened: None,
             is_host: false,
             durable: Replicas::new(),
-            tombstones: Replicas::new(),
+            creations: Creations::default(),
             config: WalConfig {
                 segment: ByteSize(segment),
                 spare_segments: NonZeroUsize::MIN.saturating_add(spares),
@@ -175,7 +176,7 @@ impl Wal {
         let mut undone = Vec::new();
         for (group, new) in changed {
             match found.get(&group) == Some(&new) {
-                true => drop(self.durable.insert(group, new)),
+                true => self.keep(group, new),
                 false => undone.push(group),
             }
         }
@@ -187,16 +188,18 @@ impl Wal {
     }
 
     fn write(&mut self, changed: &Replicas) -> Result<(), StoreError> {
-        for group in changed.keys() {
-            if let Some(old) = self.durable.get(group).filter(|it| it.is_tombstone(*group)) {
-                self.tombstones.insert(*group, old.clone());
-            }
-        }
         if let Some(opened) = &mut self.opened {
             opened.write(&self.durable, changed)?;
         }
-        self.durable.extend(changed.clone());
+        for (group, new) in changed {
+            self.keep(*group, new.clone());
+        }
         Ok(())
+    }
+
+    fn keep(&mut self, group: GroupId, new: Contents) {
+        self.creations.record(group, self.durable.get(&group), &new);
+        self.durable.insert(group, new);
     }
 
     /// Now and then lets a host give space back. That must not fail for lack of space.
@@ -234,12 +237,7 @@ impl Wal {
         let may_lack_groups = unnamed_loss(&self.path).is_some();
         found.retain(|group, it| self.durable.contains_key(group) || !it.is_rebuilt());
         for (group, expected) in &self.durable {
-            // If the commit that created a replica is lost, the tombstone before it remains, or nothing.
-            let is_uncreated = expected.is_unused()
-                && match found.get(group) {
-                    Some(left) => Some(left) == self.tombstones.get(group),
-                    None => !expected.is_tombstone(*group),
-                };
+            let is_uncreated = self.creations.is_undone(*group, found.get(group));
             let is_reported = found
                 .get(group)
                 .map_or(may_lack_groups, Contents::is_rebuilt);
