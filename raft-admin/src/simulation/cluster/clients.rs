@@ -15,6 +15,8 @@ use crate::cluster::{Directory, GroupRecord, NewPlacedGroup};
 const CLIENTS: usize = 4;
 /// All clients turn to a new name at this interval, so that they race for it.
 const NAME_SECONDS: u64 = 8;
+/// The label of the groups that are created with an id in place of a name.
+pub(super) const LABEL_BY_ID: &str = "by id";
 
 /// The clients run until the result is dropped.
 pub(super) fn start(world: &World) -> JoinSet<()> {
@@ -34,7 +36,7 @@ async fn request(world: &World, directory: &Directory) {
     let known = world.chance.pick(world.state().names.keys()).cloned();
     match (world.chance.below(10), known) {
         (0, _) => {
-            let new = NewPlacedGroup::with_id(GroupId::new(period / 3), "by id")
+            let new = NewPlacedGroup::with_id(GroupId::new(period / 3), LABEL_BY_ID)
                 .replicas(3 + 2 * u8::from(world.chance.one_in(3)));
             if let Ok(group) = directory.create(new).await {
                 write(world, group.id).await;

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::checks::{
     best_report, is_calm, may_be_given_up, was_directory_harmed, was_host_lost_before_formation,
 };
+use super::clients::LABEL_BY_ID;
 use super::world::{SECOND, World};
 use crate::cluster::{Directory, DirectoryReport, DirectoryState, HostState, NewHost, RecordState};
 
@@ -152,7 +153,7 @@ async fn hopeless_groups(
         let record = directory.cached(replica.info.id);
         let is_recorded = record.is_some_and(|it| it.state != RecordState::Destroyed);
         let is_waiting = replica.state == GroupState::Leaderless && replica.bootstrap.is_none();
-        if is_waiting && !is_recorded && &*replica.info.label == "by id" {
+        if is_waiting && !is_recorded && &*replica.info.label == LABEL_BY_ID {
             groups.push(replica.info.id.get());
         }
     }
