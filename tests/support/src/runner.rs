@@ -169,8 +169,8 @@ fn exit_with_parent() {
 fn scratch_directory() -> TempDir {
     const MEMORY: &str = "/dev/shm";
     const FREE_BYTES_MIN: u64 = 2 << 30;
-    let free_bytes = rustix::fs::statvfs(MEMORY).map_or(0, |it| it.f_bavail * it.f_frsize);
-    match free_bytes >= FREE_BYTES_MIN {
+    let free_bytes = raft_core::store::free_bytes(MEMORY.as_ref()).unwrap_or_default();
+    match free_bytes >= Some(FREE_BYTES_MIN) {
         true => TempDir::new_in(MEMORY).unwrap(),
         false => TempDir::new().unwrap(),
     }
