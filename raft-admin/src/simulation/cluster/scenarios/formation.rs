@@ -283,3 +283,24 @@ fn a_replica_that_does_not_start_confirms_no_creation_in_a_census() {
         use_name(world, &world.at(1), "acme").await.unwrap();
     });
 }
+
+#[test]
+fn a_retired_host_names_the_remedy_once_the_directory_that_rejected_it_is_lost() {
+    simulate(0, async |world| {
+        let advice = async || {
+            sleep(20 * SECOND).await;
+            world.at(4).report().await.problem.unwrap()
+        };
+        world.grow(5).await;
+        world.at(1).remove_host(4.into(), false).await.unwrap();
+        world.calm().await;
+        assert!(advice().await.contains("was removed"));
+        world.isolate(&[4]);
+        assert!(advice().await.contains("was removed"));
+
+        world.heal();
+        world.lose(5);
+        lose_directory(world, &[1, 2, 3]).await;
+        assert!(advice().await.contains("hosts rebuild"));
+    });
+}
