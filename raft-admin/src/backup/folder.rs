@@ -149,7 +149,9 @@ fn manifests_at(path: &Path) -> io::Result<Vec<PathBuf>> {
 /// Missing files share one text, so that they are reported in one line.
 fn at(path: &Path, error: &io::Error) -> io::Error {
     let text = match error.kind() {
-        ErrorKind::NotFound => "the folder has no backup of it".to_owned(),
+        ErrorKind::NotFound => {
+            "the folder has no backup of it. If `backup` did not finish, repeat that".to_owned()
+        }
         _ => format!("{}: {error}", path.display()),
     };
     io::Error::new(error.kind(), text)

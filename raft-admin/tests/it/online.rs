@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
 use axum::Router;
+use axum::middleware::map_response;
 use axum::routing::post;
 use bytes::Bytes;
 use raft_admin::http::HttpClient;
@@ -335,9 +336,11 @@ async fn nodes_that_a_recovery_has_given_up_are_not_ready_and_give_no_backup() {
 async fn a_wrong_url_is_not_blamed_on_the_group() {
     let group = three(&Access::Loopback).await;
     let url = &group.urls[0];
+    let service = serve(Router::new().layer(map_response(Problem::complete))).await;
     for (wrong, words) in [
         (url.replace("/raft", ""), "404"),
         (format!("{url}/page"), "404"),
+        (service, "ends with /raft"),
         (url.replace("http:", "https:"), "CA certificate"),
     ] {
         let said = group.fails(&format!("status --nodes {wrong}"), words).await;

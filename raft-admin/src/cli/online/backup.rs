@@ -117,8 +117,9 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let name = BackupInput::name(file);
     let cannot = || format!("cannot restore {name}, so the group is unchanged");
     if !is_standard_stream(file) && file.is_dir() && BackupFolder::is_at(file) {
+        session.require_answer().await?;
         return Err(Failure::new(format!(
-            "nothing was done: {name} is the backup of a cluster. It needs hosts that answer, and --groups in place of --group. Or name one file in it"
+            "nothing was done: {name} is the backup of a cluster. It needs hosts, and --groups in place of --group. Or name one file in it"
         )));
     }
     let mut input = BackupInput::open(file).or_fail(cannot)?;

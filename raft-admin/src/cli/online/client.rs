@@ -319,10 +319,24 @@ impl Session<'_> {
     /// As [`Self::is_for_hosts`], and fails if the answer is no although a flag needs hosts. A dry run must not become real.
     pub(super) async fn is_for_many_groups(&self) -> Result<bool, Failure> {
         match (self.is_for_hosts().await, self.overrides().only_for_hosts()) {
-            (false, Some(flag)) => Err(Failure::new(format!(
-                "nothing was done: {flag} needs hosts with many groups that answer, and no --group"
-            ))),
+            (false, Some(flag)) => {
+                self.require_answer().await?;
+                Err(Failure::new(format!(
+                    "nothing was done: {flag} needs hosts with many groups, and no --group"
+                )))
+            }
             (is_for_hosts, _) => Ok(is_for_hosts),
+        }
+    }
+
+    /// Fails with the reason if none of the given nodes answers.
+    pub(super) async fn require_answer(&self) -> Result<(), Failure> {
+        let failures = self.survey().await?.failures;
+        match failures.first() {
+            Some((_, failure)) if failures.len() == self.nodes.len() => Err(Failure::new(format!(
+                "nothing was done: {failure}. Check --nodes or RAFT_NODES"
+            ))),
+            _ => Ok(()),
         }
     }
 
@@ -750,10 +764,14 @@ async fn refusal(node: &str, answer: Response, only_reads: bool) -> Miss {
         Ok(problem) if problem.code == "unknown" && !only_reads => {
             Miss::Unknown(Failure::of(&problem))
         }
-        Ok(problem) => failed(Failure::of(&problem)),
-        Err(_) => {
-            let text =
-                format!("{node} answers with {status}: is that the address of the admin API?");
+        // A service answers a path that it does not have with no more than the status.
+        Ok(problem) if problem.message != StatusCode::NOT_FOUND.to_string() => {
+            failed(Failure::of(&problem))
+        }
+        _ => {
+            let text = format!(
+                "{node} answers with {status}: is that the address of the admin API? It usually ends with /raft"
+            );
             failed(Failure::new(text))
         }
     }

@@ -281,6 +281,9 @@ impl OnlineCommand {
             }
             Self::Settings { changes, .. } => many::settings(session, changes).await,
             Self::Events { follow, .. } => events::of_hosts(session, *follow).await,
+            Self::Remove { id, .. } => Err(Failure::new(format!(
+                "{NEEDS_GROUP}. To remove the whole host, use `hosts remove {id}`"
+            ))),
             _ => Err(Failure::new(NEEDS_GROUP)),
         }
     }

@@ -6,9 +6,10 @@ use std::path::Path;
 use raft_admin::cluster::{NewPlacedGroup, RecordState};
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
+use tokio::net::TcpSocket;
 
 use super::site::Site;
-use crate::common::{output_of, raftctl, said, until};
+use crate::common::{output_of, raftctl, said, says, until};
 use crate::host_directories::{create, write};
 
 /// Three hosts with the folder `saved`: two tenants, the pinned group 0, and the destroyed group 9.
@@ -290,4 +291,28 @@ async fn the_events_of_hosts_give_the_reason_for_a_failed_backup() {
     site.run("events --groups 1-3 --json", 0, "backup_failed")
         .await;
     assert_eq!(site.run("events --groups 4", 0, "").await, "");
+}
+
+#[tokio::test]
+async fn a_restore_warns_of_the_groups_that_it_overwrites_and_of_those_that_begin_empty() {
+    let mut site = backed_up().await;
+    site.run("restore saved --yes", 0, "written since the backup: 3")
+        .await;
+    site.stop(&[1, 2, 3]).await;
+    site.start(&[4]).await;
+    site.run("restore saved --yes", 0, "empty until they are restored: 3")
+        .await;
+}
+
+#[tokio::test]
+async fn hosts_that_are_gone_are_not_blamed_on_a_flag() {
+    // A socket that does not listen keeps its port, and refuses connections.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}/raft", socket.local_addr().unwrap());
+    for words in ["restore cluster-backup-1", "verify --dry-run"] {
+        let mut command = raftctl(&format!("{words} --nodes {url}"));
+        command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures"));
+        says(&output_of(command).await, 1, &url);
+    }
 }

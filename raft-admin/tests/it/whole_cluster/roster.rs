@@ -19,6 +19,9 @@ async fn a_host_gets_the_share_that_the_dry_run_has_shown_and_a_dead_one_is_reti
     site.run("hosts remove 3 --dry-run", 1, "too few hosts")
         .await;
     site.run("hosts remove 3 9", 1, "has no host 9").await;
+    site.run("remove 3", 1, "use `hosts remove 3`").await;
+    site.run("hosts add 44 --dry-run", 0, "no host 44 has contacted")
+        .await;
     let foreseen = site
         .run("hosts add 4 --dry-run --json", 0, "to host 4")
         .await;

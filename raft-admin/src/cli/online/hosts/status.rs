@@ -78,7 +78,7 @@ fn placement(directory: &DirectoryReport) -> String {
         }
     }
     if !directory.zones.is_empty() {
-        let mut table = Table::new(["zone", "hosts", "groups that need it"]);
+        let mut table = Table::new(["zone", "host ids", "groups that need it"]);
         for zone in &directory.zones {
             table.row(vec![
                 printable::line(&zone.name),

@@ -84,6 +84,9 @@ pub(in crate::cli::online) async fn restore(
         journal,
         is_confirmed,
     };
+    if is_confirmed && !session.is_for_program() {
+        restore.announce(&manifest);
+    }
     let tally = Tally::of("groups restored", manifest.groups.iter().map(candidate));
     restore.run(&manifest, &tally).await;
     let concluded = tally.finish().conclude(session.is_for_program());
@@ -156,6 +159,24 @@ async fn inventory_for<'a>(
 }
 
 impl Restore<'_> {
+    /// The hosts cannot tell a group that awaits its state from a new one, so only this command can warn of that.
+    fn announce(&self, manifest: &Manifest) {
+        let is_new = |group: &&SavedGroup| matches!(self.existing(group), Ok(None));
+        let new = manifest.groups.iter().filter(is_new).count();
+        let existing = manifest.groups.len() - new;
+        if existing > 0 && !self.journal.has_earlier_lines() {
+            complain(format_args!(
+                "groups that exist, and lose what was written since the backup: {existing}"
+            ));
+        }
+        if new > 0 {
+            complain(format_args!(
+                "groups that are created, and are empty until they are restored: {new}. Keep clients away from them until this \
+                 command succeeds, and repeat it after an interruption"
+            ));
+        }
+    }
+
     async fn run(&self, manifest: &Manifest, tally: &Tally) {
         let Inventory { session, fleet, .. } = self.inventory;
         tally.expect_more(manifest.destroyed.len());

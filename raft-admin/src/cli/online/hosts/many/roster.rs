@@ -18,7 +18,7 @@ use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, PAUSE, Session};
 use crate::cli::online::flags::ExtraFlags;
 use crate::cli::online::hosts::fleet::Fleet;
-use crate::cli::terminal::{Table, say_text, thousands};
+use crate::cli::terminal::{Table, complain, say_text, thousands};
 use crate::cluster::PlacementConfig;
 
 /// The number of moves that `hosts plan` prints. The JSON has all.
@@ -160,6 +160,10 @@ impl RosterChange {
                 &json!({ "hosts": hosts }),
                 &"the change is recorded: `hosts plan` shows the moves",
             );
+        }
+        let added = self.added.as_ref().map(|host| &host.id);
+        if let Some(id) = added.filter(|id| !is_known(id) && !session.is_for_program()) {
+            complain(format_args!("no host {id} has contacted the cluster yet"));
         }
         let tally = Tally::new("groups moved", 0);
         self.carry_out(&directory, &tally).await?;
@@ -383,7 +387,7 @@ async fn await_state(
     };
     let explain = |problem: Option<String>| {
         let reason = problem.unwrap_or_else(|| match wanted {
-            HostState::Active => "it has not joined. Start it, and repeat the command, with --url if its configuration names no running host. If the id is wrong, use `hosts remove`".into(),
+            HostState::Active => "it has not joined. Start it, and repeat the command, with --url unless `join` in its configuration has the HTTP address of a running host. If the id is wrong, use `hosts remove`".into(),
             _ => "it is still a member of a group. See `hosts plan`, and repeat the command".into(),
         });
         format!("the change of host {id} is recorded, but not complete: {reason}")
