@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::host::GroupSummary;
+use raft_core::host::{GroupSummary, LinkState};
 use raft_core::id::{GroupId, NodeId};
 
 use super::Autopilot;
@@ -26,6 +26,7 @@ pub(crate) fn decide(
     mut joining: Vec<NodeId>,
     settings: &Autopilot,
     dead: &BTreeMap<u64, Duration>,
+    own: &HostObservation,
     others: &[HostObservation],
 ) -> Option<Action> {
     let mut settings = settings.clone();
@@ -42,12 +43,15 @@ pub(crate) fn decide(
     joining.retain(|id| dead.contains_key(&id.get()));
     let mut pilot = Pilot::new(settings);
     let look = pilot.judge(report, &joining)?;
-    // A host that cannot store entries is neither a spare nor part of the tolerance.
+    // A host that cannot store entries is neither a spare nor part of the tolerance. Nor is one that has not answered: it may
+    // have died too recently for the group to notice.
     let mut verdict = Verdict::new(&look.report, &[]);
-    for host in others {
-        if let Some(evidence) = verdict.evidence_mut(host.id) {
-            evidence.disk_is_full = host.disk_is_full;
-            evidence.disk_is_stalled = host.disk_is_stalled;
+    for id in own.peers(LinkState::Up).chain(own.peers(LinkState::Down)) {
+        let answer = others.iter().find(|host| host.id == id);
+        if let Some(evidence) = verdict.evidence_mut(id) {
+            evidence.api_is_silent = answer.is_none();
+            evidence.disk_is_full = answer.is_some_and(|host| host.disk_is_full);
+            evidence.disk_is_stalled = answer.is_some_and(|host| host.disk_is_stalled);
         }
     }
     Some(pilot.act(&look, &verdict))

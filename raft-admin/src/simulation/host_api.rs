@@ -100,7 +100,7 @@ impl HostApi {
             let (identity, raft) = sim.ask_status(self.id, group)?;
             let report = NodeReport::of_core(identity, &raft);
             let joining = raft.membership.joining();
-            let action = hosted::decide(report, joining, &self.settings, &dead, others)?;
+            let action = hosted::decide(report, joining, &self.settings, &dead, own, others)?;
             Some((group, action.change?))
         });
         changes.collect()

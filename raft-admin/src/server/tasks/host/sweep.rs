@@ -72,7 +72,10 @@ impl Sweep {
         self.told.0 = findings.doubts;
         self.after = match findings.dead.is_empty() {
             true => None,
-            false => self.page(host, directory, &findings.dead, others).await?,
+            false => {
+                self.page(host, directory, &findings.dead, own, others)
+                    .await?
+            }
         };
         if self.after.is_none() {
             news.extend(self.summary());
@@ -86,6 +89,7 @@ impl Sweep {
         host: &Host,
         directory: Option<&Directory>,
         dead: &BTreeMap<u64, Duration>,
+        own: &HostObservation,
         others: &[HostObservation],
     ) -> Result<Option<GroupId>, StopReason> {
         let deadline = Instant::now() + FINDINGS_LAST;
@@ -98,7 +102,7 @@ impl Sweep {
         let settings = &self.settings;
         let outcomes = iter(groups.clone())
             .take_while(|_| ready(Instant::now() < deadline))
-            .map(|group| steer(host, group, settings, dead, others))
+            .map(|group| steer(host, group, settings, dead, own, others))
             .buffered(CHANGES_MAX);
         let outcomes: Vec<_> = outcomes.collect().await;
         let next = match outcomes.len() {
@@ -135,12 +139,20 @@ async fn steer(
     group: GroupId,
     settings: &Autopilot,
     dead: &BTreeMap<u64, Duration>,
+    own: &HostObservation,
     others: &[HostObservation],
 ) -> Option<(Outcome, String)> {
     let node = host.node(group)?;
     let status = node.status().await.ok()?;
     let joining = status.raft.membership.joining();
-    let action = hosted::decide(NodeReport::of(&status), joining, settings, dead, others)?;
+    let action = hosted::decide(
+        NodeReport::of(&status),
+        joining,
+        settings,
+        dead,
+        own,
+        others,
+    )?;
     let news = format!("group {group}: {}", action.news?);
     let Some(change) = action.change else {
         return Some((Outcome::Advised, news));

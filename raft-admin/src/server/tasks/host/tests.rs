@@ -143,16 +143,16 @@ async fn looks(hosts: &[Sums], pilots: &mut [Sweep; 2], seconds: u64) -> Vec<Str
     let mut news = Vec::new();
     for _ in 0..seconds / LOOK_EVERY.as_secs() {
         let mut seen = Vec::new();
-        for host in &hosts[..2] {
+        for host in hosts {
             seen.push(HostObservation::of(&HostReport::of(
                 &host.status().await.unwrap(),
             )));
         }
         for (own, pilot) in pilots.iter_mut().enumerate() {
-            let other = [seen[1 - own].clone()];
+            let others = [seen[1 - own].clone(), seen[3].clone()];
             news.extend(
                 pilot
-                    .look(&hosts[own], None, &seen[own], &other)
+                    .look(&hosts[own], None, &seen[own], &others)
                     .await
                     .unwrap(),
             );
@@ -228,21 +228,27 @@ async fn a_host_that_only_the_leaders_host_does_not_hear_stays_in_its_groups() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_spare_with_a_full_disk_replaces_nobody() {
+async fn a_spare_replaces_nobody_if_its_disk_is_full_or_its_host_does_not_answer() {
     let (network, hosts) = with_spares(GROUPS).await;
     network.isolate(3);
     until_silent(&hosts).await;
     let own = HostObservation::of(&HostReport::of(&hosts[0].status().await.unwrap()));
+    let witness = HostObservation {
+        id: 2,
+        ..own.clone()
+    };
     let full = HostObservation {
         id: 4,
         disk_is_full: true,
         ..own.clone()
     };
-    let ([mut pilot, _], others) = (pilots(Mode::On), [full]);
-    for _ in 0..40 {
-        pilot.look(&hosts[0], None, &own, &others).await.unwrap();
+    for others in [vec![witness.clone(), full], vec![witness]] {
+        let [mut pilot, _] = pilots(Mode::On);
+        for _ in 0..40 {
+            pilot.look(&hosts[0], None, &own, &others).await.unwrap();
+        }
+        assert_eq!(with_host_3(&hosts[0]).await, 5, "{others:?}");
     }
-    assert_eq!(with_host_3(&hosts[0]).await, 5);
 }
 
 #[tokio::test(start_paused = true)]
