@@ -6,7 +6,7 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::request::Builder;
@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::flags::ExtraFlags;
+use super::response::{body, json, parse};
 use crate::api::directory::{RecordList, RecordState};
 use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
@@ -31,7 +32,7 @@ use crate::cli::terminal::{say, say_text};
 use crate::health::ClusterReport;
 use crate::health::hosts::HostsReport;
 use crate::health::overview::Overview;
-use crate::http::watchdog::{SILENCE_MAX, while_alive};
+use crate::http::watchdog::while_alive;
 use crate::http::{HttpClient, TlsConfig};
 
 /// The nodes to connect to, the client's credentials, and the timeout.
@@ -149,7 +150,6 @@ const LOOK_WITHIN: Duration = Duration::from_secs(3);
 pub(super) const LEADER_WITHIN: Duration = Duration::from_secs(30);
 /// An election takes a few of these pauses.
 pub(super) const PAUSE: Duration = Duration::from_millis(200);
-const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 impl AdminClient {
     /// A client of these nodes. Each is the URL of an admin API: http://HOST:PORT/PATH.
@@ -775,20 +775,6 @@ async fn refusal(node: &str, answer: Response, only_reads: bool) -> Miss {
             failed(Failure::new(text))
         }
     }
-}
-
-async fn body(node: &str, answer: Response) -> Result<Bytes, Failure> {
-    let body = timeout(SILENCE_MAX, to_bytes(answer.into_body(), ANSWER_BYTES_MAX)).await;
-    let broken = || format!("the response of {node} was interrupted");
-    body.or_fail(broken)?.or_fail(broken)
-}
-
-async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
-    parse(node, &body(node, answer).await?)
-}
-
-fn parse<T: DeserializeOwned>(node: &str, body: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(body).or_fail(|| format!("{node} sent an unexpected response"))
 }
 
 /// Runs a command to its end, also if the caller is within a Tokio runtime.

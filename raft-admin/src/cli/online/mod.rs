@@ -9,6 +9,7 @@ mod events;
 mod flags;
 mod hashicorp;
 mod hosts;
+mod response;
 mod settings;
 mod status;
 mod verify;
