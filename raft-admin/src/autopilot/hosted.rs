@@ -47,8 +47,8 @@ pub(crate) fn decide(
     // have died too recently for the group to notice.
     let mut verdict = Verdict::new(&look.report, &[]);
     for id in own.peers(LinkState::Up).chain(own.peers(LinkState::Down)) {
-        let answer = others.iter().find(|host| host.id == id);
         if let Some(evidence) = verdict.evidence_mut(id) {
+            let answer = others.iter().find(|host| host.id == id);
             evidence.api_is_silent = answer.is_none();
             evidence.disk_is_full = answer.is_some_and(|host| host.disk_is_full);
             evidence.disk_is_stalled = answer.is_some_and(|host| host.disk_is_stalled);
