@@ -87,10 +87,14 @@ impl RequestError {
         }
         // Hyper cancels only a request of which it has written nothing.
         let http_error = cause.and_then(|cause| cause.downcast_ref::<hyper::Error>());
+        let what = match http_error.is_some_and(hyper::Error::is_parse) {
+            true => "does not answer in HTTP (use the node's HTTP address, not its Raft address)",
+            false => "has not answered",
+        };
         Self {
             is_unsent: http_error.is_some_and(hyper::Error::is_canceled),
             url: url.to_string(),
-            what: "has not answered",
+            what,
             source: text.into(),
         }
     }

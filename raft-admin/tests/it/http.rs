@@ -249,6 +249,23 @@ async fn has_request(stream: &mut BufReader<TcpStream>) -> bool {
     true
 }
 
+#[tokio::test]
+async fn a_request_to_a_raft_port_names_the_mistake() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let rejects = async {
+        let (stream, _) = listener.accept().await.unwrap();
+        let mut stream = BufReader::new(stream);
+        assert!(has_request(&mut stream).await);
+        stream.write_all(&raft_core::wire::MAGIC).await.unwrap();
+        stream
+    };
+    let client = HttpClient::new();
+    let (_stream, answer) = tokio::join!(rejects, client.send(get_request(&url)));
+    let error = answer.unwrap_err().to_string();
+    assert!(error.contains("not its Raft address"), "{error}");
+}
+
 /// Answers one request after the other on each connection, the first connection as often as `answers` says. Then it
 /// reads one more request, and closes the connection without an answer.
 async fn forgetful(listener: TcpListener, answers: usize, keep_alive: &str) {
