@@ -150,7 +150,7 @@ fn manifests_at(path: &Path) -> io::Result<Vec<PathBuf>> {
 fn at(path: &Path, error: &io::Error) -> io::Error {
     let text = match error.kind() {
         ErrorKind::NotFound => {
-            "the folder has no backup of it. If `backup` did not finish, repeat that".to_owned()
+            "the folder has no backup of it: use a different backup, or complete this one with `backup` while the group runs".to_owned()
         }
         _ => format!("{}: {error}", path.display()),
     };

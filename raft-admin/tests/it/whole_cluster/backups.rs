@@ -174,6 +174,7 @@ async fn a_restore_neither_overwrites_nor_deletes_a_different_group() {
         )
         .await;
     assert!(said.contains("group 9: it exists"), "{said}");
+    assert!(!said.contains("lose what was written"), "{said}");
     assert_eq!([site.state("0").await, site.state("9").await], ["other"; 2]);
 }
 

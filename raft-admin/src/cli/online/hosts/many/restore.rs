@@ -161,9 +161,11 @@ async fn inventory_for<'a>(
 impl Restore<'_> {
     /// The hosts cannot tell a group that awaits its state from a new one, so only this command can warn of that.
     fn announce(&self, manifest: &Manifest) {
-        let is_new = |group: &&SavedGroup| matches!(self.existing(group), Ok(None));
-        let new = manifest.groups.iter().filter(is_new).count();
-        let existing = manifest.groups.len() - new;
+        // A group whose label conflicts is rejected, and stays as it is.
+        let found = manifest.groups.iter().flat_map(|it| self.existing(it));
+        let found = Vec::from_iter(found);
+        let existing = found.iter().flatten().count();
+        let new = found.len() - existing;
         if existing > 0 && !self.journal.has_earlier_lines() {
             complain(format_args!(
                 "groups that exist, and lose what was written since the backup: {existing}"
