@@ -48,5 +48,7 @@ pub use handle::Directory;
 pub(crate) use local::{no_directory, no_group};
 pub(crate) use messages::{Answer, Outside, Request};
 pub use options::{DirectoryOptions, PlacementConfig};
+#[cfg(feature = "client")]
+pub(crate) use placement::needs_zone;
 pub use placement::{place, target};
 pub(crate) use search::Shortfall;

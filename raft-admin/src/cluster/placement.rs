@@ -147,6 +147,11 @@ pub(super) fn in_zone(hosts: &[HostRecord], members: &[u64], zone: &str) -> usiz
     members.filter(|it| it.zone == zone).count()
 }
 
+/// Whether the `usable` voters outside a zone are too few for a quorum of a group with this many `voters`.
+pub(crate) fn needs_zone(hosts: &[HostRecord], usable: &[u64], voters: usize, zone: &str) -> bool {
+    usable.len() - in_zone(hosts, usable, zone) <= voters / 2
+}
+
 pub(super) fn without(all: &[u64], others: &[u64]) -> Vec<u64> {
     all.iter()
         .copied()

@@ -12,7 +12,7 @@ use tokio::task::yield_now;
 
 use super::local::{Local, NO_QUORUM, SLICE};
 use super::messages::{Answer, Question, Waits};
-use super::placement::{in_zone, is_silent, without};
+use super::placement::{is_silent, needs_zone, without};
 use super::state::{GroupEntry, LocalCopy, Members, Phase, lock};
 use super::step::Gap;
 use crate::api::Problem;
@@ -186,7 +186,7 @@ fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
         report.under_replicated.add(id);
     }
     for zone in &mut report.zones {
-        if usable.len() - in_zone(hosts, &usable, &zone.name) <= group.voters.len() / 2 {
+        if needs_zone(hosts, &usable, group.voters.len(), &zone.name) {
             zone.at_risk.add(id);
         }
     }

@@ -47,6 +47,8 @@ pub(in crate::cli) struct Summary {
     pub(in crate::cli) already: u64,
     pub(in crate::cli) planned: BTreeMap<u64, String>,
     pub(in crate::cli) failed: BTreeMap<u64, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 impl Tally {
@@ -96,6 +98,12 @@ impl Tally {
             &self.summary.borrow().name(group),
             format!("waits: {reason}"),
         );
+    }
+
+    /// Notes a consequence of the work that does not make the command fail.
+    #[cfg(feature = "client")]
+    pub(in crate::cli) fn warn(&self, warning: &str) {
+        self.summary.borrow_mut().warnings.push(warning.to_owned());
     }
 
     pub(in crate::cli) fn record(&self, group: u64, outcome: Result<Outcome, Failure>) {
@@ -204,6 +212,9 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in self.by_text(&self.planned) {
             writeln!(f, "{line}")?;
+        }
+        for warning in &self.warnings {
+            writeln!(f, "warning: {}", printable::line(warning))?;
         }
         let total = thousands(self.total);
         match self.planned.len() as u64 {

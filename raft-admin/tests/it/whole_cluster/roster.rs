@@ -56,6 +56,29 @@ async fn a_host_gets_the_share_that_the_dry_run_has_shown_and_a_dead_one_is_reti
 }
 
 #[tokio::test]
+async fn a_dry_run_warns_if_groups_could_no_longer_lose_a_zone() {
+    let mut site = Site::with_tenants(&[1, 2, 3], &TENANTS).await;
+    site.start(&[4]).await;
+    for (host, zone) in [(1, "a"), (2, "b"), (3, "c"), (4, "a")] {
+        site.run(
+            &format!("hosts add {host} --zone {zone}"),
+            0,
+            "has its share",
+        )
+        .await;
+    }
+    site.run("hosts plan --wait", 0, "groups moved").await;
+
+    let warning = "with zone \"a\" afterwards: 6";
+    site.run("hosts remove 3 --dry-run", 0, warning).await;
+    site.run("hosts add 3 --zone a --dry-run", 0, warning).await;
+    site.run("replace 3 4 --dry-run --json", 0, "\"warnings\"")
+        .await;
+    let harmless = site.run("hosts remove 4 --dry-run", 0, "groups").await;
+    assert!(!harmless.contains("warning"), "{harmless}");
+}
+
+#[tokio::test]
 async fn replace_moves_pinned_and_placed_groups_and_can_be_reversed() {
     let mut site = Site::with_tenants(&[1, 2, 3], &TENANTS).await;
     create(site.host(1), 7, 2).await;

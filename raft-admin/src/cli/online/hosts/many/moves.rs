@@ -1,6 +1,6 @@
 //! Foresees and follows the moves that the cluster makes by itself.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::{Instant, sleep};
 
@@ -10,7 +10,7 @@ use crate::api::directory::{GroupRecord, HostRecord, MoveReport};
 use crate::cli::bulk::{Candidate, Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::PAUSE;
-use crate::cluster::target;
+use crate::cluster::{needs_zone, target};
 
 /// The move of a group on these hosts. `None` if it stays.
 pub(super) fn foresee(hosts: &[HostRecord], group: &GroupRecord) -> Option<MoveReport> {
@@ -23,6 +23,32 @@ pub(super) fn foresee(hosts: &[HostRecord], group: &GroupRecord) -> Option<MoveR
         to: then.difference(&now).copied().collect(),
         waits: None,
     })
+}
+
+/// The zones that groups will depend on with the hosts `then`, with the number of such groups. Counts only the groups that can
+/// lose any zone with the hosts `now`.
+pub(super) fn newly_needed_zones<'a, 'b>(
+    now: &[HostRecord],
+    then: &'a [HostRecord],
+    groups: impl IntoIterator<Item = &'b GroupRecord>,
+) -> BTreeMap<&'a str, u64> {
+    let mut counts = BTreeMap::new();
+    for group in groups {
+        if !needed_zones(now, &group.voters).is_empty() {
+            continue;
+        }
+        for zone in needed_zones(then, &target(then, group)) {
+            *counts.entry(zone).or_default() += 1;
+        }
+    }
+    counts
+}
+
+fn needed_zones<'a>(hosts: &'a [HostRecord], voters: &[u64]) -> BTreeSet<&'a str> {
+    let own = hosts.iter().filter(|host| voters.contains(&host.id));
+    own.map(|host| host.zone.as_str())
+        .filter(|zone| needs_zone(hosts, voters, voters.len(), zone))
+        .collect()
 }
 
 pub(super) fn planned(next: &MoveReport) -> Outcome {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::directory::DirectoryClient;
-use super::moves::{follow, foresee, planned};
+use super::moves::{follow, foresee, newly_needed_zones, planned};
 use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport,
     NewHost, RecordState,
@@ -192,6 +192,15 @@ impl RosterChange {
             groups.retain(|id, it| it.state == RecordState::Live && !self.handled.contains(id));
             for group in groups.values() {
                 self.preview(&hosts, group, tally);
+            }
+            for (zone, count) in
+                newly_needed_zones(&directory.report.hosts, &hosts, groups.values())
+            {
+                tally.warn(&format!(
+                    "groups that can lose any zone now, and would lose their quorum with zone {zone:?} afterwards: {}. Add a host in \
+                     a further zone first",
+                    thousands(count)
+                ));
             }
             return Ok(());
         }
