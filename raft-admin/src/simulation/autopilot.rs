@@ -114,12 +114,15 @@ impl Truth {
                 };
             }
         }
-        for request in std::mem::take(&mut group.requests) {
-            if let Some(harm) = self.harm_of(group, &request) {
+        let requests = std::mem::take(&mut group.requests);
+        for request in &requests {
+            if let Some(harm) = self.harm_of(group, request) {
                 return Err(format!("{HARMLESS}: {:?} {harm}", request.by));
             }
-            self.record(group, &request);
-            let change = &request.change;
+            self.record(group, request);
+        }
+        // Only now, because a request cannot be blamed for a fault that follows it.
+        for Requested { change, .. } in &requests {
             let added = change.add_learners.iter().map(|new| new.id);
             for id in added.chain(change.promote.iter().copied()) {
                 match group.chance().below(8) {
