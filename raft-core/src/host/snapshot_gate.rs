@@ -1,4 +1,4 @@
-//! Stands between the transport and the snapshot store of a hosted replica.
+//! Stands between the transport and the snapshot store of a replica, lone or hosted.
 //!
 //! Snapshots that are still arriving may outlast the replica. They must neither keep its store and its state directory open nor
 //! write to them, because the group may be started again, or be deleted and created again.

@@ -91,7 +91,7 @@ pub struct Parts {
     pub reader: Box<dyn LogReader>,
     /// The snapshots.
     pub snapshots: Arc<NodeSnapshots>,
-    /// The gate around their store. `None` for a lone node.
+    /// The gate around their store. `None` for a lone node, whose driver has made the gate with its inbox.
     pub gate: Option<Arc<SnapshotGate>>,
     /// The state machine.
     pub applier: Applier,

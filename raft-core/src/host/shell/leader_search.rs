@@ -13,13 +13,13 @@ use tokio::time::{Instant, timeout_at};
 use tracing::Instrument;
 
 use super::executor::Executor;
+use super::start::Reception;
 use crate::config::Config;
 use crate::hard_state::Identity;
 use crate::id::{LogIndex, NodeId, Term};
 use crate::membership::Peer;
 use crate::message::{Body, Message, ReadId};
 use crate::node::StartError;
-use crate::node::check_config::inbox_bytes_max;
 use crate::store::SnapshotStore;
 use crate::store::rng::entropy;
 use crate::transport::{Inbound, Inbox, InboxReceiver, Transport};
@@ -41,7 +41,7 @@ pub(in crate::host) struct LeaderSearch {
 /// The outcome of a search. The transport keeps running, because it can be started only once.
 pub(in crate::host) struct Searched {
     pub(in crate::host) leader: Option<NodeId>,
-    pub(in crate::host) inbox: (Inbox, InboxReceiver),
+    pub(in crate::host) inbox: Reception,
 }
 
 impl LeaderSearch {
@@ -52,7 +52,8 @@ impl LeaderSearch {
         identity: Identity,
         snapshots: Arc<dyn SnapshotStore>,
     ) -> Result<Searched, StartError> {
-        let (inbox, mut inbound) = Inbox::new(inbox_bytes_max(&self.config), snapshots);
+        let mut reception = Reception::lone(&self.config, snapshots);
+        let inbox = reception.inbox.clone();
         // Rejects every snapshot until the event loop publishes the real term, because the stores are still being prepared.
         inbox.set_term_and_commit(Term::new(u64::MAX), LogIndex::ZERO);
         let search = async move {
@@ -61,9 +62,11 @@ impl LeaderSearch {
                 address: self.transport.local_address(),
                 source,
             })?;
-            let leader = self.listen(identity, &inbox, &mut inbound).await;
-            let inbox = (inbox, inbound);
-            Ok(Searched { leader, inbox })
+            let leader = self.listen(identity, &inbox, &mut reception.inbound).await;
+            Ok(Searched {
+                leader,
+                inbox: reception,
+            })
         };
         let span = tracing::info_span!("raft", node = %identity.node, group = %identity.group);
         executor.complete(search.instrument(span))?

@@ -32,8 +32,10 @@ pub(super) trait Worker: Send + 'static {
 pub(super) struct Context {
     pub(super) shared: Arc<Shared>,
     pub(super) reports: Reports,
-    /// In a host: the replica's inbox, and the gate around its snapshots.
-    pub(super) hosted: Option<(Inbox, Arc<SnapshotGate>)>,
+    /// The replica's own inbox. `None` for a lone node.
+    pub(super) hosted_inbox: Option<Inbox>,
+    /// The gate through which the transport stores snapshots.
+    pub(super) gate: Option<Arc<SnapshotGate>>,
 }
 
 pub(super) struct Mailbox<W: Worker> {
@@ -129,10 +131,12 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        let Some((_, gate)) = &self.hosted else {
+        if let Some(gate) = &self.gate {
+            gate.close();
+        }
+        if self.hosted_inbox.is_none() {
             return self.shared.loan.measure_and_end();
-        };
-        gate.close();
+        }
         drop_guarded(|| self.shared.loan.end());
         // Fails if the event loop has ended.
         let _ = self.reports.send(Report::Released(self.shared.key));

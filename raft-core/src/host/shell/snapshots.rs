@@ -115,7 +115,7 @@ impl SnapshotWorker {
             context.shared.identity,
             OutboundSnapshot { term, meta, data },
         );
-        let Some((inbox, _)) = &context.hosted else {
+        let Some(inbox) = &context.hosted_inbox else {
             tracing::info!(%to, meta = %snapshot.meta, "sending a snapshot");
             return self.transport.send_snapshot(&delivery.to, snapshot);
         };

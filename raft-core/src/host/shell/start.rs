@@ -33,6 +33,7 @@ use crate::host::limits::HostLimits;
 use crate::host::log::HostLog;
 use crate::host::machines::StateMachines;
 use crate::host::set_aside::listing::StoredCopies;
+use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::work::Report;
 use crate::id::NodeId;
 use crate::membership::Peer;
@@ -56,8 +57,37 @@ pub(in crate::host) struct Launch {
     pub(in crate::host) config: Config,
     pub(in crate::host) transport: Arc<dyn Transport>,
     /// The inbox of the transport, if that is started already.
-    pub(in crate::host) inbox: Option<(Inbox, InboxReceiver)>,
+    pub(in crate::host) inbox: Option<Reception>,
     pub(in crate::host) contents: Contents,
+}
+
+/// Both ends of the transport's inbox.
+pub(in crate::host) struct Reception {
+    pub(super) inbox: Inbox,
+    pub(super) inbound: InboxReceiver,
+    /// The gate around a lone node's snapshots. A host's replicas each bring their own.
+    lone_gate: Option<Arc<SnapshotGate>>,
+}
+
+impl Reception {
+    pub(super) fn lone(config: &Config, snapshots: Arc<dyn SnapshotStore>) -> Self {
+        let gate = SnapshotGate::around(snapshots);
+        let (inbox, inbound) = Inbox::new(inbox_bytes_max(config), Arc::clone(&gate) as _);
+        Self {
+            inbox,
+            inbound,
+            lone_gate: Some(gate),
+        }
+    }
+
+    fn of_host(config: &Config) -> Self {
+        let (inbox, inbound) = Inbox::for_host(inbox_bytes_max(config));
+        Self {
+            inbox,
+            inbound,
+            lone_gate: None,
+        }
+    }
 }
 
 pub(in crate::host) enum Contents {
@@ -234,7 +264,7 @@ fn assemble(
     reports: mpsc::UnboundedReceiver<Report>,
     seed: u64,
 ) -> Result<(Started, EventLoop), StartError> {
-    let (inbox, inbound) = match launch.inbox.take() {
+    let reception = match launch.inbox.take() {
         Some(started) => started,
         None => start_transport(&launch)?,
     };
@@ -280,7 +310,8 @@ fn assemble(
         common: Arc::clone(&common),
         clock,
         transport: Arc::clone(&transport),
-        inbox,
+        inbox: reception.inbox,
+        lone_gate: reception.lone_gate,
         reports: threads.reports.clone(),
         log,
         pools,
@@ -317,7 +348,7 @@ fn assemble(
         }
     };
     let sources = Sources::new(
-        inbound,
+        reception.inbound,
         reports,
         requested,
         lone.is_none().then_some(called),
@@ -332,28 +363,29 @@ fn assemble(
     Ok((started, EventLoop::new(groups, sources)))
 }
 
-fn start_transport(launch: &Launch) -> Result<(Inbox, InboxReceiver), StartError> {
-    let (transport, bytes_max) = (&launch.transport, inbox_bytes_max(&launch.config));
-    let (inbox, inbound) = match &launch.contents {
+fn start_transport(launch: &Launch) -> Result<Reception, StartError> {
+    let transport = &launch.transport;
+    let reception = match &launch.contents {
         Contents::Lone { recovered, .. } => {
-            let (inbox, inbound) = Inbox::new(bytes_max, Arc::clone(&recovered.snapshots) as _);
+            let reception = Reception::lone(&launch.config, Arc::clone(&recovered.snapshots) as _);
             // A snapshot may arrive before the first turn.
             if let Some(founding) = recovered.recovery.founding() {
-                inbox.admit_snapshots(Some(founding));
+                reception.inbox.admit_snapshots(Some(founding));
             }
-            (inbox, inbound)
+            reception
         }
-        Contents::Host { .. } => Inbox::for_host(bytes_max),
+        Contents::Host { .. } => Reception::of_host(&launch.config),
     };
+    let inbox = reception.inbox.clone();
     let started = match &launch.contents {
-        Contents::Lone { recovered, .. } => transport.start(recovered.identity, inbox.clone()),
-        Contents::Host { .. } => transport.start_host(launch.identity, inbox.clone()),
+        Contents::Lone { recovered, .. } => transport.start(recovered.identity, inbox),
+        Contents::Host { .. } => transport.start_host(launch.identity, inbox),
     };
     started.map_err(|source| StartError::Transport {
         address: transport.local_address(),
         source,
     })?;
-    Ok((inbox, inbound))
+    Ok(reception)
 }
 
 fn common(launch: &Launch) -> Arc<Common> {

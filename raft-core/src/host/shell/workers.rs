@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::host::groups::{Awaited, Driver, Groups, HostAnswer, HostCallers, Parts};
 use crate::host::machines::StateMachines;
 use crate::host::manual::shared_of;
+use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::{HostEvent, HostStatus};
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Report};
 use crate::id::{FoundingId, GroupId, NodeId};
@@ -43,6 +44,8 @@ pub(in crate::host) struct Shell {
     pub(super) transport: Arc<dyn Transport>,
     /// Keeps the lanes open after the transport has dropped its own handle.
     pub(super) inbox: Inbox,
+    /// The gate around a lone node's snapshots, until its replica runs.
+    pub(super) lone_gate: Option<Arc<SnapshotGate>>,
     pub(super) reports: Reports,
     pub(super) log: Log,
     pub(super) pools: Pools,
@@ -112,25 +115,20 @@ impl Driver for Shell {
             is_internal: self.internal.contains(&identity.group),
             ..shared_of(key, replica, &parts, host, self.clock.clone())
         });
-        let hosted = parts.gate.map(|gate| {
-            let snapshots = Arc::clone(&gate) as _;
-            (
-                self.inbox
-                    .add_unidentified(identity, key.serial(), snapshots),
-                gate,
-            )
+        let hosted_inbox = parts.gate.as_ref().map(|gate| {
+            let snapshots = Arc::clone(gate) as _;
+            self.inbox
+                .add_unidentified(identity, key.serial(), snapshots)
         });
-        let inbox = hosted
-            .as_ref()
-            .map_or(&self.inbox, |(inbox, _)| inbox)
-            .clone();
+        let inbox = hosted_inbox.as_ref().unwrap_or(&self.inbox).clone();
         self.common
             .replicas()
             .insert(identity.group, Arc::clone(&shared));
         let context = Arc::new(Context {
             shared: Arc::clone(&shared),
             reports: self.reports.clone(),
-            hosted,
+            hosted_inbox,
+            gate: parts.gate.or_else(|| self.lone_gate.take()),
         });
         let snapshots = SnapshotWorker {
             transport: Arc::clone(&self.transport),

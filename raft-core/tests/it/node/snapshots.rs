@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::config::Config;
-use raft_core::id::{LogId, Term};
+use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::StoreError;
+use raft_core::transport::SnapshotReceiver;
 use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_test_support::{
     AlteredTransport, Book, Cluster, assert_matches, assert_says, cluster_test, event, fails,
@@ -242,6 +243,33 @@ async fn a_snapshot_of_a_separate_bootstrap_is_rejected_before_it_is_stored() {
     let inbox = hosted.as_ref().map_or(inbox, |(_, inbox)| inbox);
     let offered = inbox.receive_snapshot(id(2), Term::new(100), foreign);
     assert_says(offered.unwrap_err(), "bootstrap id");
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_snapshot_that_is_arriving_at_a_shutdown_neither_locks_nor_changes_the_store() {
+    let mut cluster = Cluster::unstarted(3);
+    let transport = AlteredTransport::new(cluster.network.transport(1));
+    let inbox = Arc::clone(&transport.inbox);
+    cluster
+        .start_by(1, |it, book| it.builder(1, book).transport(transport))
+        .await;
+    cluster.start_node(2).await;
+    cluster.start_node(3).await;
+    cluster.write_at_leader(0..1).await;
+    cluster.all_have(1).await;
+    let mut ahead = succeeds(cluster.node(1).snapshot()).await;
+    ahead.header.last.id.index = LogIndex::new(1_000);
+    let inbox = inbox.get().unwrap();
+    let hosted = inbox.of_group(cluster.node(1).identity().group);
+    let inbox = hosted.as_ref().map_or(inbox, |(_, inbox)| inbox);
+    let offered = inbox.receive_snapshot(id(2), Term::new(100), ahead);
+    let Ok(SnapshotReceiver::Wanted(mut arriving)) = offered else {
+        panic!("the node does not take the snapshot");
+    };
+
+    cluster.stop_node(1).await;
+    cluster.start_node(1).await;
+    assert_says(arriving.write(b"x").unwrap_err(), "its replica has stopped");
 }
 
 /// A state of 12 MiB that no command changes.
