@@ -166,7 +166,7 @@ impl<H> HostBuilder<H> {
                 identity,
                 config,
                 transport,
-                inbox: None,
+                reception: None,
                 contents,
             })
         })

@@ -225,11 +225,11 @@ impl NodeParts {
             config: self.config.clone(),
             members: configured.clone(),
         };
-        let mut inbox = None;
+        let mut reception = None;
         let initial_state = self.initial_state.map(|state| {
             state.unless_led(Box::new(|identity, snapshots| {
                 let searched = search.run(executor, identity, snapshots)?;
-                inbox = Some(searched.inbox);
+                reception = Some(searched.reception);
                 Ok(searched.leader)
             }))
         });
@@ -240,7 +240,7 @@ impl NodeParts {
             self.machine,
             Process::Lone(initial_state),
         );
-        if recovered.is_err() && inbox.is_some() {
+        if recovered.is_err() && reception.is_some() {
             let transport = Arc::clone(&self.transport);
             executor.complete(async move { transport.stop() })?;
         }
@@ -253,7 +253,7 @@ impl NodeParts {
             identity: HostIdentity::new(spec.cluster, spec.node),
             config: self.config,
             transport: self.transport,
-            inbox,
+            reception,
             contents,
         })
     }

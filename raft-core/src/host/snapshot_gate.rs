@@ -14,6 +14,9 @@ use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 /// A snapshot store that fails every call once it is closed.
 pub struct SnapshotGate(Arc<Gate>);
 
+/// Closes a gate when it is dropped, so also if a start fails after the transport has been given the gate.
+pub(super) struct GateGuard(pub(super) Arc<SnapshotGate>);
+
 struct Gate {
     store: RwLock<Option<Arc<dyn SnapshotStore>>>,
     sinks: Mutex<Vec<Weak<Slot>>>,
@@ -51,6 +54,12 @@ impl SnapshotGate {
         sinks.retain(|it| it.strong_count() > 0);
         sinks.push(Arc::downgrade(&sink));
         Box::new(GatedSink { gate, sink })
+    }
+}
+
+impl Drop for GateGuard {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 

@@ -41,7 +41,7 @@ pub(in crate::host) struct LeaderSearch {
 /// The outcome of a search. The transport keeps running, because it can be started only once.
 pub(in crate::host) struct Searched {
     pub(in crate::host) leader: Option<NodeId>,
-    pub(in crate::host) inbox: Reception,
+    pub(in crate::host) reception: Reception,
 }
 
 impl LeaderSearch {
@@ -63,10 +63,7 @@ impl LeaderSearch {
                 source,
             })?;
             let leader = self.listen(identity, &inbox, &mut reception.inbound).await;
-            Ok(Searched {
-                leader,
-                inbox: reception,
-            })
+            Ok(Searched { leader, reception })
         };
         let span = tracing::info_span!("raft", node = %identity.node, group = %identity.group);
         executor.complete(search.instrument(span))?

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::pool::{Pool, Task};
 use super::threads::Reports;
-use crate::host::snapshot_gate::SnapshotGate;
+use crate::host::snapshot_gate::GateGuard;
 use crate::host::work::Report;
 use crate::node::StopReason;
 use crate::node::error::panic_message;
@@ -35,7 +35,7 @@ pub(super) struct Context {
     /// The replica's own inbox. `None` for a lone node.
     pub(super) hosted_inbox: Option<Inbox>,
     /// The gate through which the transport stores snapshots.
-    pub(super) gate: Option<Arc<SnapshotGate>>,
+    pub(super) gate: Option<GateGuard>,
 }
 
 pub(super) struct Mailbox<W: Worker> {
@@ -131,9 +131,8 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        if let Some(gate) = &self.gate {
-            gate.close();
-        }
+        // The store must be closed before anybody hears that the replica is released.
+        drop(self.gate.take());
         if self.hosted_inbox.is_none() {
             return self.shared.loan.measure_and_end();
         }

@@ -33,7 +33,7 @@ use crate::host::limits::HostLimits;
 use crate::host::log::HostLog;
 use crate::host::machines::StateMachines;
 use crate::host::set_aside::listing::StoredCopies;
-use crate::host::snapshot_gate::SnapshotGate;
+use crate::host::snapshot_gate::{GateGuard, SnapshotGate};
 use crate::host::work::Report;
 use crate::id::NodeId;
 use crate::membership::Peer;
@@ -56,8 +56,8 @@ pub(in crate::host) struct Launch {
     pub(in crate::host) identity: HostIdentity,
     pub(in crate::host) config: Config,
     pub(in crate::host) transport: Arc<dyn Transport>,
-    /// The inbox of the transport, if that is started already.
-    pub(in crate::host) inbox: Option<Reception>,
+    /// `Some` if the transport is started already.
+    pub(in crate::host) reception: Option<Reception>,
     pub(in crate::host) contents: Contents,
 }
 
@@ -66,7 +66,7 @@ pub(in crate::host) struct Reception {
     pub(super) inbox: Inbox,
     pub(super) inbound: InboxReceiver,
     /// The gate around a lone node's snapshots. A host's replicas each bring their own.
-    lone_gate: Option<Arc<SnapshotGate>>,
+    lone_gate: Option<GateGuard>,
 }
 
 impl Reception {
@@ -76,7 +76,7 @@ impl Reception {
         Self {
             inbox,
             inbound,
-            lone_gate: Some(gate),
+            lone_gate: Some(GateGuard(gate)),
         }
     }
 
@@ -264,7 +264,7 @@ fn assemble(
     reports: mpsc::UnboundedReceiver<Report>,
     seed: u64,
 ) -> Result<(Started, EventLoop), StartError> {
-    let reception = match launch.inbox.take() {
+    let reception = match launch.reception.take() {
         Some(started) => started,
         None => start_transport(&launch)?,
     };

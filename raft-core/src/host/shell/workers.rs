@@ -18,7 +18,7 @@ use crate::config::Config;
 use crate::host::groups::{Awaited, Driver, Groups, HostAnswer, HostCallers, Parts};
 use crate::host::machines::StateMachines;
 use crate::host::manual::shared_of;
-use crate::host::snapshot_gate::SnapshotGate;
+use crate::host::snapshot_gate::GateGuard;
 use crate::host::status::{HostEvent, HostStatus};
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Report};
 use crate::id::{FoundingId, GroupId, NodeId};
@@ -45,7 +45,7 @@ pub(in crate::host) struct Shell {
     /// Keeps the lanes open after the transport has dropped its own handle.
     pub(super) inbox: Inbox,
     /// The gate around a lone node's snapshots, until its replica runs.
-    pub(super) lone_gate: Option<Arc<SnapshotGate>>,
+    pub(super) lone_gate: Option<GateGuard>,
     pub(super) reports: Reports,
     pub(super) log: Log,
     pub(super) pools: Pools,
@@ -128,7 +128,7 @@ impl Driver for Shell {
             shared: Arc::clone(&shared),
             reports: self.reports.clone(),
             hosted_inbox,
-            gate: parts.gate.or_else(|| self.lone_gate.take()),
+            gate: parts.gate.map(GateGuard).or_else(|| self.lone_gate.take()),
         });
         let snapshots = SnapshotWorker {
             transport: Arc::clone(&self.transport),

@@ -3,16 +3,17 @@
 #![expect(deprecated, reason = "the calls without a kind must keep working")]
 
 use std::io::{self, Cursor, Write};
+use std::sync::{Arc, OnceLock};
 
 use raft_core::change::MembershipChange;
 use raft_core::id::{ClusterId, LogIndex};
 use raft_core::node::{BackupMeta, Outcome, RestoreError, StartError};
 use raft_core::snapshot::SnapshotMeta;
-use raft_core::store::{SnapshotSink, StoreError};
+use raft_core::store::{SnapshotSink, StoreError, Stores};
 use raft_test_support::{
-    Book, Cluster, Disk, ReplicaBuilder, assert_matches, assert_says, cluster_test, fails,
-    found_if_new, in_memory, known_leader, lines, on_snapshot_create, soon, succeeds,
-    write_at_once,
+    AlteredTransport, Book, Cluster, Disk, ReplicaBuilder, assert_matches, assert_says,
+    before_log_write, cluster_test, fails, found_if_new, in_memory, known_leader, lines,
+    on_snapshot_create, soon, succeeds, write_at_once,
 };
 
 /// A backup of a group of three after `lines` lines.
@@ -154,6 +155,29 @@ async fn a_survivor_without_a_quorum_keeps_no_node_from_storing_the_initial_stat
     cluster.disks.insert(1, Disk::default());
     start_with_state(&mut cluster, 1, &meta, &bytes).await;
     assert_eq!(cluster.book(1).lines(), lines(0..5));
+}
+
+/// The search for a leader starts the transport, whose tasks may keep the inbox for a while after it was stopped.
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
+async fn a_start_that_fails_leaves_no_store_to_the_transport() {
+    let (meta, bytes) = backup_of(5).await;
+    let cluster = Cluster::unstarted(3);
+    let transport = AlteredTransport::new(cluster.network.transport(1));
+    let inbox = Arc::clone(&transport.inbox);
+    let store = Arc::new(OnceLock::new());
+    let watched = Arc::clone(&store);
+    let failing = move |stores: Stores| {
+        watched.get_or_init(|| Arc::downgrade(&stores.snapshots));
+        before_log_write(stores, |_| {
+            let full = io::ErrorKind::StorageFull.into();
+            Err(StoreError::io("the log", "write")(full))
+        })
+    };
+    let builder = cluster.builder(1, Book::new()).transport(transport);
+    let builder = with_state(builder.stores(failing), &meta, &bytes);
+    assert_matches!(fails(builder.start()).await, StartError::Store(_));
+    assert!(inbox.get().is_some());
+    assert_eq!(store.get().unwrap().strong_count(), 0);
 }
 
 /// Another backup would not help.

@@ -10,7 +10,7 @@ use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::StoreError;
-use raft_core::transport::SnapshotReceiver;
+use raft_core::transport::{Inbox, SnapshotReceiver};
 use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_test_support::{
     AlteredTransport, Book, Cluster, assert_matches, assert_says, cluster_test, event, fails,
@@ -224,10 +224,8 @@ async fn a_group_that_is_seldom_written_takes_its_snapshots_by_time() {
     }
 }
 
-#[cluster_test(start_paused = true)]
-async fn a_snapshot_of_a_separate_bootstrap_is_rejected_before_it_is_stored() {
-    let (namesake, leader) = Cluster::with_lines(3, 0..20).await;
-    let foreign = succeeds(namesake.node(leader).snapshot()).await;
+/// A group of three with one line, and the inbox through which the transport of node 1 reaches its replica.
+async fn cluster_with_inbox() -> (Cluster, Inbox) {
     let mut cluster = Cluster::unstarted(3);
     let transport = AlteredTransport::new(cluster.network.transport(1));
     let inbox = Arc::clone(&transport.inbox);
@@ -241,27 +239,23 @@ async fn a_snapshot_of_a_separate_bootstrap_is_rejected_before_it_is_stored() {
     let inbox = inbox.get().unwrap();
     let hosted = inbox.of_group(cluster.node(1).identity().group);
     let inbox = hosted.as_ref().map_or(inbox, |(_, inbox)| inbox);
+    (cluster, inbox.clone())
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_snapshot_of_a_separate_bootstrap_is_rejected_before_it_is_stored() {
+    let (namesake, leader) = Cluster::with_lines(3, 0..20).await;
+    let foreign = succeeds(namesake.node(leader).snapshot()).await;
+    let (_cluster, inbox) = cluster_with_inbox().await;
     let offered = inbox.receive_snapshot(id(2), Term::new(100), foreign);
     assert_says(offered.unwrap_err(), "bootstrap id");
 }
 
 #[cluster_test(start_paused = true)]
 async fn a_snapshot_that_is_arriving_at_a_shutdown_neither_locks_nor_changes_the_store() {
-    let mut cluster = Cluster::unstarted(3);
-    let transport = AlteredTransport::new(cluster.network.transport(1));
-    let inbox = Arc::clone(&transport.inbox);
-    cluster
-        .start_by(1, |it, book| it.builder(1, book).transport(transport))
-        .await;
-    cluster.start_node(2).await;
-    cluster.start_node(3).await;
-    cluster.write_at_leader(0..1).await;
-    cluster.all_have(1).await;
+    let (mut cluster, inbox) = cluster_with_inbox().await;
     let mut ahead = succeeds(cluster.node(1).snapshot()).await;
     ahead.header.last.id.index = LogIndex::new(1_000);
-    let inbox = inbox.get().unwrap();
-    let hosted = inbox.of_group(cluster.node(1).identity().group);
-    let inbox = hosted.as_ref().map_or(inbox, |(_, inbox)| inbox);
     let offered = inbox.receive_snapshot(id(2), Term::new(100), ahead);
     let Ok(SnapshotReceiver::Wanted(mut arriving)) = offered else {
         panic!("the node does not take the snapshot");
