@@ -15,6 +15,9 @@ use crate::node::SimNode;
 /// The time in which a group must recover, unless a scenario sets another. A snapshot that has failed
 /// repeatedly is tried again after 12.8 s.
 const PATIENCE_MS: u64 = 30_000;
+/// A node believes the news of its removal whatever the term of the message, and then waits up to this many election
+/// timeouts before it campaigns. So a false report may delay an election, and must not prevent it.
+const REMOVED_TIMEOUTS_MAX: u32 = 200;
 /// The time in which every request is answered. A node that was removed waits for an entry for ten times
 /// two election timeouts.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -74,7 +77,11 @@ pub(crate) fn serves(script: &mut Script, command: &Command<'_>) {
 }
 
 fn wait_for_all(script: &mut Script, within: u64) {
-    let end = script.cluster.now + Duration::from_millis(within);
+    let delay = match script.has_false_removal {
+        true => REMOVED_TIMEOUTS_MAX * script.config.election_timeout,
+        false => Duration::ZERO,
+    };
+    let end = script.cluster.now + delay + Duration::from_millis(within);
     let mut written = None;
     while !written.is_some_and(|at| is_everywhere(script, at)) {
         assert!(script.cluster.now < end, "{}", why_not(script, within));

@@ -19,6 +19,7 @@ pub(crate) fn deliver(script: &mut Script, command: &Command<'_>) {
     if !is_stale {
         script.cluster.group.rigor = script.cluster.group.rigor.min(Rigor::Safety);
     }
+    script.has_false_removal |= command.value("removed-by").is_some();
     script.deliver(parcel);
 }
 

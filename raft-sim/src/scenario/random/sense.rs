@@ -152,7 +152,8 @@ fn may_put_back(script: &Script, node: NodeId) -> bool {
         && forgotten.all(is_everywhere)
 }
 
-/// A message of an earlier term must be harmless whatever it says. Any other invented message is a lie.
+/// A message of an earlier term must be harmless whatever it says, except that the news of a removal may delay an
+/// election. Any other invented message is a lie.
 fn may_inject(script: &Script, command: &Command<'_>) -> bool {
     let member = |key| {
         script
