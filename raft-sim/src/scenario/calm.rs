@@ -7,6 +7,7 @@ use raft_core::entry::Proposal;
 use raft_core::id::{LogId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::message::ReadId;
+use raft_core::time::Timestamp;
 
 use super::command::Command;
 use super::script::Script;
@@ -15,9 +16,6 @@ use crate::node::SimNode;
 /// The time in which a group must recover, unless a scenario sets another. A snapshot that has failed
 /// repeatedly is tried again after 12.8 s.
 const PATIENCE_MS: u64 = 30_000;
-/// A node believes the news of its removal whatever the term of the message, and then waits up to this many election
-/// timeouts before it campaigns. So a false report may delay an election, and must not prevent it.
-const REMOVED_TIMEOUTS_MAX: u32 = 200;
 /// The time in which every request is answered. A node that was removed waits for an entry for ten times
 /// two election timeouts.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -77,14 +75,16 @@ pub(crate) fn serves(script: &mut Script, command: &Command<'_>) {
 }
 
 fn wait_for_all(script: &mut Script, within: u64) {
-    let delay = match script.has_false_removal {
-        true => REMOVED_TIMEOUTS_MAX * script.config.election_timeout,
-        false => Duration::ZERO,
-    };
-    let end = script.cluster.now + delay + Duration::from_millis(within);
+    let patience = Duration::from_millis(within);
+    let began = script.cluster.now;
+    let mut end = began + patience;
     let mut written = None;
     while !written.is_some_and(|at| is_everywhere(script, at)) {
-        assert!(script.cluster.now < end, "{}", why_not(script, within));
+        if let Some(campaign) = take_delayed_campaign(script) {
+            end = end.max(campaign + patience);
+        }
+        let waited = script.cluster.now.since(began);
+        assert!(script.cluster.now < end, "{}", why_not(script, waited));
         script.seen.clear();
         script.advance(SLICE, true);
         found_alone(script);
@@ -100,6 +100,21 @@ fn wait_for_all(script: &mut Script, within: u64) {
         script.seen.clear();
         script.advance(SLICE, true);
     }
+}
+
+/// The time of the next campaign of a node that believes an invented report of its removal. Each report counts once.
+///
+/// A node believes such a report whatever the term of the message, and then campaigns only rarely. So a false report may
+/// delay an election, and must not prevent it.
+fn take_delayed_campaign(script: &mut Script) -> Option<Timestamp> {
+    let usual_max = script.cluster.now + 2 * script.config.election_timeout;
+    let (id, campaign) = script.told_of_removal.iter().find_map(|id| {
+        let node = script.cluster.group.nodes.get(id)?;
+        let campaign = node.clock.world(node.raft()?.election_deadline()?);
+        (campaign > usual_max).then_some((*id, campaign))
+    })?;
+    script.told_of_removal.remove(&id);
+    Some(campaign)
 }
 
 /// A group of one needs an explicit request to be founded.
@@ -207,11 +222,11 @@ fn unanswered(script: &Script) -> Option<(NodeId, String)> {
     members.find_map(|(id, member)| Some((*id, member.questions.waiting()?)))
 }
 
-fn why_not(script: &mut Script, within: u64) -> String {
+fn why_not(script: &mut Script, waited: Duration) -> String {
     script.seen.clear();
     for node in script.cluster.ids() {
         script.show_status(node);
     }
     let found = script.seen.join("\n");
-    format!("the group does not serve after {within} ms of calm:\n{found}")
+    format!("the group does not serve after {waited:?} of calm:\n{found}")
 }

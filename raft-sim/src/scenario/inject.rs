@@ -19,7 +19,9 @@ pub(crate) fn deliver(script: &mut Script, command: &Command<'_>) {
     if !is_stale {
         script.cluster.group.rigor = script.cluster.group.rigor.min(Rigor::Safety);
     }
-    script.has_false_removal |= command.value("removed-by").is_some();
+    if command.value("removed-by").is_some() {
+        script.told_of_removal.insert(parcel.to());
+    }
     script.deliver(parcel);
 }
 

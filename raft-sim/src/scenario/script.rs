@@ -99,8 +99,8 @@ pub(crate) struct Script {
     pub(crate) halted: Vec<NodeId>,
     /// Invalid messages that nodes have dropped.
     pub(crate) invalid_message: Vec<String>,
-    /// Whether an invented message has told a node that it was removed.
-    pub(crate) has_false_removal: bool,
+    /// The receivers of invented reports of a removal, until `serves` has allowed for the delay of their campaign.
+    pub(crate) told_of_removal: BTreeSet<NodeId>,
     /// Refused proposals, which are in no log and never will be.
     pub(crate) refused: Vec<Bytes>,
     /// The history of each recovery epoch. Nodes of an earlier one may continue by themselves.
