@@ -172,6 +172,7 @@ impl Fault for Witness {
                     );
                 }
             }
+            Occasion::Published(id, HostEvent::Stopped { .. }) => facts.note_stop(cluster, id),
             Occasion::Published(id, HostEvent::Deleted(_)) => {
                 let replica = facts
                     .replicas
@@ -216,6 +217,17 @@ impl GroupFacts {
         }
     }
 
+    /// After a fork, a snapshot can bring a membership with a lower index. A replica that it lacks stops before the next look.
+    fn note_stop(&mut self, cluster: &Cluster, id: NodeId) {
+        let node = cluster.group.nodes.get(&id);
+        let applied = node.and_then(|it| it.machine.membership.as_ref());
+        if let Some((at, _)) = applied
+            && let Some(replica) = self.replicas.get_mut(&id)
+        {
+            replica.membership_at = *at;
+        }
+    }
+
     fn deletion_has_a_cause(
         &self,
         cluster: &Cluster,
@@ -223,10 +235,7 @@ impl GroupFacts {
         replica: &ReplicaFacts,
     ) -> CheckResult {
         let removes_it = |((at, _), membership): (&(LogId, u32), &Arc<Membership>)| {
-            // After a fork, a snapshot can bring a membership of a later term with a lower index.
-            let applied = replica.membership_at;
-            let is_later = at.index >= applied.index || at.term > applied.term;
-            is_later && !membership.contains(id)
+            at.index >= replica.membership_at.index && !membership.contains(id)
         };
         // A former member's word counts for a replica that does not know of the removal.
         let is_current = !is_forked(cluster)
