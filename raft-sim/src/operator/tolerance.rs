@@ -107,8 +107,13 @@ fn is_remembered_without(cluster: &Cluster, group: &Group, victim: NodeId) -> bo
     };
     let is_founder = |id: NodeId| group.initial.is_voter(id);
     let mut founders = group.nodes.iter().filter(|(id, _)| is_founder(**id));
-    // The catalog of a host records the bootstrap, and a host with a new disk bootstraps nothing.
-    group.founder.is_some()
+    // The catalog of a host records the bootstrap, and a host with a new disk bootstraps nothing. But a replica that has
+    // missed the bootstrap invites the other founders to one.
+    let may_invite = |(id, node): (&NodeId, &SimNode)| {
+        *id != victim && node.is_stored() && node.disk.durable().last() <= founding
+    };
+    let is_recorded = group.founder.is_some() && !founders.clone().any(may_invite);
+    is_recorded
         || !is_founder(victim)
         || !group.checks.has_begun()
         || founders.any(|(id, node)| cluster.is_lost(*id) || remembers(*id, node))
