@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use raft_core::entry::{Entry, Payload};
-use raft_core::host::GroupInfo;
+use raft_core::host::{GroupError, GroupInfo, HostEvent};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::Groups;
 use raft_core::membership::Membership;
+use raft_core::node::StopReason;
 
 use super::Operator;
 use super::tidying::{destroy, discard, give_up};
@@ -20,7 +21,7 @@ use crate::world::{Cluster, DestroyState, Fault, Occasion};
 pub(crate) struct GroupOperator {
     chance: SharedChance,
     operator: Rc<Operator>,
-    /// The starts of replicas on former members that were asked to destroy their group.
+    /// The pending calls of `destroy` on former members, each with the start of its host.
     stale_destructions: RefCell<BTreeSet<(GroupId, NodeId, u64)>>,
 }
 
@@ -101,7 +102,7 @@ impl GroupOperator {
         give_up(cluster, id);
         cluster.note(id, "destructions by former members");
         let group = cluster.group.id;
-        let start = cluster.group.nodes.get(&id).map_or(0, |it| it.process);
+        let start = cluster.servers.get(&id).map_or(0, |it| it.starts);
         self.stale_destructions
             .borrow_mut()
             .insert((group, id, start));
@@ -157,13 +158,19 @@ impl Fault for GroupOperator {
 
     /// A former member that is added again while its call is pending destroys the group rightly.
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
+        if let Occasion::Published(host, event) = occasion
+            && ends_destroy_call(event)
+        {
+            let mut pending = self.stale_destructions.borrow_mut();
+            pending.retain(|(group, id, _)| (*group, *id) != (cluster.group.id, host));
+        }
         let Occasion::Appending(leader, entries) = occasion else {
             return Ok(());
         };
         for (group, id, start) in self.stale_destructions.borrow().iter() {
             let adds_it = |entry: &Entry| matches!(entry.payload(), Payload::Membership { membership, .. } if membership.contains(*id));
             if *group == cluster.group.id
-                && cluster.is_running(*id, *start)
+                && cluster.is_in_process(*id, *start)
                 && cluster.leads(leader)
                 && entries.iter().any(adds_it)
             {
@@ -174,6 +181,22 @@ impl Fault for GroupOperator {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether a host's pending call of `destroy` is over after this event. It outlasts a restart of the replica.
+pub(crate) fn ends_destroy_call(event: &HostEvent) -> bool {
+    match event {
+        HostEvent::Deleted(_) => true,
+        HostEvent::Stopped { reason, .. } => matches!(reason, StopReason::Deleted),
+        HostEvent::Failed { error, .. } => matches!(
+            error,
+            GroupError::NotAMember(_)
+                | GroupError::Deleted(_)
+                | GroupError::NotDestroyed(_)
+                | GroupError::Unknown(_)
+        ),
+        _ => false,
     }
 }
 

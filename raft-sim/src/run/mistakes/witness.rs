@@ -15,6 +15,7 @@ use raft_core::time::Timestamp;
 
 use crate::check::{CheckResult, broken};
 use crate::node::SimNode;
+use crate::operator::groups::ends_destroy_call;
 use crate::rng::TICK;
 use crate::world::{Cluster, DestroyState, Fault, Occasion, Rigor};
 
@@ -66,7 +67,7 @@ struct ReplicaFacts {
     was_dispensable: bool,
     may_be_deleted: bool,
     may_be_erased: bool,
-    /// Whether it was asked to destroy the group.
+    /// Whether its host has a pending call of `destroy`.
     destroys: bool,
     /// The time since which it leads, and does not report a member with a different bootstrap id.
     conflicts_since: Option<Timestamp>,
@@ -156,6 +157,12 @@ impl Fault for Witness {
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         let mut groups = self.groups.borrow_mut();
         let facts = groups.entry(cluster.group.id).or_default();
+        if let Occasion::Published(id, event) = occasion
+            && ends_destroy_call(event)
+            && let Some(replica) = facts.replicas.get_mut(&id)
+        {
+            replica.destroys = false;
+        }
         match occasion {
             Occasion::Starting(_) if may_bootstrap_again(cluster) => fork(cluster),
             Occasion::Appending(id, entries) => facts.note_entries(cluster, id, entries),
@@ -209,7 +216,9 @@ impl GroupFacts {
                 .insert((entry.id(), entry.link().checksum), membership.clone());
             // A former member that is added again before it has given up destroys the group rightly.
             let is_back = |(it, replica): (&NodeId, &ReplicaFacts)| {
-                replica.destroys && membership.contains(*it) && cluster.is_up(*it)
+                replica.destroys
+                    && membership.contains(*it)
+                    && cluster.is_in_process(*it, replica.start)
             };
             if cluster.leads(id) && self.replicas.iter().any(is_back) {
                 doom(cluster);
