@@ -12,6 +12,8 @@ use crate::world::Cluster;
 
 /// The number of election timeouts in which a healed cluster must elect a leader, catch up, and answer.
 const RECOVERY_TIMEOUTS: u32 = 60;
+/// The longest wait for a cluster that need not recover. Its hosts may campaign for the whole time, which costs many events.
+const UNPROMISED_MAX: Duration = Duration::from_secs(300);
 
 /// Ends the faults, and checks the recovery. Then the target group is in focus, and has applied a new entry everywhere.
 /// Returns false if no group is left.
@@ -76,9 +78,9 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
         // The clients go on writing, and a follower that catches up needs their entries as well.
         patience = patience_for(cluster.group.checks.committed()).min(most);
         let end = began + patience;
-        if !is_promised
-            && cluster.now + RECOVERY_TIMEOUTS * cluster.plan.config.election_timeout > end
-        {
+        let is_near_end =
+            cluster.now + RECOVERY_TIMEOUTS * cluster.plan.config.election_timeout > end;
+        if !is_promised && (is_near_end || cluster.now.since(began) > UNPROMISED_MAX) {
             return Ok(());
         }
         let owed = cluster
