@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::consensus::{Effects, Event};
+use raft_core::consensus::{Effects, Event, RoleName};
 use raft_core::host::HostEvent;
 use raft_core::id::{FoundingId, GroupId, NodeId};
 use raft_core::internal::{
-    Completion, Driver, LifecycleJob, LogJob, Output, Parts, Replica, ReplicaKey,
+    Completion, Delivery, Driver, LifecycleJob, LogJob, Output, Parts, Replica, ReplicaKey,
 };
 use raft_core::membership::Peer;
 use raft_core::message::Message;
@@ -16,7 +16,7 @@ use raft_core::transport::Envelope;
 
 use super::outputs::is_report;
 use super::{Cluster, Deferred, Io, Task};
-use crate::check::{Broken, broken};
+use crate::check::{Broken, CheckResult, broken};
 
 impl Io {
     /// The driver of the process that is about to start on this server.
@@ -102,7 +102,12 @@ impl Driver for Io {
                 self.cluster.focus(*group);
                 self.cluster.give_to_machine(self.id, job);
             }
-            output => self.defer(*group, Task::Perform(output)),
+            output => {
+                if let Output::SendSnapshot(delivery) = &output {
+                    self.check(*group, |_, _| is_sent_by_leader(replica, delivery));
+                }
+                self.defer(*group, Task::Perform(output));
+            }
         }
     }
 
@@ -200,4 +205,16 @@ impl Driver for Io {
         };
         self.defer(group, Task::Publish(Box::new(event)));
     }
+}
+
+/// A delivery opens the newest snapshot, which may be of a later term than the leadership that has ordered it.
+fn is_sent_by_leader(replica: &Replica, delivery: &Delivery) -> CheckResult {
+    let leadership = replica.raft().leadership();
+    if leadership.role == RoleName::Leader && leadership.term == delivery.term {
+        return Ok(());
+    }
+    broken(
+        "only a leader begins to send a snapshot",
+        format!("{delivery:?} begins at {leadership:?}"),
+    )
 }

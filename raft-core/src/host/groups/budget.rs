@@ -161,6 +161,12 @@ impl<D: Driver> Groups<D> {
         peer: NodeId,
         mut output: Output,
     ) {
+        // A delivery may have waited for room, or for a whole snapshot. The newest one may then be of a later term.
+        if let Output::SendSnapshot(delivery) = &output
+            && !hosted.replica.leads_in(delivery.term)
+        {
+            return;
+        }
         self.set_under_way(hosted, peer, matches!(output, Output::Fetch(_)), true);
         if let Output::SendSnapshot(delivery) = &mut output
             && let Some(neighbor) = self.neighbors.get(&peer).filter(|it| it.link.is_up())

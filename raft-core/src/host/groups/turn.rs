@@ -199,6 +199,10 @@ impl<D: Driver> Groups<D> {
                 self.counters.writes += 1;
                 return self.driver.log(LogJob::Write(hosted.key, write));
             }
+            // A lone node has no neighbors, so it holds none back.
+            Output::SendSnapshot(ref delivery) => {
+                return self.throttle(hosted, delivery.to.id, output);
+            }
             Output::Send(_) if self.lone.is_some() => self.counters.messages_sent += 1,
             _ if self.lone.is_some() => {}
             Output::Send(message) => return self.send(hosted, message),
@@ -209,9 +213,6 @@ impl<D: Driver> Groups<D> {
                 if let Reader::Peer(to) = fetch.reader {
                     return self.throttle(hosted, to, output);
                 }
-            }
-            Output::SendSnapshot(ref delivery) => {
-                return self.throttle(hosted, delivery.to.id, output);
             }
             Output::Event(ref event) => match **event {
                 NodeEvent::LeadershipChanged(leadership) => {
