@@ -84,7 +84,7 @@ fn allowance(neighbor: &Neighbor, timeout: Duration) -> Duration {
     match neighbor.link.is_up() && neighbor.meter.is_delayed(timeout) {
         true => neighbor
             .meter
-            .delay()
+            .delay(timeout)
             .saturating_mul(DELAY_GROWTH)
             .min(ALLOWANCE_TIMEOUTS_MAX * timeout),
         false => Duration::ZERO,

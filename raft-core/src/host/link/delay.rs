@@ -21,13 +21,15 @@ pub(crate) struct DelayMeter {
 
 impl DelayMeter {
     /// The last round trip, without the part that the network always takes. Zero if the other host's build tells no times.
-    pub(crate) fn delay(&self) -> Duration {
-        Duration::from_millis(self.last.saturating_sub(self.shortest.unwrap_or(0)))
+    pub(crate) fn delay(&self, timeout: Duration) -> Duration {
+        // A host that starts during an overload has seen no round trip without queues.
+        let network = self.shortest.unwrap_or(0).min(millis(timeout / 2));
+        Duration::from_millis(self.last.saturating_sub(network))
     }
 
     /// Whether the delay puts this election timeout at risk. After the end of the link, whether it did then.
     pub(crate) fn is_delayed(&self, timeout: Duration) -> bool {
-        self.delay() > timeout / 2
+        self.delay(timeout) > timeout / 2
     }
 
     pub(crate) fn stamp(&self, now: Timestamp, timeout: Duration, heartbeat: &mut HostHeartbeat) {
@@ -67,6 +69,23 @@ fn millis(time: Duration) -> u64 {
 mod tests {
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_millis(300);
+
+    #[test]
+    fn a_link_whose_every_round_trip_was_slow_is_delayed() {
+        for (round_trip, delay) in [(140, 0), (290, 140), (4_000, 3_850)] {
+            let mut meter = DelayMeter::default();
+            let heartbeat = HostHeartbeat {
+                time: Some(7),
+                echo: Some(500),
+                ..HostHeartbeat::default()
+            };
+            meter.hear(Timestamp::from_millis(500 + round_trip), &heartbeat);
+            assert_eq!(meter.delay(TIMEOUT), Duration::from_millis(delay));
+            assert_eq!(meter.is_delayed(TIMEOUT), round_trip > 300);
+        }
+    }
+
     #[test]
     fn the_wait_for_the_first_echo_counts_unless_the_other_build_tells_no_times() {
         for (time, delay) in [(Some(7), 200), (None, 0)] {
@@ -77,7 +96,7 @@ mod tests {
             };
             meter.hear(Timestamp::from_millis(500), &heartbeat);
             meter.hear(Timestamp::from_millis(700), &heartbeat);
-            assert_eq!(meter.delay(), Duration::from_millis(delay));
+            assert_eq!(meter.delay(TIMEOUT), Duration::from_millis(delay));
         }
     }
 
@@ -86,7 +105,6 @@ mod tests {
         let mut own = DelayMeter::default();
         let mut other = DelayMeter::default();
         let mut heartbeat = HostHeartbeat::default();
-        let timeout = Duration::from_millis(300);
         let at = Timestamp::from_millis;
         let other_clock = |millis| at(millis + 70_000);
         for (start, way, kept, delay) in [
@@ -95,11 +113,11 @@ mod tests {
             (2_000, 140, 5, 200),
             (3_000, 40, 450, 300),
         ] {
-            own.stamp(at(start), timeout, &mut heartbeat);
+            own.stamp(at(start), TIMEOUT, &mut heartbeat);
             other.hear(other_clock(start + way), &heartbeat);
-            other.stamp(other_clock(start + way + kept), timeout, &mut heartbeat);
+            other.stamp(other_clock(start + way + kept), TIMEOUT, &mut heartbeat);
             own.hear(at(start + 2 * way + kept), &heartbeat);
-            assert_eq!(own.delay(), Duration::from_millis(delay));
+            assert_eq!(own.delay(TIMEOUT), Duration::from_millis(delay));
         }
     }
 }
