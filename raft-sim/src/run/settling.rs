@@ -199,6 +199,10 @@ fn work_of_group(cluster: &Cluster) -> Option<String> {
                 cluster.group.futures
             ));
         }
+        // The log is purged when it ends.
+        if node.is_taking_snapshot(replica) {
+            return Some(format!("node {id} takes a snapshot"));
+        }
         // A group with a lone node always has timers. But a leader that is to yield to a preferred voter has work.
         let has_work = match cluster.has_lone_nodes() {
             true => {
