@@ -107,6 +107,12 @@ impl Contents {
         !self.has_replica() && stored.is_ok_and(|it| it.state != StoredState::Replica)
     }
 
+    /// Whether only the record of an unfinished deletion is left. The host's next start finishes that.
+    pub(super) fn is_being_deleted(&self, group: GroupId) -> bool {
+        let stored = StoredGroup::decode(group, &self.record);
+        !self.has_replica() && stored.is_ok_and(|it| it.state == StoredState::Deleting)
+    }
+
     /// Whether a rebuild has emptied the replica, and has recorded that.
     pub(super) fn is_rebuilt(&self) -> bool {
         self.stable.keys().eq([&StableKey::FormerIncarnations]) && self.entries.is_empty()

@@ -241,7 +241,11 @@ impl Wal {
             let is_reported = found
                 .get(group)
                 .map_or(may_lack_groups, Contents::is_rebuilt);
-            if is_uncreated || is_reported {
+            let is_deleted_again = expected.is_tombstone(*group)
+                && found
+                    .get(group)
+                    .is_some_and(|it| it.is_being_deleted(*group));
+            if is_uncreated || is_reported || is_deleted_again {
                 found.insert(*group, expected.clone());
             }
         }
