@@ -68,7 +68,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     let catching_up = time_to_catch_up(cluster);
     let patience_for = |committed| timeouts + (1 + lost) * catching_up(committed);
     let mut patience = patience_for(goal);
-    // The patience grows with each commit. The padding of a restore can leave thousands of entries to commit.
+    // The timeout grows with each commit. The padding of a restore can leave thousands of entries to commit.
     let logs = cluster.group.nodes.values().filter_map(|node| node.brief);
     let longest = logs.map(|it| it.last.index).fold(goal, LogIndex::max);
     let most = 5 * patience_for(longest);

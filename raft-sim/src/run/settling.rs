@@ -199,7 +199,7 @@ fn work_of_group(cluster: &Cluster) -> Option<String> {
                 cluster.group.futures
             ));
         }
-        // The log is purged when it ends.
+        // The end of a snapshot purges the log, which is a write.
         if node.is_taking_snapshot(replica) {
             return Some(format!("node {id} takes a snapshot"));
         }
