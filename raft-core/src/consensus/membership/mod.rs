@@ -80,11 +80,15 @@ impl Leader {
         self.append_membership(state, step, out)
     }
 
-    /// Whether the membership may be changed now: the membership in force is committed, and also an entry of
-    /// this leader's term (rules 83 and 84). A membership after a jump would be void.
+    /// Whether the membership may be changed now. A membership after an open jump would be void.
     pub(super) fn may_step(&self, state: &NodeState) -> bool {
+        self.is_step_committed(state) && state.jump.is_none()
+    }
+
+    /// Whether the membership in force is committed, and also an entry of this leader's term (rules 83 and 84).
+    fn is_step_committed(&self, state: &NodeState) -> bool {
         let at = state.memberships.current_at().index;
-        at <= state.committed && self.first <= state.committed && state.jump.is_none()
+        at <= state.committed && self.first <= state.committed
     }
 
     /// Takes the next step of a change, if it is possible now.
@@ -96,13 +100,17 @@ impl Leader {
             return; // It is the last step.
         }
         self.record_voters(state, out);
-        if !self.may_step(state) {
+        if !self.is_step_committed(state) {
             return;
         }
         let membership = state.membership().clone();
         let Some(goal) = membership.goal() else {
+            // This appends nothing, so an open jump does not delay it.
             return self.settle_change(state, &membership, out);
         };
+        if !self.may_step(state) {
+            return;
+        }
         let is_overdue = state.now.since(self.change_waits_since)
             >= CHANGE_DEADLINE * state.config.election_timeout;
         if is_overdue && !membership.is_joint() && state.transfer.is_none() {
