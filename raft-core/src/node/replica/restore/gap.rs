@@ -85,7 +85,7 @@ impl Gap {
             }
             if now >= self.logs_at {
                 self.logs_at = now + PROGRESS_INTERVAL;
-                tracing::warn!(%reached, target = %self.target, ?members, "the restore fills the log up to the backup's index, because members run a release before 0.1.3; upgrade them to skip the rest");
+                tracing::warn!(%reached, target = %self.target, ?members, "the restore fills the log up to the backup's index, because members have not confirmed that they can skip to it; upgrade them if they run a release before 0.1.3, or else check their load and their network");
             }
         }
         match now < self.pads_at {
