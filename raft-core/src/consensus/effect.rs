@@ -276,6 +276,13 @@ pub struct Leadership {
     pub reason: LeadershipReason,
 }
 
+impl Leadership {
+    /// Whether this node is the leader, and `term` is its term.
+    pub(crate) fn leads_in(&self, term: Term) -> bool {
+        self.role == RoleName::Leader && self.term == term
+    }
+}
+
 /// The reason why a proposal or a read was rejected. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -163,7 +163,7 @@ impl<D: Driver> Groups<D> {
     ) {
         // A delivery may have waited for room, or for a whole snapshot. The newest one may then be of a later term.
         if let Output::SendSnapshot(delivery) = &output
-            && !hosted.replica.leads_in(delivery.term)
+            && !hosted.replica.raft().leadership().leads_in(delivery.term)
         {
             return;
         }

@@ -83,7 +83,7 @@ impl Node {
         let now = self.shared.leadership.get();
         match read {
             // A node that has stepped down meanwhile may have asked the next leader.
-            Some(read) if leads(&now, term) => read,
+            Some(read) if now.leads_in(term) => read,
             Some(_) | None => match self.status().await {
                 Ok(_) => Err(ReadError::NotLeader { leader: now.leader }),
                 Err(reason) => Err(ReadError::Stopped(reason)),
@@ -94,15 +94,11 @@ impl Node {
     /// Runs `work` while this node leads `term`. `None` if that ends first.
     async fn during<T>(&self, term: Term, work: impl Future<Output = T>) -> Option<T> {
         let mut leadership = self.watch();
-        let lost = async { drop(leadership.wait_for(|now| !leads(now, term)).await) };
+        let lost = async { drop(leadership.wait_for(|now| !now.leads_in(term)).await) };
         tokio::select! {
             biased;
             () = lost => None,
             output = work => Some(output),
         }
     }
-}
-
-fn leads(now: &Leadership, term: Term) -> bool {
-    now.role == RoleName::Leader && now.term == term
 }

@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::published::DELEGATED;
-use super::restore::attempt::leads;
 use super::{Queues, Replica};
 use crate::config::Config;
 use crate::consensus::hosted::Contact;
 use crate::consensus::{Raft, RoleName};
-use crate::id::{LogIndex, NodeId, Term};
+use crate::id::{LogIndex, NodeId};
 use crate::node::events::NodeEvent;
 use crate::node::latency::SharedLatencies;
 use crate::time::Timestamp;
@@ -58,11 +57,6 @@ impl Replica {
     /// The core, for the host's inputs that have no effects.
     pub(crate) fn raft_mut(&mut self) -> &mut Raft {
         &mut self.raft
-    }
-
-    /// Whether this replica is the leader, and this is its term.
-    pub(crate) fn leads_in(&self, term: Term) -> bool {
-        leads(&self.raft, term)
     }
 
     /// The index through which the state machine has applied the log.

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::Replica;
 use super::output::Output;
 use super::restore::OwnTrial;
-use super::restore::attempt::{Attempt, Busy, Step, leads};
+use super::restore::attempt::{Attempt, Busy, Step};
 use super::restore::notice::{Notice, Question, Readiness};
 use super::restore::parts::{Answer, Parts, has_room};
 use crate::consensus::{Conditions, Event, RoleName};
@@ -119,7 +119,9 @@ impl Replica {
         };
         // A rejection comes in the step of the proposal.
         let is_accepted = |mut answer: Answer| !matches!(answer.try_recv(), Ok(Err(_)));
-        if abort.answer.take().is_some_and(is_accepted) || !leads(&self.raft, abort.begin.term) {
+        if abort.answer.take().is_some_and(is_accepted)
+            || !self.raft.leadership().leads_in(abort.begin.term)
+        {
             restoring.abort = None;
             return false;
         }

@@ -9,7 +9,7 @@ use super::gap::{Crossing, Gap};
 use super::notice::{Notice, Question, Readiness};
 use super::parts::{Answer, Parts, chunk_bytes, failed_at_end, failed_before_end, has_room};
 use super::poll::Poll;
-use crate::consensus::{Raft, RaftStatus, RoleName};
+use crate::consensus::{Raft, RaftStatus};
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::node::backup::BackupRejection;
 use crate::node::error::{ProposeError, RestoreError};
@@ -197,7 +197,7 @@ impl Attempt {
         if self.order.deadline.is_some_and(|due| due <= now) {
             return Err(RestoreError::TimedOut { end: self.end() });
         }
-        if self.end().is_none() && !leads(raft, self.term) {
+        if self.end().is_none() && !raft.leadership().leads_in(self.term) {
             return Err(RestoreError::LeadershipLost { end: None });
         }
         self.collect_answers(raft, now)?;
@@ -432,11 +432,6 @@ impl Attempt {
     fn begun(&self) -> LogId {
         self.begin.expect("the begin precedes every other part")
     }
-}
-
-pub(crate) fn leads(raft: &Raft, term: Term) -> bool {
-    let now = raft.leadership();
-    now.role == RoleName::Leader && now.term == term
 }
 
 /// A member reports a full disk also if it has no room for the rest of the backup.
