@@ -131,13 +131,21 @@ impl Wal {
             if self.path.exists() {
                 fs::remove_dir_all(&self.path).map_err(failed)?;
             }
-            self.reopen().map_err(failed)?;
-        } else if is_host && !was_host {
+            return self.copy(&changed).map_err(failed);
+        }
+        if is_host && !was_host {
             self.counts.push("WALs adopted by hosts");
             let found = self.reopen().map_err(failed)?;
             self.compare(&found, KEEPS)?;
         }
         self.write(&changed).map_err(failed)
+    }
+
+    /// Fills a new WAL as `raftctl migrate` does, so that each group of a host appears in two commits.
+    fn copy(&mut self, replicas: &Replicas) -> Result<(), StoreError> {
+        self.reopen()?;
+        self.write(replicas)?;
+        self.opened.as_mut().map_or(Ok(()), Opened::repeat_catalog)
     }
 
     fn attempt(&mut self, changed: Replicas, is_cut: bool) -> Result<Option<Failure>, Broken> {

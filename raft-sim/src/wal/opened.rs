@@ -70,6 +70,19 @@ impl Opened {
         }
     }
 
+    /// Commits the catalog records of a host once more.
+    pub(super) fn repeat_catalog(&mut self) -> Result<(), StoreError> {
+        let Self::Host(store, _) = self else {
+            return Ok(());
+        };
+        for (group, record) in store.catalog()? {
+            if !record.is_empty() {
+                store.put(group, &record)?;
+            }
+        }
+        store.commit()
+    }
+
     /// Makes one step of a host's work on a disk that is nearly full.
     pub(super) fn reclaim(&mut self) -> Result<(), StoreError> {
         if let Self::Host(store, _) = self {

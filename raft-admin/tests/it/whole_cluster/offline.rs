@@ -220,3 +220,30 @@ async fn a_host_runs_on_its_old_store_until_every_group_is_copied() {
         before["groups"]
     );
 }
+
+#[tokio::test]
+async fn no_group_vanishes_with_a_block_of_a_migrated_wal() {
+    const BLOCK_BYTES: usize = 4096;
+    let place = Place::with_one_host(StoreKind::Redb).await;
+    place.run("migrate --from 1 --to new --to-store wal", 0, "is retired");
+    let store = StoreConfig::new(StoreKind::Wal, place.path("new"));
+    let mut corruptions = 0;
+    for segment in fs::read_dir(place.path("new/raft.wal")).unwrap() {
+        let path = segment.unwrap().path();
+        let intact = fs::read(&path).unwrap();
+        for (number, block) in intact.chunks(BLOCK_BYTES).enumerate() {
+            if block == [0; BLOCK_BYTES] {
+                continue;
+            }
+            let mut corrupt = intact.clone();
+            corrupt[number * BLOCK_BYTES..][..block.len()].fill(0);
+            fs::write(&path, corrupt).unwrap();
+            let stored = store.open_host_read_only().unwrap();
+            let groups = Vec::from_iter(stored.catalog().keys().map(|group| group.get()));
+            assert_eq!(groups, [0, 7, 8, 9], "block {number} of {}", path.display());
+            corruptions += usize::from(stored.damage().is_some());
+        }
+        fs::write(&path, intact).unwrap();
+    }
+    assert!(corruptions > 0);
+}

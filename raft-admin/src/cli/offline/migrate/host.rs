@@ -142,6 +142,11 @@ fn copy_groups(
             tally.record(group.get(), copied.map_err(explain));
         }
         target.commit()?;
+        // A rebuild cannot name a group that appears only in the commit that corruption has taken.
+        for (group, record) in batch.iter().filter(|(_, record)| !record.is_empty()) {
+            target.put(*group, record)?;
+        }
+        target.commit()?;
     }
     match earlier.keys().next() {
         Some(group) => Err(MigrateError::Stale {
