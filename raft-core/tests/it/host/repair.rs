@@ -1,17 +1,18 @@
 //! Replicas that do not start, or start slowly, and the host's own remedies.
 
 use raft_core::host::{GroupError, GroupState};
+use raft_core::message::Body;
 use raft_core::recover::{force_membership, plan};
 use raft_core::store::{HostStore as _, StableKey};
 use raft_test_support::{
-    Hosts, TIMEOUT, add_voter, assert_matches, fails, group, members, succeeds,
+    Hosts, TIMEOUT, add_voter, assert_matches, fails, group, members, remove, succeeds,
 };
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-/// Three hosts that may repair their replicas, with three lines in group 1.
-async fn self_repairing() -> Hosts {
-    let hosts = Hosts::unstarted(3);
+/// Hosts that may repair their replicas, with three lines in group 1 on the first three.
+async fn self_repairing(size: u64) -> Hosts {
+    let hosts = Hosts::unstarted(size);
     for disk in hosts.disks.values() {
         disk.state().may_repair = true;
     }
@@ -40,7 +41,7 @@ async fn corrupt(hosts: &Hosts, id: u64) -> Vec<u8> {
 
 #[tokio::test(start_paused = true)]
 async fn a_corrupt_replica_is_replaced_three_times_and_then_stays_stopped() {
-    let hosts = self_repairing().await;
+    let hosts = self_repairing(3).await;
     for _ in 0..3 {
         corrupt(&hosts, 3).await;
         hosts.reaches(3, 1, GroupState::Follower).await;
@@ -54,7 +55,7 @@ async fn a_corrupt_replica_is_replaced_three_times_and_then_stays_stopped() {
 
 #[tokio::test(start_paused = true)]
 async fn corrupt_replicas_stay_while_the_leader_has_no_quorum_without_them() {
-    let hosts = self_repairing().await;
+    let hosts = self_repairing(3).await;
     // The leader's invitations reach the hosts after the corruption is found, and before it steps down.
     hosts.network.lose_when(|_| true);
     let records = [(2, corrupt(&hosts, 2).await), (3, corrupt(&hosts, 3).await)];
@@ -69,8 +70,31 @@ async fn corrupt_replicas_stay_while_the_leader_has_no_quorum_without_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_corrupt_replica_stays_until_the_quorum_without_it_is_committed() {
+    let mut hosts = self_repairing(4).await;
+    hosts.change(1, 1, add_voter(4)).await;
+    hosts.become_idle().await;
+    hosts.crash(4).await;
+    hosts
+        .network
+        .lose_when(|message| matches!(message.body, Body::Append { .. }));
+    let leader = hosts.node(1, 1);
+    tokio::spawn(async move { leader.change_membership(remove(4)).await });
+    sleep(TIMEOUT).await;
+
+    // Hosts 1 and 2 are a quorum only in the membership that the leader alone has.
+    corrupt(&hosts, 3).await;
+    sleep(10 * TIMEOUT).await;
+    assert_eq!(hosts.total(|it| it.groups_deleted).await, 0);
+
+    hosts.network.heal();
+    hosts.reaches(3, 1, GroupState::Follower).await;
+    hosts.holds(3, 1, 0..3).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_emptied_replica_joins_its_group_after_a_recovery() {
-    let mut hosts = self_repairing().await;
+    let mut hosts = self_repairing(3).await;
     for id in [3, 2, 1] {
         hosts.crash(id).await;
     }

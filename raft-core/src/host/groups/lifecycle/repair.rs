@@ -2,8 +2,8 @@
 //!
 //! The stopped replica answers `Unknown`, and the leader sends `Create`. That invitation proves nothing, because a leader
 //! outlasts its quorum for a while. So the host answers `Corrupt`, and the leader makes a linearizable read. The stopped replica
-//! cannot confirm that read, so its success shows that the other voters form a quorum. Only then does the leader send
-//! `Replaceable` (rule 201).
+//! cannot confirm that read, so its success shows that the other voters form a quorum. Only then, and once its membership is
+//! committed, does the leader send `Replaceable` (rule 201).
 
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -74,6 +74,17 @@ impl<D: Driver> Groups<D> {
         &mut self,
         hosted: &mut Hosted<D::Workers>,
     ) {
+        if hosted.quorum_checks.is_empty() {
+            return;
+        }
+        let raft = hosted.replica.raft();
+        if raft.leadership().role != RoleName::Leader {
+            return hosted.quorum_checks.clear();
+        }
+        // The next leader may undo this membership, and the one before it may need the corrupt member.
+        if !raft.has_final_membership() {
+            return;
+        }
         for mut check in std::mem::take(&mut hosted.quorum_checks) {
             match check.outcome.try_recv() {
                 Ok(Ok(_)) => {
