@@ -95,8 +95,12 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
         .group
         .futures
         .all_end(cluster.now, request_patience(cluster))?;
-    // The only write may have come at the last moment.
+    // The only write may have come at the last moment, or may come during this wait.
+    let was_idle = cluster.group.clients.asked == asked;
     cluster.run_until(cluster.now + answer_patience(cluster))?;
+    if was_idle && cluster.group.clients.asked > asked {
+        cluster.run_until(cluster.now + answer_patience(cluster))?;
+    }
     if have_all_applied(cluster, goal) && is_everyone_answered(cluster) {
         return Ok(());
     }
