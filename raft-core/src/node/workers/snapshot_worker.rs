@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::jobs::Frozen;
 use crate::checkpoint::store::NodeSnapshots;
-use crate::id::{LogId, LogIndex};
+use crate::id::{ChainLink, LogIndex};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{Body, SnapshotView, StateMachineError};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
@@ -46,7 +46,7 @@ impl<'a> SnapshotKeeper<'a> {
         corrupt: impl FnOnce(String),
     ) -> Result<SnapshotMeta, StateMachineError> {
         let is_placeholder = frozen.1.is_placeholder();
-        match self.verify(frozen.0.last.id, is_placeholder) {
+        match self.verify(frozen.0.last, is_placeholder) {
             Ok(Some(intact)) => return Ok(intact),
             Ok(None) => {}
             Err(detail) => corrupt(detail),
@@ -63,14 +63,18 @@ impl<'a> SnapshotKeeper<'a> {
     /// that is not enough, or if the node stops. The error describes the corruption.
     fn verify(
         &self,
-        last: LogId,
+        last: ChainLink,
         placeholder_is_enough: bool,
     ) -> Result<Option<SnapshotMeta>, String> {
-        let (meta, mut data) = match self.snapshots.open(last) {
+        let (meta, mut data) = match self.snapshots.open(last.id) {
             Ok(opened) => opened,
             Err(error) if error.is_damage() => return Err(error.to_string()),
             Err(_) => return Ok(None),
         };
+        // If a group has forked, a rival leader may have sent a snapshot of the same index and term.
+        if meta.header.last != last {
+            return Ok(None);
+        }
         if self.snapshots.is_placeholder(&meta).unwrap_or(false) {
             return Ok(placeholder_is_enough.then_some(meta));
         }
@@ -226,5 +230,41 @@ impl<W: Write> Write for Interruptible<'_, W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.sink.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::id::{LogId, Term};
+    use crate::membership::Membership;
+    use crate::memory::MemoryStores;
+    use crate::snapshot::SnapshotHeader;
+    use crate::time::ClusterTime;
+
+    #[test]
+    fn a_stored_snapshot_is_reused_only_for_the_same_history() {
+        let snapshots = NodeSnapshots::new(MemoryStores::new().open().snapshots, None);
+        let stopping = AtomicBool::new(false);
+        let keeper = SnapshotKeeper::new(&snapshots, &stopping);
+        let id = LogId::new(Term::new(3), LogIndex::new(11));
+        let take = |checksum, state: &'static str| {
+            let header = SnapshotHeader {
+                last: ChainLink { id, checksum },
+                time: ClusterTime::ZERO,
+                membership: Arc::new(Membership::of_voters([(1, "a")]).unwrap()),
+                membership_at: id,
+                command_version: 0,
+            };
+            let view = SnapshotView::of_bytes(state);
+            keeper.take((header, view), drop).unwrap();
+            let (_, stored) = snapshots.open(id).unwrap();
+            io::read_to_string(stored).unwrap()
+        };
+        assert_eq!(take(1, "rival"), "rival");
+        assert_eq!(take(2, "own"), "own");
+        assert_eq!(take(2, "not written"), "own");
     }
 }
