@@ -22,7 +22,7 @@ pub(crate) struct Clients {
     /// The random numbers for runs in which clients have further requirements.
     wishes: Option<Chance>,
     values: u64,
-    /// The number of writes that leaders were asked for.
+    /// The number of writes that leaders were asked for, without those that require a later term.
     pub(crate) asked: u64,
     /// The greatest index that any client was told, with the time of each change.
     told: Vec<(Timestamp, LogIndex)>,

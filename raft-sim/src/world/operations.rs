@@ -85,12 +85,11 @@ impl Cluster {
                 fault.prepares(self, node, &mut write);
             }
         }
-        let leads = self.leads(node);
-        if leads {
-            self.group.clients.asked += 1;
-        }
         self.begin(client, node, Kind::Write, self.group.checks.floor());
         let wishes = self.group.clients.wishes();
+        if self.leads(node) && wishes.term.is_none_or(|later| later == 0) {
+            self.group.clients.asked += 1;
+        }
         let mut batch = vec![write.proposed_by(Some(client))];
         // Only during the faults, because afterwards a follower that gets one entry in each round trip must
         // catch up.
