@@ -39,5 +39,6 @@ pub(super) enum Task {
 pub(super) struct Corrupt {
     /// The replica that waits for its repair. A restart gives it a different key.
     pub(super) waiting: Option<ReplicaKey>,
-    pub(super) repairs: u8,
+    /// The replicas whose repair has begun. A deletion that fails is repeated with the same key.
+    pub(super) repaired: BTreeSet<ReplicaKey>,
 }

@@ -1,11 +1,12 @@
 //! Replicas that do not start, or start slowly, and the host's own remedies.
 
 use raft_core::host::{GroupError, GroupState};
+use raft_core::id::RecoveryEpoch;
 use raft_core::message::Body;
 use raft_core::recover::{force_membership, plan};
 use raft_core::store::{HostStore as _, StableKey};
 use raft_test_support::{
-    Hosts, TIMEOUT, add_voter, assert_matches, fails, group, members, remove, succeeds,
+    Hosts, TIMEOUT, add_learner, add_voter, assert_matches, fails, group, members, remove, succeeds,
 };
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -39,6 +40,14 @@ async fn corrupt(hosts: &Hosts, id: u64) -> Vec<u8> {
     intact
 }
 
+/// Makes host 1, which is down, the only member of group 1.
+fn recover_on_first_host(hosts: &Hosts) -> RecoveryEpoch {
+    let mut stores = hosts.disks[&1].open().open(group(1)).unwrap();
+    let plan = plan(&stores, members(1)).unwrap();
+    force_membership(&mut stores, &plan).unwrap();
+    plan.epoch
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_corrupt_replica_is_replaced_three_times_and_then_stays_stopped() {
     let hosts = self_repairing(3).await;
@@ -51,6 +60,29 @@ async fn a_corrupt_replica_is_replaced_three_times_and_then_stays_stopped() {
     corrupt(&hosts, 3).await;
     sleep(30 * TIMEOUT).await;
     assert_eq!(hosts.state(3, 1).await, Some(GroupState::Stopped));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_failed_attempts_of_a_repair_count_once() {
+    let mut hosts = self_repairing(3).await;
+    for id in [3, 2, 1] {
+        hosts.crash(id).await;
+    }
+    // A replica from before a recovery is deleted only with a copy, for which there is no room.
+    recover_on_first_host(&hosts);
+    hosts.limits.set_aside_bytes_max = 1;
+    hosts.start_all().await;
+    hosts.write(1..=1, 3..4).await;
+    corrupt(&hosts, 3).await;
+    hosts.change(1, 1, add_learner(3)).await;
+    sleep(100 * TIMEOUT).await;
+    assert_eq!(hosts.state(3, 1).await, Some(GroupState::Stopped));
+    succeeds(hosts.host(3).erase(group(1))).await;
+    hosts.holds(3, 1, 0..4).await;
+
+    corrupt(&hosts, 3).await;
+    hosts.write(1..=1, 4..5).await;
+    hosts.holds(3, 1, 0..5).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,17 +131,14 @@ async fn an_emptied_replica_joins_its_group_after_a_recovery() {
         hosts.crash(id).await;
     }
     hosts.disks[&2].open().erase(group(1)).unwrap();
-    let mut stores = hosts.disks[&1].open().open(group(1)).unwrap();
-    let plan = plan(&stores, members(1)).unwrap();
-    force_membership(&mut stores, &plan).unwrap();
-    drop(stores);
+    let epoch = recover_on_first_host(&hosts);
     hosts.start_all().await;
     hosts.write(1..=1, 3..4).await;
     hosts.change(1, 1, add_voter(2)).await;
     hosts.holds(2, 1, 0..4).await;
-    assert_eq!(hosts.node(2, 1).identity().epoch, plan.epoch);
+    assert_eq!(hosts.node(2, 1).identity().epoch, epoch);
     // A replica with data may have entries that the recovery has given up.
-    assert_ne!(hosts.node(3, 1).identity().epoch, plan.epoch);
+    assert_ne!(hosts.node(3, 1).identity().epoch, epoch);
 }
 
 #[tokio::test(start_paused = true)]

@@ -18,14 +18,14 @@ use crate::node::ReadMode;
 use crate::node::requests::request::ReplicaKey;
 
 /// A disk that has corrupted a replica this often will probably do it again.
-const REPAIRS_MAX: u8 = 3;
+const REPAIRS_MAX: usize = 3;
 
 impl<D: Driver> Groups<D> {
     /// Notes that corruption has stopped a replica, or kept it from starting.
     pub(super) fn note_corruption(&mut self, group: GroupId, key: ReplicaKey) {
         if self.agenda.may_repair {
             let corrupt = self.agenda.corrupt.entry(group).or_default();
-            corrupt.waiting = (corrupt.repairs < REPAIRS_MAX).then_some(key);
+            corrupt.waiting = (corrupt.repaired.len() < REPAIRS_MAX).then_some(key);
         }
     }
 
@@ -115,7 +115,8 @@ impl<D: Driver> Groups<D> {
             && self.delete_on(key, &Evidence::QuorumElsewhere { founding, epoch })
         {
             tracing::warn!(%group, "deleting a corrupt replica: the group's leader creates it again");
-            self.agenda.corrupt.entry(group).or_default().repairs += 1;
+            let corrupt = self.agenda.corrupt.entry(group).or_default();
+            corrupt.repaired.insert(key);
         }
     }
 }
