@@ -1,8 +1,9 @@
 //! After the last fault the cluster recovers within a limited time.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::id::LogIndex;
+use raft_core::id::{LogIndex, NodeId};
 
 use super::outage::bear_an_outage;
 use super::settling::{living_groups, settle};
@@ -68,15 +69,23 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     let catching_up = time_to_catch_up(cluster);
     let patience_for = |committed| timeouts + (1 + lost) * catching_up(committed);
     let mut patience = patience_for(goal);
-    // The timeout grows with each commit. The padding of a restore can leave thousands of entries to commit.
-    let logs = cluster.group.nodes.values().filter_map(|node| node.brief);
-    let longest = logs.map(|it| it.last.index).fold(goal, LogIndex::max);
+    // The timeout grows with the progress. The padding of a restore can leave thousands of entries to commit.
+    let first_ends = log_ends(cluster);
+    let longest = first_ends.values().copied().fold(goal, LogIndex::max);
     let most = 5 * patience_for(longest);
     while cluster.now < began + patience {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         let is_promised = !cluster.plan.mishaps.is_beyond_contract;
         // The clients go on writing, and a follower that catches up needs their entries as well.
-        patience = patience_for(cluster.group.checks.committed()).min(most);
+        let mut reached = cluster.group.checks.committed();
+        // A backlog of an earlier term is committed only when a quorum has all of it (thesis §3.6.2).
+        for (id, end) in log_ends(cluster) {
+            let end = end.min(longest);
+            if first_ends.get(&id).is_none_or(|first| *first < end) {
+                reached = reached.max(end);
+            }
+        }
+        patience = patience_for(reached).min(most);
         let end = began + patience;
         let is_near_end =
             cluster.now + RECOVERY_TIMEOUTS * cluster.plan.config.election_timeout > end;
@@ -118,6 +127,13 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
             cluster.describe_replicas()
         ),
     )
+}
+
+/// The last index of each running replica of the group.
+fn log_ends(cluster: &Cluster) -> BTreeMap<NodeId, LogIndex> {
+    let nodes = cluster.group.nodes.values();
+    let ends = nodes.filter_map(|node| Some((node.id, node.brief?.last.index)));
+    ends.collect()
 }
 
 /// The time in which a member gets the log through an index, on the links as they are now.
