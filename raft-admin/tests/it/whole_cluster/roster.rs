@@ -93,6 +93,35 @@ async fn replace_moves_pinned_and_placed_groups_and_can_be_reversed() {
     assert_eq!(site.record(7).await.voters, [1, 2]);
 }
 
+/// Hosts 1, 2 and 4 run, and a rebuilt directory waits for the dead host 3, which is a member of the pinned group 7.
+async fn awaiting_a_dead_host(tenants: &[&str]) -> Site {
+    let mut site = Site::with_tenants(&[1, 2, 3], tenants).await;
+    create(site.host(1), 7, 3).await;
+    site.record(7).await;
+    site.await_directory_voters(3).await;
+    site.stop(&[2, 3]).await;
+    site.comes_to("hosts rebuild", 0, "is rebuilt").await;
+    site.start(&[2, 4]).await;
+    site.comes_to("hosts plan", 0, "tell their groups: 3.")
+        .await;
+    site
+}
+
+#[tokio::test]
+async fn a_census_does_not_fail_the_replacement_of_a_host_with_only_pinned_groups() {
+    let site = awaiting_a_dead_host(&[]).await;
+    site.comes_to("replace 3 4", 0, "host 3 is not retired yet")
+        .await;
+    site.run("hosts remove 3 --lost", 0, "retired").await;
+    assert_eq!(site.record(7).await.voters, [1, 2, 4]);
+}
+
+#[tokio::test]
+async fn a_census_fails_the_replacement_of_a_host_with_placed_groups() {
+    let site = awaiting_a_dead_host(&["acme"]).await;
+    site.comes_to("replace 3 4 --within 2s", 1, "--lost").await;
+}
+
 #[tokio::test]
 async fn groups_are_placed_and_pinned() {
     let site = Site::with_tenants(&[1, 2, 3], &["acme"]).await;

@@ -16,13 +16,13 @@ use super::directory::DirectoryClient;
 use super::each::{Attempt, TELL_AFTER, for_each};
 use super::inventory::{Group, Leader};
 use super::roster::RosterChange;
-use crate::api::directory::NewHost;
+use crate::api::directory::{DirectoryState, GroupRecord, NewHost, RecordState};
 use crate::api::{ChangeRequest, Changed, Extended, HostReport, NewMember, NodeReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
 use crate::cli::online::hosts::fleet::Fleet;
-use crate::cli::terminal::thousands;
+use crate::cli::terminal::{complain, thousands};
 
 /// A rejection may be due to a change of the leader or the membership, and then does not repeat itself.
 const REJECTIONS_MAX: usize = 3;
@@ -79,9 +79,9 @@ pub(in crate::cli::online) async fn replace(
                 handled: pinned,
                 ..RosterChange::default()
             };
-            change.carry_out(directory, &tally).await
+            change_roster(directory, &fleet, &change, old, &tally).await
         }
-        None => check_others_answer(&fleet, old),
+        None => check_others_answer(&fleet, old, &[]),
     };
     let summary = tally.finish();
     let moved = summary.done + summary.already;
@@ -100,9 +100,40 @@ pub(in crate::cli::online) async fn replace(
     summary.check().and(is_whole)
 }
 
-fn check_others_answer(fleet: &Fleet, old: u64) -> Result<(), Failure> {
+/// A census that waits for a silent host retires nobody. That is not a failure if the old host has no replica left.
+async fn change_roster(
+    directory: &DirectoryClient<'_>,
+    fleet: &Fleet,
+    change: &RosterChange,
+    old: u64,
+    tally: &Tally,
+) -> Result<(), Failure> {
+    let report = &directory.report;
+    let is_held_up = report.state == DirectoryState::Incomplete && fleet.silent().next().is_some();
+    if !is_held_up || directory.session.overrides().is_dry_run {
+        return change.carry_out(directory, tally).await;
+    }
+    let is_left = |group: &GroupRecord| {
+        let has_old = group.voters.contains(&old) || group.learners.contains(&old);
+        has_old && group.state == RecordState::Live && !change.handled.contains(&group.id)
+    };
+    if directory.records().await?.groups.values().any(is_left) {
+        return change.carry_out(directory, tally).await;
+    }
+    change.record(directory).await?;
+    let problem = report.problem.as_deref().unwrap_or_default();
+    let warning = format!("host {old} is not retired yet: {problem}");
+    tally.warn(&warning);
+    if !directory.session.is_for_program() {
+        complain(format_args!("warning: {warning}"));
+    }
+    let removed = report.hosts.iter().filter(|host| host.state.is_removed());
+    check_others_answer(fleet, old, &Vec::from_iter(removed.map(|host| host.id)))
+}
+
+fn check_others_answer(fleet: &Fleet, old: u64, removed: &[u64]) -> Result<(), Failure> {
     let silent = fleet.silent().map(|host| host.id);
-    match Vec::from_iter(silent.filter(|id| *id != old)).as_slice() {
+    match Vec::from_iter(silent.filter(|id| *id != old && !removed.contains(id))).as_slice() {
         [] => Ok(()),
         silent => Err(Failure::new(format!(
             "host {old} may still share groups with these hosts, which do not answer: {}. Repeat the command when they run or are replaced",

@@ -218,7 +218,10 @@ impl RosterChange {
         Ok(())
     }
 
-    async fn record(&self, directory: &DirectoryClient<'_>) -> Result<Vec<HostRecord>, Failure> {
+    pub(super) async fn record(
+        &self,
+        directory: &DirectoryClient<'_>,
+    ) -> Result<Vec<HostRecord>, Failure> {
         let mut hosts = Vec::new();
         if let Some(new) = &self.added {
             hosts.push(directory.change("/hosts", new).await?);
