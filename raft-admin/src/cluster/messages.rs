@@ -29,6 +29,11 @@ pub(crate) trait Outside: Send + Sync + 'static {
     /// The URLs that hosts have announced. Those hosts may be long gone.
     fn announced_urls(&self) -> Vec<String>;
 
+    /// The size of the files of each group's state machine on this host, as far as it is known.
+    fn state_bytes(&self, _groups: Vec<u64>) -> BoxFuture<'_, BTreeMap<u64, u64>> {
+        Box::pin(async { BTreeMap::new() })
+    }
+
     /// The seconds since 1970.
     fn date(&self) -> u64;
 

@@ -11,14 +11,31 @@ use super::messages::{Claim, Grant};
 /// A leader renews its permits while its moves run. Those of a leader that has died end after this time.
 const PERMITS_LAST: Duration = Duration::from_secs(10);
 
-/// The moves to this host that are under way, by the host that leads them.
+/// The moves to this host that are under way.
 #[derive(Default)]
-pub(super) struct Permits(BTreeMap<u64, Held>);
+pub(super) struct Permits {
+    /// Their number, by the host that leads them.
+    moves: BTreeMap<u64, Held<usize>>,
+    /// Their size, by group. It outlasts the move, because the free space shows a replica only after its state is restored.
+    bytes: BTreeMap<u64, Held<u64>>,
+}
 
-struct Held {
-    moves: usize,
-    bytes: u64,
+struct Held<T> {
+    amount: T,
     renewed: Instant,
+}
+
+impl<T> Held<T> {
+    fn new(amount: T) -> Self {
+        Self {
+            amount,
+            renewed: Instant::now(),
+        }
+    }
+
+    fn lasts(&self) -> bool {
+        self.renewed.elapsed() < PERMITS_LAST
+    }
 }
 
 /// The capacity of a host for further replicas.
@@ -72,20 +89,21 @@ impl Permits {
         wanted: &[Claim],
         room: &Room,
     ) -> Grant {
-        self.0
-            .retain(|id, it| *id != leader && it.renewed.elapsed() < PERMITS_LAST);
-        let other_moves: usize = self.0.values().map(|it| it.moves).sum();
-        let free = self
-            .0
+        self.moves.retain(|id, it| *id != leader && it.lasts());
+        let other_moves: usize = self.moves.values().map(|it| it.amount).sum();
+        let mut own_moves = running.len();
+
+        self.bytes.retain(|_, it| it.lasts());
+        self.bytes
+            .extend(running.iter().map(|it| (it.group, Held::new(it.bytes))));
+        for claim in wanted {
+            self.bytes.remove(&claim.group);
+        }
+        let mut free = self
+            .bytes
             .values()
-            .fold(room.bytes, |free, it| free.saturating_sub(it.bytes));
-        let mut held = Held {
-            moves: running.len(),
-            bytes: running
-                .iter()
-                .fold(0, |sum, it| sum.saturating_add(it.bytes)),
-            renewed: Instant::now(),
-        };
+            .fold(room.bytes, |free, it| free.saturating_sub(it.amount));
+
         let mut grant = Grant {
             closed: room.closed.clone(),
             ..Grant::default()
@@ -97,20 +115,22 @@ impl Permits {
             } else {
                 room.moves_max.div_ceil(2)
             };
-            let has_turn = other_moves + held.moves < moves_max.min(room.replicas);
+            let has_turn = other_moves + own_moves < moves_max.min(room.replicas);
             if claim.bytes > room.bytes {
                 let reason = format!(
                     "the replica does not fit on the disk of host {}: free some space, or lower its weight",
                     room.host
                 );
                 grant.obstacles.insert(claim.group, reason);
-            } else if has_turn && claim.bytes <= free.saturating_sub(held.bytes) {
-                held.moves += 1;
-                held.bytes = held.bytes.saturating_add(claim.bytes);
+            } else if has_turn && claim.bytes <= free {
+                own_moves += 1;
+                free -= claim.bytes;
+                self.bytes.insert(claim.group, Held::new(claim.bytes));
                 grant.granted.insert(claim.group);
             }
         }
-        self.0.insert(leader, held);
+
+        self.moves.insert(leader, Held::new(own_moves));
         grant
     }
 }
@@ -136,7 +156,7 @@ mod tests {
             bytes,
             is_repair,
         };
-        let wanted = Vec::from_iter((0..10).map(claim));
+        let wanted = Vec::from_iter((10 * leader..).take(10).map(claim));
         permits.grant(leader, &[], &wanted, &ROOM).granted.len()
     }
 
@@ -146,6 +166,14 @@ mod tests {
         assert_eq!(granted(&mut permits, 1, 0, false), 3);
         assert_eq!(granted(&mut permits, 2, 0, false), 0);
         assert_eq!(granted(&mut permits, 2, 0, true), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_bytes_of_a_finished_move_count_until_the_disk_shows_them() {
+        let mut permits = Permits::default();
+        assert_eq!(granted(&mut permits, 1, 600, true), 1);
+        permits.grant(1, &[], &[], &ROOM);
+        assert_eq!(granted(&mut permits, 2, 600, true), 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -145,11 +145,12 @@ impl AdminOptions {
         self
     }
 
-    /// Tells a host the size of a group's own files in bytes, for the list of the largest groups. Without it, a group counts
-    /// as its newest snapshot and the later entries, which is too little if that snapshot is a placeholder.
+    /// Tells a host the size of a group's own files in bytes, for moves and for the list of the largest groups. Without it, a
+    /// group counts as its newest snapshot and the later entries, which is too little if that snapshot is a placeholder.
     ///
     /// The function may block. It is called for each group that the host leads, at most every 4 s, and only while somebody
-    /// reads that list. A lone node ignores it.
+    /// reads that list. It is also called twice a second for the groups that move, or are next to. A lone node
+    /// ignores it.
     #[must_use]
     pub fn state_bytes(mut self, size_of: impl Fn(GroupId) -> u64 + Send + Sync + 'static) -> Self {
         self.state_bytes = Some(StateBytes(Arc::new(size_of)));

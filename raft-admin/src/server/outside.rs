@@ -1,13 +1,17 @@
 //! Lets a cluster's directory reach the other hosts through their admin APIs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Method;
 use futures_util::future::BoxFuture;
+use raft_core::id::GroupId;
+use tokio::task::spawn_blocking;
 
 use super::endpoint::Endpoint;
 use super::events::RecentEvents;
+use super::options::StateBytes;
 use super::urls::Location;
 use crate::api::now;
 use crate::cluster::{Answer, Outside, Request};
@@ -15,6 +19,7 @@ use crate::cluster::{Answer, Outside, Request};
 pub(super) struct OverHttp {
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) recent: Arc<RecentEvents>,
+    pub(super) state_bytes: Option<StateBytes>,
 }
 
 impl Outside for OverHttp {
@@ -46,6 +51,20 @@ impl Outside for OverHttp {
             .into_iter()
             .filter_map(|id| urls.url(id))
             .collect()
+    }
+
+    fn state_bytes(&self, groups: Vec<u64>) -> BoxFuture<'_, BTreeMap<u64, u64>> {
+        Box::pin(async move {
+            let Some(StateBytes(size_of)) = self.state_bytes.clone() else {
+                return BTreeMap::new();
+            };
+
+            let sizes = groups
+                .into_iter()
+                .map(move |id| (id, size_of(GroupId::new(id))));
+            // Fails if the function panics.
+            spawn_blocking(|| sizes.collect()).await.unwrap_or_default()
+        })
     }
 
     fn date(&self) -> u64 {

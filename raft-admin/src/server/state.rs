@@ -80,6 +80,7 @@ impl Admin {
         let directory = match (&replicas, options.directory.clone()) {
             (Replicas::Hosted(host), Some(directory)) => {
                 let outside = Box::new(OverHttp {
+                    state_bytes: options.state_bytes.clone(),
                     endpoint: Arc::clone(&endpoint),
                     recent: Arc::clone(&recent),
                 });

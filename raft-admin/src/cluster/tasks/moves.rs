@@ -231,7 +231,7 @@ impl Moves {
         let questions = Vec::from_iter(
             by_receiver
                 .iter()
-                .map(|(to, moves)| local.ask(*to, request(moves), ANSWER_WITHIN)),
+                .map(|(to, moves)| request(local, *to, moves)),
         );
         let answers = join_all(questions).await;
         let mut waits = lock(&local.waits);
@@ -302,17 +302,33 @@ fn shares(hosts: &[HostRecord]) -> impl Iterator<Item = (u64, &str, u32)> {
     active.map(|it| (it.id, it.zone.as_str(), it.weight))
 }
 
-/// Repairs come first.
-fn request(moves: &[&Move]) -> Question {
+/// Asks host `to` for permits. Repairs come first.
+async fn request(local: &Local, to: u64, moves: &[&Move]) -> Answer {
     let (running, mut wanted): (Vec<&Move>, _) =
         moves.iter().partition(|it| it.stage == Stage::Running);
     wanted.sort_by_key(|it| !it.claim.is_repair);
     wanted.truncate(WANTED_MAX);
-    let claims = |moves: Vec<&Move>| moves.iter().map(|it| it.claim.clone()).collect();
-    Question::Permits {
-        running: claims(running),
-        wanted: claims(wanted),
-    }
+
+    let groups = running
+        .iter()
+        .chain(&wanted)
+        .map(|it| it.claim.group)
+        .collect();
+    let sizes = local.outside.state_bytes(groups).await;
+    let claim = |planned: &Move| {
+        // The receiver stores a whole snapshot, and makes the machine's files from it.
+        let files = sizes.get(&planned.claim.group).copied().unwrap_or(0);
+        Claim {
+            bytes: planned.claim.bytes.max(files).saturating_add(files),
+            ..planned.claim.clone()
+        }
+    };
+
+    let question = Question::Permits {
+        running: running.into_iter().map(claim).collect(),
+        wanted: wanted.into_iter().map(claim).collect(),
+    };
+    local.ask(to, question, ANSWER_WITHIN).await
 }
 
 /// `None` unless the replica leads the recorded group, and that is not where it belongs.
