@@ -227,7 +227,8 @@ impl<D: Driver> Groups<D> {
     /// Brings a replica up to date with the host.
     pub(super) fn tell_host_changes(&mut self, hosted: &mut Hosted<D::Workers>) {
         let seen = std::mem::replace(&mut hosted.host_change, self.host_change);
-        if hosted.disk_is_full != self.disk.is_full {
+        // The directory admits the hosts and records the moves that free a disk. Its small writes use the reserve.
+        if hosted.disk_is_full != self.disk.is_full && !hosted.is_internal {
             let (is_full, free) = (self.disk.is_full, self.disk.free);
             hosted.disk_is_full = is_full;
             (hosted.replica).complete(Completion::DiskSpaceChanged { is_full, free });
