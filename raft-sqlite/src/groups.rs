@@ -54,12 +54,24 @@ impl<C: Command> Databases<C> {
 
 impl<C: Command> StateMachines for Databases<C> {
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
-        let file = self.shared.directory_of(group.id).join("sqlite.db");
-        let database = Database::<C>::open(file, self.shared.options.clone())?;
-        let reader = database.reader();
-        let machine = Durable::open(database)?;
-        self.shared.readers().insert(group.id, reader);
-        Ok(Box::new(machine))
+        let directory = self.shared.directory_of(group.id);
+        let is_new = matches!(directory.try_exists(), Ok(false));
+
+        let open = || -> Result<Box<dyn StateMachine>, StateMachineError> {
+            let database =
+                Database::<C>::open(directory.join("sqlite.db"), self.shared.options.clone())?;
+            let reader = database.reader();
+            let machine = Durable::open(database)?;
+            self.shared.readers().insert(group.id, reader);
+            Ok(Box::new(machine))
+        };
+
+        let opened = open();
+        if is_new && opened.is_err() {
+            // A host declines such a replica, and so never deletes it. The first error says more than a second one.
+            let _ = self.delete(group);
+        }
+        opened
     }
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {

@@ -90,6 +90,10 @@ impl Engine for Group {
         self.group_reader().read(range, bytes_max)
     }
 
+    fn reclaim(&self, _: u64, _: u64) -> Result<bool, StoreError> {
+        self.wal.remove_spares().map(|()| true)
+    }
+
     fn outline(&self) -> Result<LogOutline, StoreError> {
         Ok(self.take_outline())
     }

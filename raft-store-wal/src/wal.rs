@@ -119,6 +119,12 @@ impl Wal {
         &self.directory
     }
 
+    /// Gives the spare files back to a full disk.
+    pub(crate) fn remove_spares(&self) -> Result<(), StoreError> {
+        let Committer { commits, writer } = &mut *self.committer();
+        commits.tidy("reclaim space", || writer.remove_spares())
+    }
+
     /// The outline of a group that is in the log, as it was found. Later calls get an empty one.
     pub(crate) fn take_outline(&self, group: GroupId) -> LogOutline {
         std::mem::take(&mut self.state_mut().group_mut(group).outline)

@@ -166,6 +166,10 @@ impl<D: KeyedDatabase> Engine for D {
         self.read_log(LONE_KEY, range, bytes_max)
     }
 
+    fn reclaim(&self, entry_bytes: u64, free_bytes: u64) -> Result<bool, StoreError> {
+        self.shrink(entry_bytes, free_bytes)
+    }
+
     fn outline(&self) -> Result<LogOutline, StoreError> {
         self.outline_log(LONE_KEY)
     }

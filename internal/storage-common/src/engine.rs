@@ -3,15 +3,20 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
+use raft_core::internal::is_reserve_in_use;
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
-    LogBounds, LogReader, LogStore, SnapshotStore, StableKey, StableStore, StoreError, Stores,
-    WriteBuffer,
+    LogBounds, LogReader, LogStore, SnapshotStore, SpaceUse, StableKey, StableStore, StoreError,
+    Stores, WriteBuffer, free_bytes,
 };
+
+/// Under a quota that does not show in the free space, only the released part of the reserve is free.
+const RELEASED_BYTES: u64 = 16 << 20;
 
 /// All stable records, and their encoded form. They are one value, so that none can be lost alone: a missing record was
 /// never set.
@@ -63,6 +68,12 @@ pub trait Engine: fmt::Debug + Send + Sync + Sized + 'static {
         Ok(LogOutline::default())
     }
 
+    /// Gives the space of purged entries back to a full disk, which has `free_bytes` left. The log has at most `entry_bytes`.
+    /// Returns false if the disk has no room for that work. By default there is nothing to give back.
+    fn reclaim(&self, _entry_bytes: u64, _free_bytes: u64) -> Result<bool, StoreError> {
+        Ok(true)
+    }
+
     /// As [`LogStore::reader`]. The default calls [`Self::read`], and holds nothing between two reads.
     fn reader(self: &Arc<Self>) -> Box<dyn LogReader> {
         Box::new(Reader(Arc::downgrade(self)))
@@ -77,18 +88,38 @@ pub fn stores<E: Engine>(
     engine: Arc<E>,
     snapshots: Arc<dyn SnapshotStore>,
 ) -> Result<Stores, StoreError> {
+    stores_in(None, engine, snapshots)
+}
+
+/// As [`stores`], for an engine that needs room in `directory` to reclaim space.
+pub(crate) fn stores_in<E: Engine>(
+    directory: Option<&Path>,
+    engine: Arc<E>,
+    snapshots: Arc<dyn SnapshotStore>,
+) -> Result<Stores, StoreError> {
     let (bounds, records) = engine.load()?;
     let pending = Mutex::default();
     let shared = Arc::new(Shared { engine, pending });
     let log = Log {
         shared: Arc::clone(&shared),
         unsynced: WriteBuffer::new(bounds),
+        directory: directory.map(Path::to_owned),
+        reclaimed_through: None,
     };
     Ok(Stores {
         log: Box::new(log),
         stable: Box::new(Stable { shared, records }),
         snapshots,
     })
+}
+
+/// The space that a compaction may use. It is only advice, so a failure to measure it stops nothing.
+pub(crate) fn usable_bytes(directory: &Path) -> u64 {
+    let free = free_bytes(directory).ok().flatten().unwrap_or(u64::MAX);
+    match is_reserve_in_use(directory) {
+        true => free.min(RELEASED_BYTES),
+        false => free,
+    }
 }
 
 /// The stable records that this build knows, for [`raft_core::store::ReadOnlyStores`].
@@ -156,6 +187,9 @@ impl<E: Engine> Shared<E> {
 struct Log<E> {
     shared: Arc<Shared<E>>,
     unsynced: WriteBuffer,
+    directory: Option<PathBuf>,
+    /// The last purged entry when space was last reclaimed.
+    reclaimed_through: Option<LogIndex>,
 }
 
 impl<E: Engine> LogStore for Log<E> {
@@ -193,6 +227,19 @@ impl<E: Engine> LogStore for Log<E> {
         let empty = WriteBuffer::new(self.unsynced.bounds());
         let changes = Some(std::mem::replace(&mut self.unsynced, empty));
         self.shared.stage(changes.filter(|it| !it.is_empty()))
+    }
+
+    fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {
+        let purged = Some(self.unsynced.bounds().purged.id.index);
+        if !space.is_disk_full || self.reclaimed_through == purged {
+            return Ok(());
+        }
+
+        let free = self.directory.as_deref().map_or(u64::MAX, usable_bytes);
+        if self.shared.engine.reclaim(space.entry_bytes, free)? {
+            self.reclaimed_through = purged;
+        }
+        Ok(())
     }
 
     fn outline(&mut self) -> Result<LogOutline, StoreError> {

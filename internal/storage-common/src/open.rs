@@ -13,7 +13,7 @@ use crate::directory::{
     Format, Paths, exists, is_of_host, prepare_locked, reject_directory_per_group,
     share_with_readers,
 };
-use crate::engine::stores;
+use crate::engine::stores_in;
 use crate::host::salvage::{CorruptHost, SalvagedDatabase};
 use crate::host::{HostDatabase, rebuild};
 
@@ -74,7 +74,7 @@ pub trait DatabaseFormat: Format {
     fn open_stores(&self, directory: &Path) -> Result<Stores, StoreError> {
         let open = || open_lone(self, directory);
         let (database, snapshots) = with_reserve(directory, WriteSize::Small, open)?;
-        stores(Arc::new(database), Arc::new(snapshots))
+        stores_in(Some(directory), Arc::new(database), Arc::new(snapshots))
     }
 
     /// Opens the database of a lone node or of a host, for work that does not change its data.

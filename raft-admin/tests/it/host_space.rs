@@ -1,4 +1,4 @@
-//! Hosts bound their logs and free a full disk on every store, without further writes.
+//! Hosts bound their logs, and they and lone nodes free a full disk on every store, without further writes.
 
 #![cfg(all(feature = "redb", feature = "wal"))]
 
@@ -100,7 +100,7 @@ async fn the_long_logs_are_purged_above_the_limit_in_directories_of_groups() {
 mod a_full_disk_is_freed_after_a_restart_beside_an_idle_group {
     use super::*;
 
-    fn size(path: &Path) -> u64 {
+    pub(super) fn size(path: &Path) -> u64 {
         match std::fs::read_dir(path) {
             Ok(items) => items.flatten().map(|item| size(&item.path())).sum(),
             Err(_) => path.metadata().map_or(0, |file| file.len()),
@@ -142,5 +142,69 @@ mod a_full_disk_is_freed_after_a_restart_beside_an_idle_group {
     #[tokio::test]
     async fn in_rocksdb() {
         check(StoreKind::Rocksdb).await;
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod a_store_of_one_group_gives_its_space_back_to_a_full_disk {
+    use raft_test_support::{found_if_new, leads, lone, succeeds};
+
+    use super::a_full_disk_is_freed_after_a_restart_beside_an_idle_group::size;
+    use super::*;
+
+    async fn check(kind: StoreKind) {
+        let directory = raft_conformance::directory();
+        let main = directory.path().join(format!("raft.{kind}"));
+        let stores = store(kind, directory.path()).open().unwrap();
+        let mut config = Config::default();
+        config.disk_reserve = 0;
+        let node = succeeds(
+            lone(1, stores, Last::default())
+                .config(config.clone())
+                .start(),
+        )
+        .await;
+        found_if_new(&node).await;
+        leads(&node).await;
+
+        for _ in 0..50 {
+            succeeds(node.propose("x".repeat(COMMAND_BYTES))).await;
+        }
+        assert!(size(&main) > 4 * MIB);
+
+        config.disk_reserve = 1 << 60;
+        succeeds(node.set_config(config)).await;
+        until(async || size(&main), |bytes| *bytes < MIB).await;
+        succeeds(node.shutdown()).await;
+    }
+
+    #[tokio::test]
+    async fn in_a_wal() {
+        check(StoreKind::Wal).await;
+    }
+
+    #[tokio::test]
+    async fn in_redb() {
+        check(StoreKind::Redb).await;
+    }
+
+    #[cfg(feature = "rocksdb")]
+    #[tokio::test]
+    async fn in_rocksdb() {
+        check(StoreKind::Rocksdb).await;
+    }
+
+    #[tokio::test]
+    async fn in_directories_of_groups() {
+        let directory = raft_conformance::directory();
+        let open_group = |path: &Path| Ok(store(StoreKind::Redb, path).open().unwrap());
+        let open = || Box::new(DirectoryPerGroup::new(directory.path(), open_group).unwrap());
+        let main = directory.path().join("groups/2/raft.redb");
+        fill(open()).await;
+        let before = size(&main);
+
+        let host = start(open(), u64::MAX, 1 << 60).await;
+        until(async || size(&main), |bytes| *bytes < before / 4).await;
+        host.shutdown().await.unwrap();
     }
 }

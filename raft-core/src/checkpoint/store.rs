@@ -20,11 +20,17 @@ use crate::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 const NO_DIRECTORY: &str = "it is a checkpoint in a StateDirectory, and the state machine has none: return the \
                             directory from StateMachine::state_directory";
 
+/// A snapshot of up to this size is always received.
+const UNCHECKED_BYTES: u64 = 1 << 20;
+/// The space for the log that a received snapshot must leave.
+const MARGIN_BYTES: u64 = 8 << 20;
+
 /// A snapshot store in which a checkpoint opens as its stream. [`SnapshotStore::list`] has the size of each stub.
 pub struct NodeSnapshots {
     store: Arc<dyn SnapshotStore>,
     directory: Option<StateDirectory>,
     has_stored_placeholder: AtomicBool,
+    is_state_on_disk: AtomicBool,
 }
 
 impl NodeSnapshots {
@@ -33,7 +39,43 @@ impl NodeSnapshots {
             store,
             directory,
             has_stored_placeholder: AtomicBool::new(false),
+            is_state_on_disk: AtomicBool::new(false),
         }
+    }
+
+    /// Notes that the state machine copies a snapshot to the disk when it restores it.
+    pub(crate) fn note_state_on_disk(&self) {
+        self.is_state_on_disk.store(true, Ordering::Relaxed);
+    }
+
+    /// Fails if a new member has no room for its first snapshot, of which it has `kept` bytes, and for the state. It would
+    /// acknowledge the snapshot, get a vote, and then stop.
+    ///
+    /// The need of any other member is not known: it frees older snapshots, or has some files of a checkpoint.
+    fn check_room_for(&self, meta: &SnapshotMeta, kept: u64) -> Result<(), StoreError> {
+        if meta.size <= UNCHECKED_BYTES || self.has_directory() {
+            return Ok(());
+        }
+
+        let copies = 1 + u64::from(self.is_state_on_disk.load(Ordering::Relaxed));
+        let needed = meta
+            .size
+            .saturating_mul(copies)
+            .saturating_add(MARGIN_BYTES)
+            .saturating_sub(kept);
+        if let Ok(Some(free)) = self.free_bytes()
+            && free < needed
+            && self.list()?.is_empty()
+        {
+            let text = format!(
+                "it needs {} MiB, and the receiver's disk has {} MiB free: free some space there",
+                needed >> 20,
+                free >> 20
+            );
+            let error = io::Error::new(io::ErrorKind::StorageFull, text);
+            return Err(StoreError::io(meta.to_string(), "receive")(error));
+        }
+        Ok(())
     }
 
     /// Whether the snapshot has no state, because the state machine has that.
@@ -191,7 +233,9 @@ impl SnapshotStore for NodeSnapshots {
     }
 
     fn receive(&self, meta: &SnapshotMeta) -> Result<Box<dyn SnapshotSink>, StoreError> {
-        Ok(self.receiver(meta, self.store.receive(meta)?))
+        let sink = self.store.receive(meta)?;
+        self.check_room_for(meta, sink.kept().size)?;
+        Ok(self.receiver(meta, sink))
     }
 
     fn open(&self, last: LogId) -> Result<(SnapshotMeta, Box<dyn SnapshotRead>), StoreError> {

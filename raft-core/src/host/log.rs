@@ -38,6 +38,7 @@ pub struct HostLog {
 }
 
 struct Attached {
+    key: ReplicaKey,
     /// `None` after an error.
     writer: Option<LogWriter>,
     writes: Vec<Write>,
@@ -86,6 +87,7 @@ impl HostLog {
                 self.replicas.resize_with(count, || None);
                 if let Some(place) = self.replicas.get_mut(key.index()) {
                     *place = Some(Attached {
+                        key,
                         writer: Some(writer),
                         writes: Vec::new(),
                         is_waiting: false,
@@ -190,16 +192,25 @@ impl HostLog {
     }
 
     fn commit_store(&mut self, bytes: usize, reports: &mut Vec<Report>) -> Result<(), StoreError> {
+        if let Some(space) = self
+            .reclaiming
+            .filter(|it| self.owes_check && it.is_disk_full)
+        {
+            let replicas = self.replicas.iter_mut().flatten();
+            reports.extend(replicas.filter_map(|it| it.reclaim(space)));
+        }
+
         let Some(store) = self.store.as_deref_mut() else {
+            if std::mem::take(&mut self.owes_check) {
+                self.reclaiming = None;
+                reports.push(Report::NeedsCompaction(Vec::new()));
+            }
             return Ok(());
         };
         let count = self.catalog_jobs.len().min(CATALOG_JOBS_MAX);
         for job in self.catalog_jobs.drain(..count) {
             match job {
                 LogJob::Open(key, opening) => {
-                    if let Some(record) = &opening.record {
-                        store.put(opening.spec.group, record)?;
-                    }
                     reports.push(Report::StoresOpened(key, open(store, &opening)));
                 }
                 LogJob::Lend(key, group) => {
@@ -249,6 +260,15 @@ fn open(store: &mut dyn HostStore, opening: &Opening) -> Result<Stores, StartErr
 }
 
 impl Attached {
+    /// Lets the replica's own store give space back. Returns the report of a failure.
+    fn reclaim(&mut self, space: SpaceUse) -> Option<Report> {
+        let error = self.writer.as_mut()?.reclaim(space).err()?;
+        self.writer = None;
+
+        let reason = StopReason::Store(Arc::new(error));
+        Some(Report::Completed(self.key, Completion::Failed(reason)))
+    }
+
     /// The number of writes whose entries all begin within `room` bytes, and the size of those. Divides the write that
     /// crosses this limit.
     fn take(&mut self, room: usize) -> (usize, usize) {

@@ -20,7 +20,8 @@ pub trait StateMachines: Send + Sync + 'static {
     /// part of its state.
     ///
     /// # Errors
-    /// Any error. A new replica is declined, and its leader asks again later. A stored replica is
+    /// Any error. A new replica is declined, and its leader asks again later. [`StateMachines::delete`] is not called then,
+    /// because the files may be older than the replica: remove those that the failed call has created. A stored replica is
     /// [stopped](super::GroupState::Stopped), and the call is repeated after pauses that double from an election timeout to a
     /// minute.
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError>;

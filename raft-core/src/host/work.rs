@@ -40,7 +40,7 @@ pub enum LogJob {
     Update(GroupId, Bytes),
     /// Store the record of a group, and report [`Report::Recorded`].
     Record {
-        /// The replica that is being deleted.
+        /// The replica that is being created or deleted.
         key: ReplicaKey,
         /// Its group.
         group: GroupId,
@@ -57,8 +57,6 @@ pub struct Opening {
     pub(super) spec: ReplicaSpec,
     /// The incarnation, if the stores are empty.
     pub(super) incarnation: Incarnation,
-    /// The record to store first, if the replica is new.
-    pub(super) record: Option<Bytes>,
 }
 
 /// A step in the start or the deletion of a replica that calls its state machine.
@@ -99,7 +97,7 @@ pub enum Report {
     },
     /// The first step of a start is done.
     MachineOpened(ReplicaKey, Result<Box<dyn StateMachine>, StartError>),
-    /// The second step of a start is done. The record and the identity of a new replica are durable.
+    /// The second step of a start is done. The identity of a new replica is durable.
     StoresOpened(ReplicaKey, Result<Stores, StartError>),
     /// The last step of a start is done.
     Recovered(
@@ -108,7 +106,7 @@ pub enum Report {
     ),
     /// The log, or the driver, no longer uses anything of a stopped replica. Each of the two reports this once.
     Released(ReplicaKey),
-    /// A record of a replica that is being deleted is durable.
+    /// A record of a replica that is being created or deleted is durable.
     Recorded(ReplicaKey),
     /// The state machine of a replica is deleted.
     MachineDeleted(ReplicaKey, Result<(), StateMachineError>),

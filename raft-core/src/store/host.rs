@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 
 use super::error::StoreError;
+use super::space::SpaceUse;
 use super::stores::Stores;
 use crate::id::GroupId;
 
@@ -111,29 +112,6 @@ pub trait HostStore: Send + 'static {
     /// them on its event loop.
     fn may_block(&self) -> bool {
         true
-    }
-}
-
-/// The host's view of its disk, for [`HostStore::reclaim`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SpaceUse {
-    /// Whether the disk has less than [`disk_reserve`](crate::config::Config::disk_reserve) free.
-    pub is_disk_full: bool,
-    /// The size of the entries in the logs of all running replicas, in bytes.
-    pub entry_bytes: u64,
-    /// The host's [`log_bytes_max`](crate::host::HostLimits::log_bytes_max).
-    pub log_bytes_max: u64,
-}
-
-impl Default for SpaceUse {
-    /// A disk with room, no entries, and no limit.
-    fn default() -> Self {
-        Self {
-            is_disk_full: false,
-            entry_bytes: 0,
-            log_bytes_max: u64::MAX,
-        }
     }
 }
 

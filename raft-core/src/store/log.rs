@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::StoreError;
+use super::space::SpaceUse;
 use crate::entry::{Entries, Entry, LogOutline};
 use crate::id::{ChainLink, LogIndex};
 
@@ -101,6 +102,19 @@ pub trait LogStore: Send + 'static {
     /// [`StoreError`] of the medium.
     fn outline(&mut self) -> Result<LogOutline, StoreError> {
         Ok(LogOutline::default())
+    }
+
+    /// Gives the space of purged entries back to a full disk, if that takes work which no sync does. It changes no data, also
+    /// if a crash interrupts it. By default it does nothing.
+    ///
+    /// The node calls it between syncs, every few seconds while the disk is full. So a call with nothing to gain should be
+    /// cheap. A store that the groups of a host share implements [`HostStore::reclaim`](super::HostStore::reclaim) instead.
+    ///
+    /// # Errors
+    /// [`StoreError`] of the medium, which stops the replica. A lack of room for the work is not an error.
+    fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {
+        let _ = space;
+        Ok(())
     }
 
     /// Whether calls may block on a device. If this returns false, the node calls the store on its event

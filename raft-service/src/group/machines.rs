@@ -178,7 +178,16 @@ impl StateMachines for Machines {
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
         self.close_view(group.id);
         let opener = &self.0.opener;
-        let (machine, view) = (opener.open)(self.opening(group))?;
+        let opening = self.opening(group);
+        let is_new = opener.is_on_disk && matches!(opening.path().try_exists(), Ok(false));
+
+        let (machine, view) = (opener.open)(opening).inspect_err(|_| {
+            // A host declines such a replica, and so never deletes it.
+            if is_new && let Err(error) = opening.remove_directory() {
+                tracing::warn!(group = %group.id, %error, "failed to remove an unused directory");
+            }
+        })?;
+
         let kept = match opener.is_on_disk {
             true => KeptView::OnDisk(view),
             false => KeptView::InMemory(Arc::downgrade(&view)),
@@ -196,7 +205,7 @@ impl StateMachines for Machines {
     }
 }
 
-/// The size of the files in a group's [`Opening::directory`], in bytes. It only ranks groups, so a file that cannot be
+/// The size of the files in a group's [`Opening::directory`], in bytes. It is an estimate, so a file that cannot be
 /// measured counts as empty.
 pub(crate) fn state_bytes(data_directory: &Path, group: GroupId) -> u64 {
     bytes_within(&directory_of(data_directory, group))

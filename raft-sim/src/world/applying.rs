@@ -214,6 +214,7 @@ impl Todo {
                 Job::LocateState
                 | Job::PrepareTrial(_)
                 | Job::TakeSnapshot
+                | Job::FreezeForMember(_)
                 | Job::SnapshotForPurge => {}
             }
         }

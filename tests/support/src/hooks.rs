@@ -11,7 +11,7 @@ use raft_core::id::{ChainLink, LogId, LogIndex};
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     FileSnapshotStore, LogBounds, LogReader, LogStore, SnapshotRead, SnapshotSink, SnapshotStore,
-    StableKey, StableStore, StoreError, Stores,
+    SpaceUse, StableKey, StableStore, StoreError, Stores,
 };
 
 /// Blocks threads while it is closed.
@@ -178,6 +178,10 @@ impl LogStore for Log {
     fn stage(&mut self) -> Result<(), StoreError> {
         self.before(LogWrite::Sync)?;
         self.log.stage()
+    }
+
+    fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {
+        self.log.reclaim(space)
     }
 
     fn outline(&mut self) -> Result<LogOutline, StoreError> {

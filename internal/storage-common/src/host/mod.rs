@@ -26,17 +26,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::id::GroupId;
-use raft_core::internal::is_reserve_in_use;
-use raft_core::store::{HostStore, SpaceUse, StoreError, Stores, free_bytes};
+use raft_core::store::{HostStore, SpaceUse, StoreError, Stores};
 
 use self::member::Member;
 use self::shared::Shared;
 use self::snapshots::GroupSnapshots;
 use crate::database::{KeyedDatabase, Layout};
-use crate::engine::stores;
-
-/// Under a quota that does not show in the free space, only the released part of the reserve is free.
-const RELEASED_BYTES: u64 = 16 << 20;
+use crate::engine::{stores, usable_bytes};
 
 /// A [`HostStore`] on a [`KeyedDatabase`].
 #[derive(Debug)]
@@ -129,14 +125,7 @@ impl<D: KeyedDatabase> HostStore for HostDatabase<D> {
         if !space.is_disk_full || pending.is_shrunk {
             return Ok(false);
         }
-        // The free space is only advice, so a failure to measure it does not stop the host.
-        let mut free = free_bytes(&shared.directory)
-            .ok()
-            .flatten()
-            .unwrap_or(u64::MAX);
-        if is_reserve_in_use(&shared.directory) {
-            free = free.min(RELEASED_BYTES);
-        }
+        let free = usable_bytes(&shared.directory);
         pending.is_shrunk = shared.database.shrink(space.entry_bytes, free)?;
         Ok(false)
     }

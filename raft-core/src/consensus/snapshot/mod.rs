@@ -5,6 +5,7 @@
 
 mod jump;
 pub(super) mod restore;
+mod room;
 
 use std::collections::BTreeSet;
 
@@ -20,11 +21,6 @@ use crate::id::{LogIndex, NodeId, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
-/// On a full disk a snapshot is taken when it frees more of the log than this, and more than it needs itself.
-const WORTH_PURGING_BYTES: u64 = 1 << 20;
-/// The same on a host, whose disk many short logs can fill.
-const WORTH_PURGING_HOSTED_BYTES: u64 = 16 << 10;
-
 impl Compaction {
     /// The state of a node that starts with this snapshot.
     pub(super) fn after(snapshot: Option<&SnapshotMeta>) -> Self {
@@ -37,17 +33,12 @@ impl Compaction {
 }
 
 impl NodeState {
-    /// Requests a snapshot if enough was applied since the last one, in entries or in bytes.
+    /// Requests a snapshot if enough was applied since the last one, in entries or in bytes, or if the disk needs one.
     pub(super) fn consider_snapshot(&mut self, out: &mut Effects) {
         let last = self.snapshot_end().max(self.compaction.failed_at);
         let entries = self.apply.applied.distance_from(last);
         let bytes = self.apply.bytes_since_snapshot;
-        let makes_room = self.disk_is_full
-            && bytes
-                > self
-                    .compaction
-                    .snapshot_bytes
-                    .max(self.worth_purging_bytes());
+        let makes_room = self.is_short_of_room() && self.plan_room();
         let cost = &self.compaction.cost;
         let is_due = cost.is_due(&self.config, self.id, entries, bytes);
         if entries > 0 && (is_due || makes_room) {
@@ -56,19 +47,18 @@ impl NodeState {
         self.await_snapshot();
     }
 
-    fn worth_purging_bytes(&self) -> u64 {
-        match self.hosting {
-            Some(_) => WORTH_PURGING_HOSTED_BYTES,
-            None => WORTH_PURGING_BYTES,
-        }
-    }
-
     /// The time for a snapshot has come: an entry that no snapshot contains was applied long enough ago, or the host
     /// needs the room.
     pub(super) fn on_snapshot_due(&mut self, needed_after: LogIndex, out: &mut Effects) {
         if self.is_crowded() {
             self.purge_unneeded(needed_after);
         }
+
+        let is_retry = std::mem::take(&mut self.compaction.cost.room.awaits_retry);
+        if is_retry && !self.disk_is_full && !self.is_crowded() {
+            return self.await_snapshot();
+        }
+
         if self.apply.applied > self.snapshot_end() {
             self.ask_for_snapshot(out);
         }
@@ -80,6 +70,7 @@ impl NodeState {
             return;
         }
         self.compaction.is_taking = true;
+        self.compaction.cost.room.is_being_made = self.is_short_of_room();
         out.push(Effect::TakeSnapshot);
     }
 
@@ -119,9 +110,16 @@ impl NodeState {
         needed_after: LogIndex,
         out: &mut Effects,
     ) {
-        self.compaction.is_taking = false;
+        let was_requested = std::mem::take(&mut self.compaction.is_taking);
         self.compaction.cost.note_snapshot(meta.size);
         self.keep_snapshot(meta, needed_after);
+
+        let room = &mut self.compaction.cost.room;
+        room.is_newest_minimal = was_requested;
+        room.is_being_made = false;
+        room.awaits_retry = false;
+        room.failures = 0;
+
         self.timers.stop(Timer::Snapshot);
         self.consider_snapshot(out);
     }
@@ -169,7 +167,8 @@ impl NodeState {
     }
 
     fn replaced_end(&self) -> LogIndex {
-        match self.disk_is_full || self.is_crowded() {
+        let lacks_room = self.disk_is_full || self.compaction.cost.room.is_being_made;
+        match lacks_room || self.is_crowded() {
             true => self.snapshot_end(),
             false => self.compaction.purge_through.min(self.fallback_end()),
         }
@@ -197,7 +196,7 @@ impl NodeState {
         }
     }
 
-    /// No snapshot could be taken. Tries again after the usual number of entries, or the usual time.
+    /// No snapshot could be taken. Tries again after the usual number of entries, or the usual time, or soon on a full disk.
     pub(super) fn on_snapshot_not_taken(&mut self) {
         self.compaction.is_taking = false;
         self.compaction.cost.forget();
@@ -205,6 +204,12 @@ impl NodeState {
         self.apply.bytes_since_snapshot = 0;
         self.timers.stop(Timer::Snapshot);
         self.await_snapshot();
+
+        let room = &mut self.compaction.cost.room;
+        room.is_being_made = false;
+        room.awaits_retry = false;
+        room.failures = room.failures.saturating_add(1);
+        self.plan_room();
     }
 
     /// Takes a snapshot to replace the newest one, and does not campaign until it is there.

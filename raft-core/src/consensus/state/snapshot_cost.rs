@@ -20,6 +20,26 @@ pub(crate) struct SnapshotCost {
     commits: u32,
     /// Whether the snapshot in progress is taken to purge the log.
     is_measuring: bool,
+    pub(crate) room: Room,
+}
+
+/// The facts by which a node decides whether its disk needs a snapshot (`snapshot::room`).
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Room {
+    /// The free space when entries were last applied. `None` if it is not watched.
+    pub(crate) free_bytes: Option<u64>,
+    /// Whether the state machine keeps its state on disk.
+    pub(crate) is_on_disk: bool,
+    /// Whether it has made a placeholder or a checkpoint, which take no space.
+    pub(crate) copies_nothing: bool,
+    /// Whether the newest snapshot was taken to purge the log, so that the next one would not be smaller.
+    pub(crate) is_newest_minimal: bool,
+    /// Whether the snapshot in progress is taken because space is short.
+    pub(crate) is_being_made: bool,
+    /// The number of snapshots that have failed in a row.
+    pub(crate) failures: u8,
+    /// Whether the snapshot timer runs to repeat the last of those.
+    pub(crate) awaits_retry: bool,
 }
 
 impl SnapshotCost {
@@ -59,7 +79,10 @@ impl SnapshotCost {
 
     /// Lets the thresholds alone decide about the next snapshot.
     pub(crate) fn forget(&mut self) {
-        *self = Self::default();
+        *self = Self {
+            room: self.room,
+            ..Self::default()
+        };
     }
 }
 

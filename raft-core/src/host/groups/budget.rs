@@ -162,13 +162,13 @@ impl<D: Driver> Groups<D> {
         mut output: Output,
     ) {
         // A delivery may have waited for room, or for a whole snapshot. The newest one may then be of a later term.
-        if let Output::SendSnapshot(delivery) = &output
+        if let Some(delivery) = output.delivery_mut()
             && !hosted.replica.raft().leadership().leads_in(delivery.term)
         {
             return;
         }
         self.set_under_way(hosted, peer, matches!(output, Output::Fetch(_)), true);
-        if let Output::SendSnapshot(delivery) = &mut output
+        if let Some(delivery) = output.delivery_mut()
             && let Some(neighbor) = self.neighbors.get(&peer).filter(|it| it.link.is_up())
         {
             delivery.to.clone_from(&neighbor.peer);
@@ -260,6 +260,7 @@ impl<D: Driver> Groups<D> {
             false => tracing::info!(free_mib = free >> 20, "the disk has room again"),
         }
         (self.disk.is_full, self.disk.free) = (is_full, free);
+        self.space.doublings = 0;
         self.announce();
     }
 }

@@ -53,6 +53,11 @@ pub trait Driver {
     /// The state machine has reported its progress.
     fn applied(&mut self, _workers: &mut Self::Workers) {}
 
+    /// The free space of the disk at its last measurement. `None` if it is not watched.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Calls [`Inbox::admit_snapshots`](crate::transport::Inbox::admit_snapshots) on the replica's inbox.
     fn admit_snapshots(&mut self, workers: &mut Self::Workers, founding: Option<FoundingId>);
 

@@ -152,9 +152,14 @@ impl<D: Driver> Groups<D> {
             Completion::Fetched(Reader::Peer(to), ..)
             | Completion::FetchPurged(Reader::Peer(to))
             | Completion::FetchMissing(Reader::Peer(to), ..) => self.fetch_ended(hosted, *to),
-            Completion::StateWanted(delivery) => self.snapshot_ended(hosted, delivery.to.id),
+            Completion::StateWanted(delivery) | Completion::StateNotSent(delivery, _) => {
+                self.snapshot_ended(hosted, delivery.to.id);
+            }
             Completion::SnapshotUnreadable { to, .. } => self.snapshot_ended(hosted, *to),
-            Completion::Applied(_) => self.driver.applied(&mut hosted.workers),
+            Completion::Applied(_) => {
+                self.driver.applied(&mut hosted.workers);
+                hosted.replica.note_free_bytes(self.driver.free_bytes());
+            }
             _ => {}
         }
         hosted.replica.complete(completion);

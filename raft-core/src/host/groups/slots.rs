@@ -47,9 +47,11 @@ pub(super) struct Slot<W> {
     pub(super) state: GroupState,
     /// The facts about the replica when it last stopped. `None` while it runs, and before.
     pub(super) facts: Option<Box<ReplicaFacts>>,
-    /// The number of starts that have failed in a row.
+    /// The number of starts in a row that have failed, or after which the replica has soon failed.
     pub(super) failed_starts: u8,
-    /// Whether the store has the record of this replica.
+    /// The time at which the replica last began to run.
+    pub(super) started_at: Timestamp,
+    /// Whether the store may have data of this replica. A new one has only its record until its machine has opened.
     pub(super) is_stored: bool,
     /// Whether the group was created on this host since it started.
     pub(super) is_founder: bool,
@@ -269,6 +271,7 @@ impl<W> Slots<W> {
             state: GroupState::Starting,
             facts: None,
             failed_starts: 0,
+            started_at: Timestamp::ZERO,
             is_stored: false,
             is_founder: false,
             is_awaited: false,

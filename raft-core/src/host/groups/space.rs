@@ -1,7 +1,7 @@
 //! Keeps the logs within `log_bytes_max`, and frees a full disk. Neither waits for a client's write, which a full disk rejects.
 //!
 //! The log thread checks the store after every few MiB. The event loop asks for a check when those have ended, and repeats
-//! it while the disk is full or the logs are too large. Otherwise it has no deadline.
+//! it while the disk is full or the logs are too large. Otherwise it has no deadline. A lone node checks only a full disk.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl<D: Driver> Groups<D> {
             self.space.is_checking = true;
             self.driver.log(LogJob::CheckSpace(SpaceUse {
                 is_disk_full: self.disk.is_full,
-                entry_bytes: self.sums.log_bytes,
+                entry_bytes: self.entry_bytes(),
                 log_bytes_max: self.settings.limits.log_bytes_max,
             }));
         }
@@ -59,6 +59,12 @@ impl<D: Driver> Groups<D> {
             let replicas = self.slots.len().max(1) as u64;
             self.space.share_bytes = self.settings.limits.log_bytes_max / 2 / replicas;
         }
+    }
+
+    /// A lone node keeps no sums.
+    fn entry_bytes(&self) -> u64 {
+        let lone = self.lone.and_then(|key| self.slots.get(key)?.hosted());
+        lone.map_or(self.sums.log_bytes, |it| it.replica.raft().log_bytes())
     }
 
     fn lacks_space(&self) -> bool {

@@ -29,6 +29,8 @@ impl<D: Driver> Groups<D> {
             self.watch_disk();
             self.watch_space();
             self.wake_copies();
+        } else if self.disk.is_full {
+            self.watch_space();
         }
         self.continue_sweep();
         for _ in 0..self.settings.slice {
@@ -98,7 +100,11 @@ impl<D: Driver> Groups<D> {
         let replicas = self.deadlines.first().map(|(at, _)| *at);
         let sweep = self.sweep_deadline();
         if self.lone.is_some() {
-            return sweep.or(replicas);
+            let due = sweep.or(replicas);
+            return match self.disk.is_full {
+                true => due.into_iter().chain(self.space_deadline()).min(),
+                false => due,
+            };
         }
         let deadlines = [
             replicas,
@@ -202,6 +208,9 @@ impl<D: Driver> Groups<D> {
             // A lone node has no neighbors, so it holds none back.
             Output::SendSnapshot(ref delivery) => {
                 return self.throttle(hosted, delivery.to.id, output);
+            }
+            Output::SendState(ref state) => {
+                return self.throttle(hosted, state.delivery.to.id, output);
             }
             Output::Send(_) if self.lone.is_some() => self.counters.messages_sent += 1,
             _ if self.lone.is_some() => {}

@@ -13,6 +13,7 @@ pub(super) mod leader_search;
 mod log_thread;
 mod mailbox;
 mod open_files;
+mod pipe;
 mod pool;
 mod requests;
 mod snapshots;

@@ -1,23 +1,26 @@
 //! A replica's work on snapshots, all of which may block.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 
 use super::mailbox::{Context, Worker};
+use super::pipe::pipe;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::host::work::Report;
 use crate::id::LogIndex;
 use crate::node::verification::digesting::DigestJob;
 use crate::node::workers::completion::Completion;
-use crate::node::workers::jobs::{Delivery, Frozen};
+use crate::node::workers::jobs::{Delivery, Frozen, UnstoredState};
 use crate::node::workers::replay_start::ReplayStart;
 use crate::node::workers::snapshot_worker::SnapshotKeeper;
 use crate::node::workers::trial::Trial;
 use crate::node::{NodeEvent, StopReason};
-use crate::snapshot::{ContentDigest, SnapshotMeta};
-use crate::state_machine::StateMachineError;
+use crate::snapshot::ContentDigest;
 use crate::store::{SnapshotRead, SnapshotStore};
 use crate::transport::{Envelope, OutboundSnapshot, Transport};
+
+/// The space that stays free beside the scratch file of a state that is sent without a snapshot.
+const SCRATCH_MARGIN_BYTES: u64 = 8 << 20;
 
 pub(super) enum SnapshotJob {
     /// Write out a view, unless the store has an intact snapshot of the same entry. Leave `free_min` bytes of the disk.
@@ -28,6 +31,8 @@ pub(super) enum SnapshotJob {
     Digest(Box<DigestJob>),
     /// Open the newest snapshot and give it to the transport.
     Send(Delivery),
+    /// Give a state to the transport without storing it.
+    SendState(Box<UnstoredState>),
     /// Remove old snapshots, of those that end at `through` or before, except the newest `count`.
     Retain { count: usize, through: LogIndex },
     /// Load the session table for a subscription.
@@ -49,14 +54,14 @@ impl Worker for SnapshotWorker {
         for job in jobs {
             match job {
                 SnapshotJob::Write { frozen, free_min } => {
-                    let taken = self.take(*frozen, free_min, context);
-                    context.complete(Completion::of_snapshot(taken));
+                    context.complete(self.take(*frozen, free_min, context));
                 }
                 SnapshotJob::Digest(job) => {
                     context.complete(Completion::Digested(job.perform(&shared.is_closed)));
                 }
                 SnapshotJob::TryBackup(trial) => context.complete(Completion::Tried(trial.run())),
                 SnapshotJob::Send(delivery) => self.send(delivery, context),
+                SnapshotJob::SendState(state) => self.send_state(*state, context),
                 SnapshotJob::Retain { count, through } => {
                     if let Err(error) = snapshots.retain(count, through) {
                         let group = shared.identity.group;
@@ -76,21 +81,55 @@ impl SnapshotWorker {
         SnapshotKeeper::new(&self.snapshots, &context.shared.is_closed)
     }
 
-    fn take(
-        &self,
-        frozen: Frozen,
-        free_min: u64,
-        context: &Context,
-    ) -> Result<SnapshotMeta, StateMachineError> {
-        self.keeper(context).leaving(free_min).take(frozen, |detail| {
-        let (group, to) = (context.shared.identity.group, context.shared.identity.node);
-        tracing::error!(
-            %group,
-            detail,
-            "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
-        );
-        (context.shared.signals).publish(NodeEvent::SnapshotUnreadable { to, detail });
-    })
+    fn take(&self, frozen: Frozen, free_min: u64, context: &Context) -> Completion {
+        let keeper = self.keeper(context).leaving(free_min);
+        let taken = keeper.take(frozen, |detail| {
+            let (group, to) = (context.shared.identity.group, context.shared.identity.node);
+            tracing::error!(
+                %group,
+                detail,
+                "the newest snapshot is corrupt, and is replaced by a new one; check this node's disk"
+            );
+            (context.shared.signals).publish(NodeEvent::SnapshotUnreadable { to, detail });
+        });
+
+        match taken {
+            Err(error) if keeper.has_lacked_room() => {
+                Completion::SnapshotTooLarge(error.to_string())
+            }
+            taken => Completion::of_snapshot(taken),
+        }
+    }
+
+    /// Blocks until the transport has read the state. If the two views differ, the receiver's CRC check fails.
+    fn send_state(&self, state: UnstoredState, context: &Context) {
+        let UnstoredState { delivery, views } = state;
+        let fail = |detail| context.complete(Completion::StateNotSent(delivery.clone(), detail));
+        let Some((measured, sent)) = views else {
+            return fail("a backup is being restored".into());
+        };
+        let meta = match self
+            .keeper(context)
+            .leaving(SCRATCH_MARGIN_BYTES)
+            .measure(measured)
+        {
+            Ok(meta) => meta,
+            Err(error) => return fail(error.to_string()),
+        };
+
+        let (mut writer, reader) = pipe(meta.size, &context.shared.is_closed);
+        let snapshot = OutboundSnapshot {
+            term: delivery.term,
+            meta,
+            data: Box::new(reader),
+        };
+        self.transmit(&delivery, snapshot, context);
+
+        // The transport reports the end of the transfer.
+        if let Err(error) = sent.write(&mut writer).and_then(|()| Ok(writer.flush()?)) {
+            let group = context.shared.identity.group;
+            tracing::warn!(%group, to = %delivery.to.id, %error, "failed to send the state");
+        }
     }
 
     fn send(&self, delivery: Delivery, context: &Context) {
@@ -111,10 +150,12 @@ impl SnapshotWorker {
             unreadable,
             goes_on: false,
         });
-        let (identity, snapshot) = (
-            context.shared.identity,
-            OutboundSnapshot { term, meta, data },
-        );
+        self.transmit(&delivery, OutboundSnapshot { term, meta, data }, context);
+    }
+
+    fn transmit(&self, delivery: &Delivery, snapshot: OutboundSnapshot, context: &Context) {
+        let identity = context.shared.identity;
+        let to = delivery.to.id;
         let Some(inbox) = &context.hosted_inbox else {
             tracing::info!(%to, meta = %snapshot.meta, "sending a snapshot");
             return self.transport.send_snapshot(&delivery.to, snapshot);

@@ -170,6 +170,7 @@ impl Driver for Shell {
             Output::TryBackup(trial) => self.post(workers, SnapshotJob::TryBackup(trial)),
             Output::Digest(job) => self.post(workers, SnapshotJob::Digest(job)),
             Output::SendSnapshot(delivery) => self.post(workers, SnapshotJob::Send(delivery)),
+            Output::SendState(state) => self.post(workers, SnapshotJob::SendState(state)),
             Output::RetainSnapshots { count, through } => {
                 self.post(workers, SnapshotJob::Retain { count, through });
             }
@@ -194,6 +195,10 @@ impl Driver for Shell {
         if workers.machine == Place::Lent {
             workers.machine = Place::EventLoop;
         }
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.disk.as_ref().and_then(DiskSpace::free_bytes)
     }
 
     fn admit_snapshots(&mut self, workers: &mut Workers, founding: Option<FoundingId>) {
@@ -321,7 +326,7 @@ impl Shell {
     /// Adds the facts that only the driver knows.
     pub(in crate::host) fn complete_status(&self, mut status: HostStatus) -> HostStatus {
         status.peer_connections = self.transport.connections();
-        status.disk_free = self.disk.as_ref().and_then(DiskSpace::free_bytes);
+        status.disk_free = self.free_bytes();
         status
     }
 
@@ -355,7 +360,7 @@ impl Shell {
         status.counters.proposals_failed = shared.proposals_failed.load(Ordering::Relaxed);
         status.peer_connections = self.transport.connections();
         status.sessions = shared.session_meter.as_ref().map(SessionMeter::usage);
-        status.disk_free = self.disk.as_ref().and_then(DiskSpace::free_bytes);
+        status.disk_free = self.free_bytes();
     }
 
     fn claim(&self, workers: &Workers, bytes: u64) {

@@ -139,6 +139,10 @@ impl Replica {
             Completion::SnapshotWritten(result) => {
                 self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
             }
+            Completion::SnapshotTooLarge(detail) => self.on_snapshot_too_large(detail),
+            Completion::StateNotSent(delivery, detail) => {
+                self.fail_delivery(&delivery, &SnapshotError::Failed(detail));
+            }
             Completion::Digested(digested) => self.on_digested(digested),
             Completion::Tried(tried) => self.on_tried(tried),
             Completion::StateWanted(delivery) => self.member_needs_state(delivery),
@@ -149,6 +153,9 @@ impl Replica {
             }
             Completion::DiskSpaceChanged { is_full, free } => {
                 self.shortage.of_disk = is_full;
+                if is_full {
+                    self.retain_snapshots();
+                }
                 if !self.shortage.for_restore {
                     self.on_disk_space(is_full, free);
                 }
@@ -217,6 +224,9 @@ impl Replica {
             self.queues
                 .follow_ups
                 .push_back(FollowUp::Replaced(Box::new(replaced)));
+        }
+        for state in progress.unstored {
+            self.deliver_unstored(state);
         }
         for frozen in progress.frozen {
             self.queues

@@ -9,7 +9,7 @@ use crate::message::Message;
 use crate::node::events::NodeEvent;
 use crate::node::status::Status;
 use crate::node::verification::digesting::DigestJob;
-use crate::node::workers::jobs::{Delivery, Frozen, Job};
+use crate::node::workers::jobs::{Delivery, Frozen, Job, UnstoredState};
 use crate::node::workers::log_reader::{Fetch, LogRead};
 use crate::node::workers::trial::Trial;
 
@@ -39,6 +39,8 @@ pub enum Output {
     TryBackup(Box<Trial>),
     /// Send the newest snapshot to a member.
     SendSnapshot(Delivery),
+    /// Send a state for which the disk has no room to a member.
+    SendState(Box<UnstoredState>),
     /// Remove old snapshots.
     RetainSnapshots {
         /// The number of snapshots that stay, of those that end at `through` or before.
@@ -52,4 +54,15 @@ pub enum Output {
     Event(Box<NodeEvent>),
     /// Add the facts that only the driver knows, and answer the caller.
     Status(Box<Status>, oneshot::Sender<Box<Status>>),
+}
+
+impl Output {
+    /// The request that this output serves, if it sends a state to a member.
+    pub(crate) fn delivery_mut(&mut self) -> Option<&mut Delivery> {
+        match self {
+            Self::SendSnapshot(delivery) => Some(delivery),
+            Self::SendState(state) => Some(&mut state.delivery),
+            _ => None,
+        }
+    }
 }

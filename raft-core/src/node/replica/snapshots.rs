@@ -12,7 +12,7 @@ use crate::node::error::SnapshotError;
 use crate::node::events::NodeEvent;
 use crate::node::requests::pending_snapshots::{SNAPSHOT_TIMEOUT, SnapshotResult};
 use crate::node::requests::retention::Removal;
-use crate::node::workers::jobs::{Delivery, Frozen, Job, Replaced};
+use crate::node::workers::jobs::{Delivery, Frozen, Job, Replaced, UnstoredState};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::Body;
 
@@ -53,8 +53,23 @@ impl Replica {
         }
     }
 
+    /// Tells the free space of the disk, if that is watched.
+    #[inline]
+    pub(crate) fn note_free_bytes(&mut self, free: Option<u64>) {
+        self.raft.snapshot_cost().room.free_bytes = free;
+    }
+
+    /// Whether the log is purged through the newest snapshot, which makes the older ones useless.
+    fn lacks_room(&mut self) -> bool {
+        self.shortage.of_disk || self.raft.snapshot_cost().room.is_being_made
+    }
+
     pub(super) fn core_asks_for_snapshot(&mut self) {
         if self.snapshotting.core_asks() {
+            if self.lacks_room() {
+                // The new snapshot may fit only in the place of the older ones.
+                self.retain_snapshots();
+            }
             self.raft.snapshot_cost().measure();
             self.begin_snapshot(Job::SnapshotForPurge);
         }
@@ -74,7 +89,23 @@ impl Replica {
         }
     }
 
-    fn fail_delivery(&mut self, delivery: &Delivery, error: &SnapshotError) {
+    /// The disk has no room for the present snapshot. The members that wait for it get the state without one.
+    pub(super) fn on_snapshot_too_large(&mut self, detail: String) {
+        for delivery in self.snapshotting.take_deliveries() {
+            self.output(Output::Apply(Job::FreezeForMember(Box::new(delivery))));
+        }
+        self.on_snapshot_ended(&Err(SnapshotError::Failed(detail)));
+    }
+
+    /// As [`Self::deliver`], for a state that is in no snapshot.
+    pub(super) fn deliver_unstored(&mut self, state: UnstoredState) {
+        match self.raft.has_diverged() {
+            true => self.fail_delivery(&state.delivery, &SnapshotError::Diverged),
+            false => self.output(Output::SendState(Box::new(state))),
+        }
+    }
+
+    pub(super) fn fail_delivery(&mut self, delivery: &Delivery, error: &SnapshotError) {
         let newest = self.snapshotting.newest();
         let last = newest.map_or(LogId::ORIGIN, SnapshotMeta::id);
         let failed = Err(error.to_string());
@@ -93,13 +124,16 @@ impl Replica {
         {
             restoring.note_placeholder();
         }
-        // A checkpoint copies nothing, whatever its size.
-        if frozen
-            .as_ref()
-            .is_some_and(|it| matches!(it.1.body(), Body::Checkpoint(_)))
-        {
-            self.raft.snapshot_cost().forget();
+
+        // Neither copies anything, whatever the size of the state.
+        let body = frozen.as_ref().map(|it| it.1.body());
+        let cost = self.raft.snapshot_cost();
+        cost.room.copies_nothing |=
+            matches!(body, Some(Body::Checkpoint(_) | Body::Placeholder(_)));
+        if matches!(body, Some(Body::Checkpoint(_))) {
+            cost.forget();
         }
+
         match frozen {
             Some(frozen) => self.output(Output::WriteSnapshot(frozen)),
             None => self.on_snapshot_ended(&Err(SnapshotError::NothingApplied)),
@@ -138,6 +172,8 @@ impl Replica {
             meta, ends_delay, ..
         } = replaced;
         self.raft.snapshot_cost().forget();
+        // The earlier snapshot and its log can undo the restore.
+        self.raft.snapshot_cost().room.is_being_made = false;
         self.published.restored.replace(());
         if self.history_end.is_some_and(|end| end < meta.id().index) {
             log!(self, info, %meta, "a backup has replaced the state");
@@ -165,7 +201,10 @@ impl Replica {
     pub(super) fn retain_snapshots(&mut self) {
         if self.restores == 0 {
             let through = self.applied;
-            let count = self.raft.config().snapshots_retained;
+            let count = match self.lacks_room() {
+                true => 1,
+                false => self.raft.config().snapshots_retained,
+            };
             let removal = Removal::Snapshots { count, through };
             if self.retention.permits(removal) {
                 self.remove(removal);

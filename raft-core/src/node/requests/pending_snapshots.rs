@@ -138,6 +138,11 @@ impl Snapshotting {
         !std::mem::replace(&mut self.in_progress, true)
     }
 
+    /// The members that wait for a whole snapshot, and no longer do.
+    pub(crate) fn take_deliveries(&mut self) -> Vec<Delivery> {
+        std::mem::take(&mut self.deliveries)
+    }
+
     /// The present snapshot has to wait. Callers are answered now, because the duration is unknown (RULE
     /// 6).
     pub(crate) fn delayed(&mut self) {

@@ -198,6 +198,7 @@ impl Applier {
                 }
                 Job::LocateState => progress.is_on_disk = Some(self.is_on_disk()?),
                 Job::PrepareTrial(request) => self.trial = Some(request),
+                Job::FreezeForMember(to) => self.freeze_for_member(*to, &mut progress)?,
                 Job::TakeSnapshot | Job::SnapshotForPurge => {
                     self.is_for_purge = matches!(job, Job::SnapshotForPurge);
                     self.is_delayed = true;
@@ -470,7 +471,7 @@ impl Applier {
     }
 
     /// Applies the collected commands.
-    fn flush(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
+    pub(super) fn flush(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
         let Some(last) = self.batch.last() else {
             return Ok(());
         };
@@ -520,7 +521,7 @@ impl Applier {
     }
 
     /// Tells the machine its position, and returns the header of a snapshot there, if it can take one.
-    fn prepare_snapshot(&mut self) -> Result<Option<SnapshotHeader>, StopReason> {
+    pub(super) fn prepare_snapshot(&mut self) -> Result<Option<SnapshotHeader>, StopReason> {
         let Some(header) = self.position.header().filter(|_| !self.is_ahead()) else {
             return Ok(None);
         };

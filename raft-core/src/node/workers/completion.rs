@@ -31,6 +31,10 @@ pub enum Completion {
     Applied(Progress),
     /// This node's own snapshot is durable, or could not be written.
     SnapshotWritten(Result<SnapshotMeta, String>),
+    /// The disk has no room for this node's own snapshot. With the reason, for people.
+    SnapshotTooLarge(String),
+    /// A state that is in no snapshot could not be given to the transport. With the reason, for people.
+    StateNotSent(Delivery, String),
     /// The digest of a frozen state is computed, or has failed.
     Digested(Box<Digested>),
     /// The trial of a staged backup has ended.

@@ -29,6 +29,8 @@ pub enum Job {
     TakeSnapshot,
     /// As `TakeSnapshot`, if a placeholder is enough.
     SnapshotForPurge,
+    /// Freeze the state for a member, because the disk has no room for a snapshot.
+    FreezeForMember(Box<Delivery>),
 }
 
 /// The completed work.
@@ -44,6 +46,8 @@ pub struct Progress {
     pub responses: Vec<(LogId, Bytes)>,
     /// Views to be written out; `None` for a request before any entry was applied.
     pub frozen: Vec<Option<Frozen>>,
+    /// The answers to [`Job::FreezeForMember`].
+    pub unstored: Vec<UnstoredState>,
     /// Backups that have become the state.
     pub replaced: Vec<Replaced>,
     /// Whether the requested snapshot has to wait for the end of a restoration.
@@ -107,6 +111,14 @@ pub struct Delivery {
     pub term: Term,
     /// The snapshot must reach this index.
     pub reaches: LogIndex,
+}
+
+/// A state that is sent to a member without being stored.
+#[derive(Debug)]
+pub struct UnstoredState {
+    pub(crate) delivery: Delivery,
+    /// Two views of it: one to measure, and one to send. `None` if no snapshot may be taken now.
+    pub(crate) views: Option<(Frozen, SnapshotView)>,
 }
 
 /// A backup has replaced the state.

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::consensus::{Sequence, Write};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
-use crate::store::{LogStore, ProtectiveStop, StableRecord, StableStore, StoreError};
+use crate::store::{LogStore, ProtectiveStop, SpaceUse, StableRecord, StableStore, StoreError};
 
 /// The log store and the stable store, to which the core's [`Write`]s go.
 ///
@@ -56,6 +56,11 @@ impl LogWriter {
     /// As [`LogWriter::perform`], in a host. The writes are durable only after its next commit.
     pub(crate) fn stage(&mut self, batch: &[Write]) -> Result<Persisted, StoreError> {
         self.write(batch, true)
+    }
+
+    /// As [`LogStore::reclaim`].
+    pub(crate) fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {
+        self.log.reclaim(space)
     }
 
     fn write(&mut self, batch: &[Write], is_staged: bool) -> Result<Persisted, StoreError> {

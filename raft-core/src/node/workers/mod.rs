@@ -13,4 +13,5 @@ pub(crate) mod replay_start;
 pub(crate) mod snapshot_worker;
 mod spooling;
 pub(crate) mod trial;
+mod unstored;
 mod verifying;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::jobs::Frozen;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::id::{ChainLink, LogIndex};
-use crate::snapshot::SnapshotMeta;
+use crate::snapshot::{ContentDigest, Digesting, SnapshotMeta};
 use crate::state_machine::{Body, SnapshotView, StateMachineError};
 use crate::store::{SnapshotRead, SnapshotStore, StoreError};
 
@@ -18,6 +18,7 @@ pub struct SnapshotKeeper<'a> {
     snapshots: &'a NodeSnapshots,
     stopping: &'a AtomicBool,
     free_min: u64,
+    has_lacked_room: AtomicBool,
 }
 
 impl<'a> SnapshotKeeper<'a> {
@@ -27,12 +28,41 @@ impl<'a> SnapshotKeeper<'a> {
             snapshots,
             stopping,
             free_min: 0,
+            has_lacked_room: AtomicBool::new(false),
         }
     }
 
     /// A write is also given up before the disk has less than `free_min` bytes left.
     pub(crate) fn leaving(self, free_min: u64) -> Self {
         Self { free_min, ..self }
+    }
+
+    /// Whether a write was given up for that reason. The state machine may have replaced the error.
+    pub(crate) fn has_lacked_room(&self) -> bool {
+        self.has_lacked_room.load(Ordering::Relaxed)
+    }
+
+    /// The description of the snapshot that a view would become. Stores nothing.
+    pub(crate) fn measure(
+        &self,
+        (header, view): Frozen,
+    ) -> Result<SnapshotMeta, StateMachineError> {
+        if view.scratch_bytes() > 0 {
+            self.check_room(view.scratch_bytes())?;
+        }
+
+        let mut out = Interruptible {
+            sink: Digesting::new(io::sink()),
+            stopping: self.stopping,
+        };
+        view.write(&mut out)?;
+
+        let ContentDigest { size, checksum } = out.sink.digest;
+        Ok(SnapshotMeta {
+            header,
+            size,
+            checksum,
+        })
     }
 
     /// Makes sure that the store has an intact snapshot of the view's entry. A group without writes asks for
@@ -114,8 +144,7 @@ impl<'a> SnapshotKeeper<'a> {
             .map_err(StateMachineError::new)?;
         let sink = Sparing {
             sink,
-            snapshots: self.snapshots,
-            free_min: self.free_min,
+            keeper: self,
             allowed: MEASURE_BYTES,
         };
         let stopping = self.stopping;
@@ -135,7 +164,22 @@ impl<'a> SnapshotKeeper<'a> {
             return Ok(());
         }
         let file_and_snapshot = view.scratch_bytes().saturating_mul(2);
-        check_room(self.snapshots, file_and_snapshot, self.free_min)
+        self.check_room(file_and_snapshot)
+    }
+
+    /// Fails if `bytes` more would leave too little of the disk.
+    fn check_room(&self, bytes: u64) -> io::Result<()> {
+        if let Ok(Some(free)) = self.snapshots.free_bytes()
+            && free.saturating_sub(bytes) < self.free_min
+        {
+            self.has_lacked_room.store(true, Ordering::Relaxed);
+            let text = format!(
+                "it would take the disk_reserve, because only {} MiB are left: free some disk space",
+                free >> 20
+            );
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+        }
+        Ok(())
     }
 
     /// Opens the newest snapshot. `None` if it is a placeholder.
@@ -173,25 +217,10 @@ impl<'a> SnapshotKeeper<'a> {
 /// The free space is measured each time that this much is written. So a smaller snapshot is always taken.
 const MEASURE_BYTES: usize = 1 << 20;
 
-/// Fails if `bytes` more would leave less than `free_min` bytes of the disk.
-fn check_room(snapshots: &NodeSnapshots, bytes: u64, free_min: u64) -> io::Result<()> {
-    if let Ok(Some(free)) = snapshots.free_bytes()
-        && free.saturating_sub(bytes) < free_min
-    {
-        let text = format!(
-            "it would take the disk_reserve, because only {} MiB are left: free some disk space",
-            free >> 20
-        );
-        return Err(io::Error::new(io::ErrorKind::StorageFull, text));
-    }
-    Ok(())
-}
-
-/// Writes as long as that leaves `free_min` bytes of the disk.
+/// Writes as long as the disk has room.
 struct Sparing<'a, W> {
     sink: W,
-    snapshots: &'a NodeSnapshots,
-    free_min: u64,
+    keeper: &'a SnapshotKeeper<'a>,
     /// The bytes until the next measurement.
     allowed: usize,
 }
@@ -199,7 +228,7 @@ struct Sparing<'a, W> {
 impl<W: Write> Write for Sparing<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.allowed == 0 {
-            check_room(self.snapshots, MEASURE_BYTES as u64, self.free_min)?;
+            self.keeper.check_room(MEASURE_BYTES as u64)?;
             self.allowed = MEASURE_BYTES;
         }
         let count = self

@@ -12,6 +12,7 @@ mod idle;
 mod isolation;
 mod limits;
 mod pacing;
+mod passing_errors;
 mod queries;
 mod removal;
 mod repair;

@@ -30,6 +30,7 @@ mod recovery;
 mod repair;
 mod restorations;
 mod restoring;
+mod room;
 mod scratch_files;
 mod sessions;
 mod settings;

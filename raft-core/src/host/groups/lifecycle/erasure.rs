@@ -218,6 +218,7 @@ impl<D: Driver> Groups<D> {
         let group = slot.info.id;
         let tombstone = slot.tombstone.as_deref().copied();
         match (&slot.stage, tombstone) {
+            (Stage::Starting(_), _) => self.open_machine(key),
             (Stage::Copying, _) => self.on_returned(key, group),
             (Stage::Erasing, _) => match self.copies.erasure(group).pending {
                 Some(name) => self.work_on_copy(key, name, Step::Keep),

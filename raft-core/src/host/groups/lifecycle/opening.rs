@@ -1,4 +1,4 @@
-//! Starts the stored replicas when the host starts, and repeats the starts that fail.
+//! Starts the stored replicas when the host starts, and starts those again that fail.
 //!
 //! The host makes its links only afterwards, or the other hosts would keep sending to replicas that cannot answer. But it waits
 //! only while the starts make quick progress, so that a slow state machine delays no other group.
@@ -13,8 +13,8 @@ use crate::host::groups::driver::Driver;
 use crate::host::groups::slots::Stage;
 use crate::host::groups::state::Groups;
 use crate::host::machines::GroupInfo;
-use crate::node::StartError;
 use crate::node::requests::request::ReplicaKey;
+use crate::node::{StartError, StopReason};
 use crate::store::StoreError;
 use crate::time::Timestamp;
 
@@ -104,7 +104,27 @@ impl<D: Driver> Groups<D> {
 
     /// Plans the next start of a stored replica, with exponential backoff, if the error may pass.
     pub(super) fn plan_retry(&mut self, key: ReplicaKey, error: &StartError) {
-        let Some(slot) = self.slots.get_mut(key).filter(|_| may_pass(error)) else {
+        if may_pass(error) {
+            self.plan_start(key);
+        }
+    }
+
+    /// As [`Self::plan_retry`], for a replica that has run.
+    pub(super) fn plan_restart(&mut self, key: ReplicaKey, reason: &StopReason) {
+        // A replica that starts well and fails at its first write must back off too.
+        if let Some(slot) = self.slots.get_mut(key)
+            && self.now.since(slot.started_at) > RETRY_PAUSE_MAX
+        {
+            slot.failed_starts = 0;
+        }
+
+        if self.stop.is_none() && stop_may_pass(reason) {
+            self.plan_start(key);
+        }
+    }
+
+    fn plan_start(&mut self, key: ReplicaKey) {
+        let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
         let factor = 2_u32.saturating_pow(slot.failed_starts.into());
@@ -160,5 +180,19 @@ fn may_pass(error: &StartError) -> bool {
         | StartError::Store(StoreError::Io { .. })
         | StartError::Restore { .. } => !error.is_damage(),
         _ => false,
+    }
+}
+
+/// Whether a replica may get further after a restart. The error of a state machine does not tell, so it is tried.
+fn stop_may_pass(reason: &StopReason) -> bool {
+    match reason {
+        StopReason::StateMachine(error) => !error.is_corruption(),
+        StopReason::Store(error) => matches!(**error, StoreError::Io { .. }),
+        StopReason::Shutdown
+        | StopReason::Fault(_)
+        | StopReason::ProgramTooOld { .. }
+        | StopReason::Panicked { .. }
+        | StopReason::RuntimeGone
+        | StopReason::Deleted => false,
     }
 }

@@ -1,18 +1,19 @@
 //! Starts and stops replicas.
 //!
 //! ```text
-//! start    open the machine -> store the record, open the stores -> recover -> running
+//! start    store the record -> open the machine -> open the stores -> recover -> running
 //! stop     resign -> answer the callers -> the log and the driver release it -> stopped
 //! ```
 //!
-//! A new replica's record, identity and first entry are durable before it answers anything.
+//! A new replica's record, identity and first entry are durable before it answers anything. The record comes first, so that
+//! the machine's files have an owner after a crash.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rand_core::Rng;
 
-use crate::host::catalog::Tombstone;
+use crate::host::catalog::{Cause, Entry, Tombstone};
 use crate::host::error::GroupError;
 use crate::host::groups::deletion::ReplicaFacts;
 use crate::host::groups::driver::{Driver, Parts};
@@ -23,7 +24,7 @@ use crate::host::machines::GroupInfo;
 use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::HostEvent;
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Opened, Opening};
-use crate::id::{GroupId, Incarnation};
+use crate::id::{GroupId, Incarnation, RecoveryEpoch};
 use crate::membership::Peer;
 use crate::node::replica::Replica;
 use crate::node::replica::peers::peers_of;
@@ -72,6 +73,35 @@ impl<D: Driver> Groups<D> {
 
     pub(in crate::host::groups) fn start(&mut self, key: ReplicaKey) {
         self.slots.set_stage(key, Stage::Starting(None));
+        let Some(slot) = self.slots.get(key).filter(|it| !it.is_stored) else {
+            return self.open_machine(key);
+        };
+
+        let group = slot.info.id;
+        let record = slot
+            .read_origin()
+            .record(&slot.origin, group, self.settings.identity);
+        self.log_awaited(LogJob::Record {
+            key,
+            group,
+            record,
+            erases: false,
+        });
+    }
+
+    /// Takes back the record of a declined replica. A store never removes a record, so it gets one that prevents nothing.
+    fn withdraw_record(&mut self, group: GroupId) {
+        let former = self.tombstones.get(&group).copied();
+        let tombstone = former.unwrap_or(Tombstone {
+            founding: None,
+            epoch: RecoveryEpoch::default(),
+            cause: Cause::Discarded,
+        });
+        let record = Entry::Deleted(tombstone).encode(group, self.settings.identity);
+        self.driver.log(LogJob::Update(group, record));
+    }
+
+    pub(super) fn open_machine(&mut self, key: ReplicaKey) {
         if let Some(slot) = self.slots.get(key) {
             let kind = LifecycleStep::OpenMachine(slot.info.clone());
             self.driver.run(LifecycleJob { key, kind });
@@ -105,8 +135,6 @@ impl<D: Driver> Groups<D> {
         };
         slot.stage = Stage::Starting(Some(machine));
         let is_new = !std::mem::replace(&mut slot.is_stored, true);
-        let origin = is_new.then(|| slot.read_origin());
-        let record = origin.map(|it| it.record(&slot.origin, spec.group, self.settings.identity));
         self.counters.groups_created += u64::from(is_new && !slot.info.is_internal());
         self.tombstones.remove(&spec.group);
         self.agenda
@@ -115,7 +143,6 @@ impl<D: Driver> Groups<D> {
         let opening = Opening {
             spec,
             incarnation: Incarnation::new(self.rng.next_u64().max(1)),
-            record,
         };
         self.log_awaited(LogJob::Open(key, Box::new(opening)));
     }
@@ -163,7 +190,7 @@ impl<D: Driver> Groups<D> {
         }
         let is_internal = slot.info.is_internal();
         slot.facts = None;
-        slot.failed_starts = 0;
+        slot.started_at = self.now;
         let (is_founder, permit) = (slot.is_founder, slot.permit.take());
         let (identity, tombstone) = (recovered.identity, slot.tombstone.as_deref().copied());
         let setup = recovered.setup(&self.settings.config, self.rng.next_u64());
@@ -179,6 +206,14 @@ impl<D: Driver> Groups<D> {
         );
         if self.lone.is_none() {
             replica.join_host(&self.settings.config, self.latencies.clone());
+        }
+        if recovered
+            .restore_check
+            .as_ref()
+            .is_some_and(|it| it.is_on_disk)
+        {
+            replica.raft_mut().snapshot_cost().room.is_on_disk = true;
+            recovered.snapshots.note_state_on_disk();
         }
         replica.set_addressing(
             self.settings.address_form,
@@ -283,6 +318,7 @@ impl<D: Driver> Groups<D> {
             self.counters.groups_declined += 1;
             self.agenda.declined = Some((group, problem));
             self.slots.remove(key);
+            self.withdraw_record(group);
         }
         self.note_change(Some(group));
         let source = Arc::new(error);
@@ -370,6 +406,7 @@ impl<D: Driver> Groups<D> {
             if reason.is_damage() {
                 self.note_corruption(group, key);
             }
+            self.plan_restart(key, &reason);
             self.driver.publish(HostEvent::Stopped { group, reason });
             self.proceed(key);
         }

@@ -1,0 +1,85 @@
+//! Takes the snapshots that keep a disk from filling, or that free a full one.
+//!
+//! Only a snapshot shortens the log, and it needs space itself. So it is taken while it still fits, whatever the thresholds
+//! say. A full disk rejects the writes that make the next snapshot due, so a timer repeats one that has failed there.
+
+use std::time::Duration;
+
+use crate::consensus::state::NodeState;
+use crate::consensus::state::timer::Timer;
+
+/// A snapshot for room must free more than this.
+const GAIN_BYTES_MIN: u64 = 1 << 20;
+/// The same on a host, whose disk many short logs can fill.
+const HOSTED_GAIN_BYTES_MIN: u64 = 16 << 10;
+/// It must also free this fraction of its own size or of the reserve, whichever is less.
+const GAIN_DIVISOR: u64 = 8;
+/// The pause after a failure doubles from a second, at most this often.
+const DOUBLINGS_MAX: u8 = 6;
+
+impl NodeState {
+    /// Whether the disk is full, or the next snapshot may soon not fit beside the reserve.
+    #[inline]
+    pub(super) fn is_short_of_room(&self) -> bool {
+        // The state may have grown by all that was logged.
+        let needed = || {
+            self.next_snapshot_bytes()
+                .saturating_add(self.apply.bytes_since_snapshot)
+                .saturating_add(self.config.disk_reserve)
+        };
+        let free = self.compaction.cost.room.free_bytes;
+        self.disk_is_full || free.is_some_and(|free| free < needed())
+    }
+
+    /// While room is short: returns whether to take a snapshot now, or else plans the retry of a failed one.
+    #[cold]
+    pub(super) fn plan_room(&mut self) -> bool {
+        let room = self.compaction.cost.room;
+        if self.compaction.is_taking || room.awaits_retry {
+            return false;
+        }
+        let Some(doublings) = room.failures.checked_sub(1) else {
+            return self.would_gain_room(self.apply.bytes_since_snapshot);
+        };
+
+        // An attempt that does not fit rejects writes while it lasts, so it is repeated only if they are rejected anyway.
+        let logged = || {
+            self.log
+                .bytes_between(self.snapshot_end(), self.apply.applied)
+        };
+        if self.disk_is_full && self.would_gain_room(logged()) {
+            self.compaction.cost.room.awaits_retry = true;
+            let pause = Duration::from_secs(1 << doublings.min(DOUBLINGS_MAX));
+            self.timers.bring_forward(Timer::Snapshot, self.now + pause);
+        }
+        false
+    }
+
+    /// Whether a snapshot that purges `logged` bytes is worth its work.
+    fn would_gain_room(&self, logged: u64) -> bool {
+        let compaction = &self.compaction;
+        let room = &compaction.cost.room;
+        if self.apply.applied <= self.snapshot_end() {
+            return false;
+        }
+
+        // The whole snapshot for a member or a backup is a second copy of such a state. A placeholder can replace it.
+        let has_second_copy = (room.is_on_disk || room.copies_nothing)
+            && !room.is_newest_minimal
+            && compaction.snapshot_bytes > GAIN_BYTES_MIN;
+
+        let least = match self.hosting {
+            Some(_) => HOSTED_GAIN_BYTES_MIN,
+            None => GAIN_BYTES_MIN,
+        };
+        let share = self.next_snapshot_bytes().min(self.config.disk_reserve) / GAIN_DIVISOR;
+        logged > least.max(share) || (self.disk_is_full && has_second_copy)
+    }
+
+    fn next_snapshot_bytes(&self) -> u64 {
+        match self.compaction.cost.room.copies_nothing {
+            true => 0,
+            false => self.compaction.snapshot_bytes,
+        }
+    }
+}
