@@ -1,6 +1,7 @@
 //! The keys and words of configuration files. `locks` has the same sections; `services` starts it.
 
 use raft_admin::backup::BackupConfig;
+use raft_admin::cluster::PlacementConfig;
 use raft_backends::{StoreKind, TransportKind, from_toml};
 use raft_examples::config::ServerConfig;
 use serde::de::DeserializeOwned;
@@ -14,14 +15,17 @@ fn every_released_key_is_read() {
     let lines = include_str!("keys.toml").lines().filter(is_compiled);
     let mut server = Vec::new();
     let mut backup = Vec::new();
+    let mut placement = Vec::new();
     for line in lines.filter(|line| !line.starts_with('#')) {
-        match line.strip_prefix("backup.") {
-            Some(rest) => backup.push(rest),
-            None => server.push(line),
+        match line.split_once('.') {
+            Some(("backup", rest)) => backup.push(rest),
+            Some(("placement", rest)) => placement.push(rest),
+            Some(_) | None => server.push(line),
         }
     }
     assert_read::<ServerConfig>(&server);
     assert_read::<BackupConfig>(&backup);
+    assert_read::<PlacementConfig>(&placement);
 }
 
 fn assert_read<T: DeserializeOwned>(lines: &[&str]) {

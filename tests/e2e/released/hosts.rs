@@ -17,6 +17,17 @@ GET /raft/openapi.json
 GET /raft/host
 GET /raft/host?node=2
 GET /raft/hosts
+GET /raft/search
+GET /raft/history
+GET /raft/usage
+GET /raft/directory
+GET /raft/directory/groups?after=1&limit=1
+GET /raft/directory/groups/7
+GET /raft/directory/moves?after=1&limit=1
+POST /raft/directory/placement | | {"groups":[7],"replicas":null}
+POST /raft/directory/hosts | | {"id":3,"weight":100}
+POST /raft/directory/groups/7/forget | | {}
+POST /raft/directory/rebuild
 GET /raft/groups
 GET /raft/groups?after=1&limit=1&state=leader&behind=false&label=group&member=2&leader=1
 GET /raft/groups?unknown=1
@@ -30,7 +41,11 @@ POST /raft/groups/7/members | | {"set_priority":[[1,7]]}
 POST /raft/groups/7/restart?node=2
 POST /raft/groups/99/restart
 POST /raft/groups/8/discard?node=3
+GET /raft/copies?node=3
+POST /raft/groups/8/bring-back?copy=99
+POST /raft/groups/8/drop-copy?copy=99&accept_loss=true
 POST /raft/groups/9/destroy
+POST /raft/directory/groups | | {"label":"acme","replicas":3}
 POST /raft/drain?node=2
 POST /raft/resume?node=2
 POST /raft/rebalance?node=2"#;
@@ -48,6 +63,9 @@ async fn hosts_and_raftctl_have_every_released_route_field_and_metric() {
     note_metrics(&mut offered, &exchange(&url, "GET /raft/metrics", "", "").1);
     note_online_commands(&mut offered, &hosts);
     await_health(&hosts, &[7, 8, 9, 10]).await;
+    for (path, list) in [("/raft/history", "samples"), ("/raft/usage", "largest")] {
+        hosts.until(1, path, |it| it[list][0].is_object()).await;
+    }
     note_answers(&mut offered, &url, REQUESTS);
 
     hosts.stop(1).await;
@@ -56,6 +74,17 @@ async fn hosts_and_raftctl_have_every_released_route_field_and_metric() {
         let mut raftctl = command(&format!("{source} --json"));
         offered.note_json(&source, &output(raftctl.arg(hosts.data_directory(1))));
     }
+
+    // A replica that has just started may have no verdict yet.
+    let starts = [
+        "POST /raft/groups",
+        "raftctl create-group",
+        "raftctl restart-group",
+    ];
+    let is_start = |item: &str| starts.iter().any(|start| item.starts_with(start));
+    offered
+        .0
+        .retain(|item| !(is_start(item) && item.contains(" .verdict")));
     offered.includes("hosts.txt");
 }
 
@@ -64,6 +93,8 @@ async fn await_health(hosts: &HostProcesses, groups: &[u64]) {
     for group in groups {
         let path = format!("/raft/groups/{group}/cluster");
         hosts.until(1, &path, is_healthy).await;
+        let record = format!("/raft/directory/groups/{group}");
+        hosts.until(1, &record, |_| true).await;
     }
     for id in 1..=3 {
         hosts.until(id, "/raft/readyz", |_| true).await;
@@ -77,6 +108,9 @@ fn note_online_commands(offered: &mut Offered, hosts: &HostProcesses) {
         "hosts",
         "groups",
         "wait",
+        "hosts plan",
+        "pin --groups 7",
+        "verify --groups 7 --dry-run",
         "can-stop 3",
         "drain 3",
         "resume 3",
@@ -84,6 +118,7 @@ fn note_online_commands(offered: &mut Offered, hosts: &HostProcesses) {
         "restart-group 11 --host 1",
         "destroy-group 11 --yes",
         "discard-group 10 --host 3 --yes",
+        "copies",
     ] {
         let source = format!("raftctl {words}");
         let line = format!("{source} --json").replace("ADDRESS", &hosts.raft_address(1));

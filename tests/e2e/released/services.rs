@@ -52,6 +52,7 @@ GET /raft/ui/api.js
 GET /raft/settings
 GET /raft/settings?node=1
 POST /raft/settings | | {"reads_max":777}
+POST /raft/verify?within=1m
 POST /raft/snapshot
 POST /raft/snapshot?foreign | origin: http://elsewhere.example |
 GET /raft/backup
@@ -220,6 +221,7 @@ fn note_online_commands(offered: &mut Offered, cluster: &Cluster, leader: &str) 
         "events",
         "settings",
         "settings reads_max=778",
+        "verify",
         "snapshot",
         "backup file",
         "restore file --yes",

@@ -1,9 +1,12 @@
 //! The data of every release opens, whole, on every store that the release had. `tests/fixtures/README.md`
 //! describes the data.
 
+#[cfg(all(feature = "sqlite", feature = "tcp"))]
+mod clusters;
 mod hosts;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 mod interrupted;
+mod jumps;
 mod later_format;
 mod write;
 
@@ -34,6 +37,7 @@ use crate::common::{PATIENCE, image};
 const FIRST: &str = "31e95bb";
 const SECOND: &str = "ffeac9a";
 const THIRD: &str = "d76ded8";
+const FOURTH: &str = "ac5156f";
 
 macro_rules! fixtures {
     ($($(#[$condition:meta])* $name:ident: $release:ident on $store:ident;)*) => {$(
@@ -76,6 +80,10 @@ fixtures! {
     third_on_redb: THIRD on Redb;
     #[cfg(feature = "rocksdb")]
     third_on_rocksdb: THIRD on Rocksdb;
+    fourth_on_wal: FOURTH on Wal;
+    fourth_on_redb: FOURTH on Redb;
+    #[cfg(feature = "rocksdb")]
+    fourth_on_rocksdb: FOURTH on Rocksdb;
 }
 
 /// An unpacked copy of the directories of three nodes.
@@ -288,6 +296,7 @@ async fn entries_of_the_first_release_move_to_the_write_ahead_log() {
 fn this_build_writes_the_bytes_of_the_last_release() {
     writes_the_bytes_of(SECOND);
     writes_the_bytes_of(THIRD);
+    writes_the_bytes_of(FOURTH);
 }
 
 fn writes_the_bytes_of(release: &str) {

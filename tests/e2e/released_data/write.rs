@@ -22,7 +22,7 @@ fn command(key: &str, value: Option<&str>) -> Bytes {
     Command(vec![change]).encode().unwrap()
 }
 
-async fn start(id: u64, store: StoreKind, directory: &Path, network: &Network) -> Node {
+pub(super) async fn start(id: u64, store: StoreKind, directory: &Path, network: &Network) -> Node {
     let stores = StoreConfig::new(store, directory.join(id.to_string())).open();
     let mut config = Config::default();
     config.trailing_entries = 2;
@@ -36,7 +36,7 @@ async fn start(id: u64, store: StoreKind, directory: &Path, network: &Network) -
     builder.start().await.unwrap()
 }
 
-async fn set(nodes: &Vec<Node>, key: &str, value: Option<&str>) {
+pub(super) async fn set(nodes: &Vec<Node>, key: &str, value: Option<&str>) {
     let command = command(key, value);
     // Only an election makes a proposal fail, and the commands are idempotent.
     while nodes.propose(command.clone(), PATIENCE).await.is_err() {
@@ -44,7 +44,7 @@ async fn set(nodes: &Vec<Node>, key: &str, value: Option<&str>) {
     }
 }
 
-async fn set_keys(nodes: &Vec<Node>, numbers: impl Iterator<Item = u32>) {
+pub(super) async fn set_keys(nodes: &Vec<Node>, numbers: impl Iterator<Item = u32>) {
     for number in numbers {
         set(nodes, &format!("k{number}"), Some(&format!("v{number}"))).await;
     }

@@ -1,7 +1,7 @@
 //! The example `tenants`: its demo, its page of the manual, and a cluster of it that grows, shrinks and is lost.
 
 #[path = "../../../examples/src/bin/tenants/demo/clients.rs"]
-mod clients;
+pub(crate) mod clients;
 mod disasters;
 
 use std::process::Command;
@@ -10,7 +10,7 @@ use raft_test_support::sampled;
 
 use crate::common::{mentions, run_page, succeeds};
 
-const TENANTS: &str = env!("CARGO_BIN_EXE_tenants");
+pub(crate) const TENANTS: &str = env!("CARGO_BIN_EXE_tenants");
 const PAGE: &str = include_str!("../../../docs/tenants.md");
 
 fn blocks(language: &str) -> String {

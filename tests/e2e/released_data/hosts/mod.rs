@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use self::running::{
     CHECKPOINTS, DESTROYED, DISCARDED, Hosts, LIVE, MOVED, PLACEHOLDERS, SNAPSHOTS, until,
 };
-use super::{THIRD, unpack};
+use super::{FOURTH, THIRD, unpack};
 
 macro_rules! fixtures {
     ($($(#[$condition:meta])* $name:ident: $release:ident on $store:ident;)*) => {$(
@@ -41,6 +41,10 @@ fixtures! {
     third_on_redb: THIRD on Redb;
     #[cfg(feature = "rocksdb")]
     third_on_rocksdb: THIRD on Rocksdb;
+    fourth_on_wal: FOURTH on Wal;
+    fourth_on_redb: FOURTH on Redb;
+    #[cfg(feature = "rocksdb")]
+    fourth_on_rocksdb: FOURTH on Rocksdb;
 }
 
 /// An unpacked copy of the directories of three hosts.
