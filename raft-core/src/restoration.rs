@@ -82,8 +82,11 @@ const END: u8 = 2;
 const ABORT: u8 = 3;
 const JUMP: u8 = 4;
 
-/// No log reaches this index, so a backup that claims a later one is corrupt.
-pub(crate) const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
+/// The largest index of an imported snapshot. Release 0.1.3 reads no jump beyond it.
+pub(crate) const IMPORT_INDEX_MAX: LogIndex = LogIndex::new(1 << 44);
+/// No log reaches this index, so a backup that claims a later one is corrupt. From the largest import it takes a million
+/// jumps, or a million entries a second for a century.
+pub(crate) const BACKUP_INDEX_MAX: LogIndex = LogIndex::new(1 << 52);
 
 /// The size of a chunk without its data, in bytes.
 pub const CHUNK_HEAD_BYTES: usize = 1 + 8 + 8;

@@ -100,6 +100,18 @@ pub enum BackupRejection {
         /// The cause, as human-readable text.
         reason: String,
     },
+    /// The backup is too far ahead to fill the log up to its index, and a running member cannot skip there.
+    #[error(
+        "the backup is {gap} indexes ahead of the log, and node {member} has not confirmed that it can skip them: \
+         upgrade or stop that node if it runs an earlier release, or else check its load and its network, and restore again"
+    )]
+    #[non_exhaustive]
+    TooFarAhead {
+        /// The member.
+        member: NodeId,
+        /// The number of indexes from the end of the log to that of the backup.
+        gap: u64,
+    },
 }
 
 /// The part of a [`BackupDescription`] without kind, name and date. Keep it together with the backup's bytes,

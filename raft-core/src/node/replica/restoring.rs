@@ -19,7 +19,7 @@ use crate::node::requests::restore_order::RestoreOrder;
 use crate::node::status::{RestorePhase, RestoreStatus};
 use crate::node::workers::jobs::{Job, Progress};
 use crate::node::workers::trial::{TrialRequest, Tried};
-use crate::restoration::Restoration;
+use crate::restoration::{BACKUP_INDEX_MAX, Restoration};
 use crate::snapshot::SnapshotHeader;
 
 impl Replica {
@@ -218,13 +218,16 @@ impl Replica {
             Notice::Question(question) => self.on_restore_question(question),
             Notice::JumpQuestion { leader } => {
                 if self.raft.leadership().leader == Some(leader) {
-                    let member = self.identity.node;
-                    self.send_restore_notice(leader, Notice::JumpAnswer { member });
+                    let answer = Notice::JumpAnswer {
+                        member: self.identity.node,
+                        index_max: BACKUP_INDEX_MAX,
+                    };
+                    self.send_restore_notice(leader, answer);
                 }
             }
-            Notice::JumpAnswer { member } => {
+            Notice::JumpAnswer { member, index_max } => {
                 if let Some(attempt) = self.restoring.as_mut().and_then(|it| it.attempt.as_mut()) {
-                    attempt.note_upgraded(member);
+                    attempt.note_upgraded(member, index_max);
                 }
             }
             Notice::Answer {

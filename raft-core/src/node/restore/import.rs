@@ -3,10 +3,10 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use super::identifiers::check_index;
 use crate::id::{ChainLink, LogId, LogIndex, Term};
 use crate::membership::Membership;
 use crate::node::backup::BackupDescription;
+use crate::restoration::IMPORT_INDEX_MAX;
 use crate::snapshot::{Digesting, SnapshotHeader, SnapshotMeta};
 use crate::time::ClusterTime;
 
@@ -27,7 +27,7 @@ impl BackupDescription {
     /// The error of `data`, or [`io::ErrorKind::InvalidInput`] if `last_index` is above 2^44.
     #[doc(alias("import", "migrate", "ImportSnapshot"))]
     pub fn of_raw(data: impl Read, last_index: LogIndex) -> io::Result<Self> {
-        if check_index(last_index).is_err() {
+        if last_index > IMPORT_INDEX_MAX {
             let text = format!("no log reaches index {last_index}: give the snapshot's last index");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }

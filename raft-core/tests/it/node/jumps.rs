@@ -1,11 +1,16 @@
 //! The log jumps beyond a backup that is far ahead, so the cost of a restore does not depend on the backup's index.
 
+use std::io::{self, Cursor};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::id::LogIndex;
 use raft_core::message::Body;
-use raft_core::node::{BackupRejection, NodeEvent, RestoreError, SubscriptionError};
-use raft_test_support::{Cluster, assert_matches, cluster_test, event, fails, id, lines, succeeds};
+use raft_core::node::{
+    BackupDescription, BackupRejection, NodeEvent, RestoreError, SubscriptionError,
+};
+use raft_test_support::{
+    Cluster, assert_matches, cluster_test, event, fails, id, in_memory, lines, succeeds,
+};
 
 use super::staged_backups::{
     FAR, group, kill_at_each_step, new_state, old_state, restore_from, serves_old_state,
@@ -69,6 +74,44 @@ async fn the_log_is_filled_while_a_member_of_an_earlier_release_runs() {
     let end = restored.unwrap().id.index;
     assert!(index < end && end < index.plus(100), "{end}");
     cluster.all_hold(&new_state()).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_gap_that_is_too_large_to_fill_is_rejected_with_the_member_that_cannot_jump() {
+    let (cluster, leader) = group().await;
+    let earlier = cluster.other_than(leader);
+    downgrade(&cluster, earlier);
+    let last = async || succeeds(cluster.node(leader).status()).await.raft.last;
+    let before = last().await;
+
+    let result = succeeds(restore_from(&cluster, leader, FAR)).await;
+    assert_matches!(
+        result,
+        Err(RestoreError::Rejected(BackupRejection::TooFarAhead { member, .. })) if member == id(earlier)
+    );
+    assert_eq!(last().await, before);
+    serves_old_state(&cluster).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_backup_that_follows_the_largest_import_is_restored() {
+    let largest = LogIndex::new(1 << 44);
+    assert!(BackupDescription::of_raw(io::empty(), largest).is_ok());
+    assert!(BackupDescription::of_raw(io::empty(), largest.next()).is_err());
+
+    let (former, leader) = group().await;
+    succeeds(restore_from(&former, leader, largest))
+        .await
+        .unwrap();
+    former.write(leader, 110..111).await;
+    let (backup, data) = in_memory(succeeds(former.node(leader).create_backup()).await);
+
+    for (cluster, leader) in [(former, leader), group().await] {
+        let data = Cursor::new(data.clone());
+        let restored = succeeds(cluster.node(leader).restore_backup(backup.clone(), data)).await;
+        assert!(restored.id.index > backup.snapshot.id().index);
+        cluster.all_hold(&lines(100..111)).await;
+    }
 }
 
 #[cluster_test(start_paused = true)]

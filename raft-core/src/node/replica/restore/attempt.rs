@@ -154,9 +154,9 @@ impl Attempt {
         }
     }
 
-    pub(crate) fn note_upgraded(&mut self, member: NodeId) {
+    pub(crate) fn note_upgraded(&mut self, member: NodeId, index_max: LogIndex) {
         if let Phase::Crossing(gap) = &mut self.phase {
-            gap.note_upgraded(member);
+            gap.note_upgraded(member, index_max);
         }
     }
 
@@ -219,7 +219,7 @@ impl Attempt {
             }),
             Phase::Crossing(_) | Phase::Draining if !self.unapplied.is_empty() => Ok(Step::Wait),
             Phase::Crossing(gap) => {
-                let crossing = gap.advance(raft, now);
+                let crossing = gap.advance(raft, now)?;
                 Ok(self.cross(raft, crossing))
             }
             &mut Phase::Beginning(wanted) => self.propose_begin(raft, wanted, now, busy),

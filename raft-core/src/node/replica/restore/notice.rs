@@ -31,6 +31,8 @@ pub(crate) enum Notice {
     /// It does.
     JumpAnswer {
         member: NodeId,
+        /// The largest index of a backup beyond which it can jump. Zero from release 0.1.3.
+        index_max: LogIndex,
     },
 }
 
@@ -68,5 +70,23 @@ impl Notice {
             return None;
         };
         codec::decode_grown(WHAT, bytes.strip_prefix(&[MARK])?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_of_release_0_1_3_has_no_index() {
+        let released = Bytes::from_static(b"R\x03\0\0\0\x02\0\0\0\0\0\0\0");
+        let answer = Notice::JumpAnswer {
+            member: NodeId::new(2),
+            index_max: LogIndex::ZERO,
+        };
+        assert_eq!(
+            Notice::in_responses(&[(LogId::ORIGIN, released)]),
+            Some(answer)
+        );
     }
 }
