@@ -83,6 +83,15 @@ impl Tombstone {
         }
     }
 
+    /// Whether this is about the bootstrapped group `founding`, in this recovery epoch.
+    pub(in crate::host) fn is_of(
+        &self,
+        founding: Option<FoundingId>,
+        epoch: RecoveryEpoch,
+    ) -> bool {
+        founding.is_some() && self.founding == founding && self.epoch == epoch
+    }
+
     /// As [`Self::reaches`], for the replica that has sent `origin`.
     pub(in crate::host) fn reaches_origin(&self, holder: NodeId, origin: &Origin) -> bool {
         let membership = origin.membership.as_ref();

@@ -421,6 +421,43 @@ mod tests {
     }
 
     #[test]
+    fn evidence_from_a_different_recovery_epoch_deletes_nothing() {
+        let as_of = log_id(4, 10);
+        let source = RemovalSource::Member {
+            membership: as_of.index,
+            holds: Some(link(4, 9, 1)),
+        };
+        let logged = Cause::destroyed_in_log(as_of, &replica().membership.unwrap());
+        let deletes = |evidence| disposal(&replica(), evidence).is_some();
+
+        for epoch in [2, 3, 4].map(RecoveryEpoch::new) {
+            let removal = Removal {
+                founding: OWN,
+                epoch,
+                as_of,
+            };
+            assert_eq!(deletes(Evidence::Removal(removal, source)), epoch == EPOCH);
+
+            for cause in [logged, Cause::Destroyed] {
+                let tombstone = Tombstone {
+                    founding: OWN,
+                    epoch,
+                    cause,
+                };
+                // A leader asks this of a request to destroy its group.
+                assert_eq!(tombstone.is_of(OWN, EPOCH), epoch == EPOCH);
+
+                // The exception: the end of a recovered group is also that of the replicas which it has given up.
+                let holder = NodeId::new(2);
+                assert_eq!(
+                    deletes(Evidence::Tombstone { holder, tombstone }),
+                    epoch >= EPOCH
+                );
+            }
+        }
+    }
+
+    #[test]
     fn a_lagging_voter_does_not_vouch_for_the_word_of_a_former_member() {
         let kept = decide(&replica(), &tombstone(2, OWN, Cause::Destroyed)).unwrap();
         let relayed = tombstone(1, OWN, kept.tombstone.cause);

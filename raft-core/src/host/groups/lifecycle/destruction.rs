@@ -138,9 +138,7 @@ impl<D: Driver> Groups<D> {
         let Some(hosted) = self.slots.running(group) else {
             return self.say_unknown(from, group);
         };
-        let is_same_group = request.founding.is_some()
-            && request.founding == hosted.founding()
-            && request.epoch == hosted.epoch;
+        let is_same_group = request.is_of(hosted.founding(), hosted.epoch);
         // A late request may be from before the sender was removed and added again, and its caller was told that it has failed.
         let (at, membership) = hosted.replica.raft().membership_in_force();
         if is_same_group && request.reaches(from, at, membership) {
