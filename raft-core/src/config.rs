@@ -53,9 +53,13 @@ pub struct Config {
     #[serde(with = "duration")]
     pub election_timeout: Duration,
     /// A leader whose own disk has not finished a write for this long steps down.
+    /// One whose election has shown that no faster quorum exists waits up to 16 times as long while its disk stays slow.
     /// Default 2 s, at least the election timeout.
     #[serde(with = "duration")]
     pub disk_stall_timeout: Duration,
+    /// Whether a leader whose disk is steadily much slower than those of a quorum of followers transfers its
+    /// leadership to one of them. Default on. A leader with a stalled disk steps down either way.
+    pub slow_disk_handover: bool,
     /// Lets each fsync of entries or votes block the event loop for at most this long. One thread then receives,
     /// stores and acknowledges an entry, which saves two hops between threads on each node. Durability is the same.
     ///
@@ -186,6 +190,7 @@ impl Default for Config {
             heartbeat_interval: Duration::from_millis(50),
             election_timeout: Duration::from_millis(300),
             disk_stall_timeout: Duration::from_secs(2),
+            slow_disk_handover: true,
             blocking_sync_timeout: None,
             spin_timeout: Duration::from_micros(50),
             rejoin_with_empty_stores: true,

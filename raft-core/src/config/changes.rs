@@ -43,6 +43,7 @@ impl Config {
             heartbeat_interval,
             election_timeout,
             disk_stall_timeout,
+            slow_disk_handover,
             blocking_sync_timeout,
             spin_timeout,
             rejoin_with_empty_stores,
@@ -74,6 +75,7 @@ impl Config {
                 ..free("election_timeout", HumanDuration(*election_timeout))
             },
             free("disk_stall_timeout", HumanDuration(*disk_stall_timeout)),
+            free("slow_disk_handover", slow_disk_handover),
             Setting {
                 needs_restart: true,
                 ..free("blocking_sync_timeout", or_off(*blocking_sync_timeout))

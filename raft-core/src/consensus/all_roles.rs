@@ -51,10 +51,11 @@ impl NodeState {
     }
 
     /// Whether this node could campaign if it were a voter: all conditions of
-    /// [`may_campaign`](Self::may_campaign) except the vote.
+    /// [`may_campaign`](Self::may_campaign) except the vote. Nor does its last vote wait for the disk.
     pub(super) fn is_free_to_campaign(&self) -> bool {
         self.is_able_to_lead()
             && !self.is_stopping()
+            && !self.pending.holds_vote()
             && !self.is_bound_against(self.id)
             && self.covers_relied_on(self.log.last().id)
     }

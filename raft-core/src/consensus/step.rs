@@ -38,8 +38,8 @@ impl Raft {
         self.state.issue_write(first, effects);
         self.settle_hosted();
         if leadership != self.leadership() {
-            let leader = self.leader();
-            self.state.shorten_forward_waits(|to| Some(to) != leader);
+            self.end_former_forwards();
+            self.state.ask_for_forwarded_reads(self.leader(), effects);
             effects.push(Effect::StatusChanged(self.leadership()));
         }
         invariants::check_step(&before, self);
@@ -394,6 +394,7 @@ impl Raft {
 
     fn on_persisted(&mut self, sequence: Sequence, out: &mut Effects) {
         self.state.time_write();
+        self.if_leader(|leader, state| leader.review_stall_allowance(state));
         let released = self.state.pending.persisted(sequence);
         self.state.compaction.cost.note_commit();
         if let Some(log_end) = released.log_end {

@@ -2,6 +2,7 @@
 
 use super::Raft;
 use super::effect::{Effects, Leadership};
+use super::state::disk_speed::Unhashed;
 use super::state::role::{Follower, Leader, Role, VoteTally};
 use super::state::timer::Timer;
 use crate::id::{NodeId, Term};
@@ -79,7 +80,11 @@ impl Raft {
             self.state.term()
         );
         self.state.restart_election_timer();
-        self.role = Role::PreCandidate(VoteTally::default());
+        let candidacy = self.role.candidacy().map(std::mem::take).map(Box::new);
+        self.role = Role::PreCandidate(VoteTally {
+            candidacy,
+            ..VoteTally::default()
+        });
         self.solicit_pre_votes(false, out);
         self.count_pre_vote(self.state.own(), true, out);
     }
@@ -98,6 +103,7 @@ impl Raft {
         self.state.restart_election_timer();
         self.role = Role::Candidate(VoteTally {
             ordered_by,
+            began: Unhashed(self.state.now),
             ..VoteTally::default()
         });
         self.solicit_votes_when_durable(out);
@@ -107,7 +113,7 @@ impl Raft {
     /// term, because only with such an entry it can commit the entries of earlier terms (thesis §3.6.2,
     /// §6.4).
     pub(super) fn become_leader(&mut self, out: &mut Effects) {
-        let Role::Candidate(tally) = &self.role else {
+        let Some(tally) = self.role.candidacy() else {
             let role = self.role.name().as_str();
             unreachable!("only a candidate becomes leader, not a {role}");
         };
@@ -119,6 +125,7 @@ impl Raft {
         self.state.resolve_transfer(self.state.id, out);
         self.state.report_obstacle(None, out);
         let mut leader = Leader::new(&self.state, &tally.granted, predecessor);
+        leader.allow_for_election(&self.state, self.state.now.since(tally.began.0));
         leader.begin(&mut self.state, out);
         self.role = Role::Leader(Box::new(leader));
     }

@@ -26,6 +26,10 @@ pub(crate) struct Watched {
     delegated: Vec<(NodeId, Incarnation)>,
     /// The longest time that its host has allowed this leader for overload.
     pub(super) allowance: Duration,
+    /// The time at which its term began, which for a leader is the start of its election.
+    term_since: Timestamp,
+    /// The time for which this leader's disk may stall, because its election and all its writes were slow.
+    pub(super) stall_allowance: Duration,
     /// The time of its last election.
     pub(super) leads_since: Timestamp,
     /// The wait for the answers of a quorum, as of the last election or excuse.
@@ -99,6 +103,7 @@ impl Watched {
     pub(crate) fn note(&mut self, step: &Step<'_>) {
         self.note_leader(step);
         self.note_leadership(step);
+        self.note_slowness(step);
         self.note_writes(step);
         self.note_verified(step);
         self.rounds.note(step);
@@ -214,6 +219,22 @@ impl Watched {
         }
         if let Some(last) = moment.snapshot {
             self.verified = self.verified.max(last);
+        }
+    }
+
+    fn note_slowness(&mut self, step: &Step<'_>) {
+        let local = step.moment.local;
+        if step.after.term != step.moment.before.term {
+            self.term_since = local;
+        }
+
+        if step.is_elected() {
+            let most = step.config.disk_stall_timeout.saturating_mul(16);
+            self.stall_allowance = most.min(4 * local.since(self.term_since));
+        } else if let (Took::Persisted(_), Some((_, since))) =
+            (step.moment.took, self.writes.front())
+        {
+            self.stall_allowance = self.stall_allowance.min(16 * local.since(*since));
         }
     }
 

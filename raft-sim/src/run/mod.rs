@@ -13,6 +13,7 @@ mod quiescence;
 mod second_round;
 mod serving;
 mod settling;
+mod slow_quorum;
 mod tolerated;
 mod watch;
 mod without_clients;

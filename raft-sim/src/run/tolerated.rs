@@ -11,6 +11,7 @@ use super::idle::{READERS, are_all_answered, know_all, read_everywhere};
 use super::lasting::{ELECTION_TIMEOUTS, PAUSE_TIMEOUTS};
 use super::liveness::request_patience;
 use super::serving::{draw_majority, is_served, write_at_leader};
+use super::slow_quorum::elect_with_slow_disks;
 use crate::check::CheckResult;
 use crate::faults::tolerated::{SingleLoss, Slowness};
 use crate::operator::settings::set_config;
@@ -38,7 +39,10 @@ pub(super) fn serve_during_a_fault(cluster: &mut Cluster, chance: &mut Chance) -
         2 if !cluster.hosting.has_hosts() && !cluster.plan.config.lease_reads => {
             shorten_timeouts(cluster)
         }
-        _ => lose_single_messages(cluster, chance),
+        _ => {
+            lose_single_messages(cluster, chance)?;
+            elect_with_slow_disks(cluster, chance)
+        }
     }
 }
 

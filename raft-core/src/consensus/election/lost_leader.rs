@@ -41,11 +41,25 @@ impl Raft {
     /// Records the reason why this node is about to lose the leader that it knows, which may be the node
     /// itself. Must be called before the role changes. If no leader is known, the last reason stays.
     pub(crate) fn note_leader_lost(&mut self, reason: LeadershipReason) {
+        self.doubt_leader();
         if self.leader().is_some() {
             self.state.lost_leader = LostLeader {
                 reason,
                 ..LostLeader::at_start(self.state.now)
             };
+        }
+    }
+
+    /// This follower is about to forget its leader, which may still answer the commands that it was sent.
+    pub(super) fn doubt_leader(&mut self) {
+        if let Role::Follower(follower) = &self.role
+            && let Some(leader) = follower.leader
+        {
+            let timeout = self.state.config.election_timeout;
+            let silent_at = follower
+                .last_contact
+                .map_or(self.state.now, |at| at + timeout);
+            self.state.doubt_forwards(leader, silent_at);
         }
     }
 

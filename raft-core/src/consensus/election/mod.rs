@@ -1,4 +1,8 @@
 //! Elections: when a node campaigns, and how it counts the votes (thesis §3.4, §9.6). `vote` has the voter's side.
+//!
+//! An election lasts as long as the disks need for the votes. A node whose vote is not durable yet neither campaigns nor
+//! grants a pre-vote, so no later term begins unless a quorum can do without it. And a candidate whose timeout has passed
+//! still counts the votes of its term.
 
 mod bootstrap;
 mod divergence;
@@ -9,6 +13,8 @@ mod term_jump;
 mod transfer;
 mod vote;
 
+use std::cmp::Reverse;
+
 use super::Raft;
 use super::effect::{Effect, Effects};
 use super::reasons::{LeadershipReason, Obstacle};
@@ -16,7 +22,7 @@ use super::state::pending::Deferred;
 use super::state::role::{Role, VoteTally};
 use super::state::timer::Timer;
 use super::state::{NodeState, Replica, quorum};
-use crate::id::{NodeId, Term};
+use crate::id::{LogId, NodeId, Term};
 use crate::message::{Body, Message};
 use crate::time::Timestamp;
 
@@ -48,11 +54,8 @@ impl Raft {
             return;
         }
         match &self.role {
-            // This node's vote for itself is not durable yet. In another term it would have to wait for the
-            // disk too.
-            Role::Candidate(tally) if !tally.granted.contains_key(&self.state.id) => {
-                self.state.restart_election_timer();
-            }
+            // A vote in a later term would have to wait for the disk too.
+            _ if self.state.pending.holds_vote() => self.state.restart_election_timer(),
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                 self.become_pre_candidate(out);
             }
@@ -64,8 +67,10 @@ impl Raft {
     /// soon. This does no harm if the leader is alive: the nodes that hear it refuse the pre-vote, and this
     /// node follows it again with its next heartbeat.
     pub(super) fn on_unreachable(&mut self, peer: NodeId) {
+        self.state.doubt_forwards(peer, self.state.now);
+        self.end_former_forwards();
+
         let state = &mut self.state;
-        state.shorten_forward_waits(|to| to == peer);
         match &mut self.role {
             Role::Leader(leader) => leader.on_unreachable(peer),
             Role::Follower(follower) if follower.leader == Some(peer) => {
@@ -134,6 +139,16 @@ impl Raft {
         }
     }
 
+    /// This node has granted a pre-vote to `rival`, whose log ends with `last`. If both ask at once, both would become
+    /// candidates, and split the votes. So the one with the longer log, the higher priority or the lower id goes first.
+    fn yield_to(&mut self, rival: NodeId, last: LogId) {
+        let state = &self.state;
+        let rank = |node| (state.membership().priority(node), Reverse(node));
+        if let Role::PreCandidate(tally) = &mut self.role {
+            tally.yields |= last != state.log.last().id || rank(rival) > rank(state.id);
+        }
+    }
+
     /// Counts the answer to a pre-vote. With a majority of grants, this node becomes a candidate.
     pub(super) fn count_pre_vote(&mut self, from: Replica, granted: bool, out: &mut Effects) {
         let Role::PreCandidate(tally) = &mut self.role else {
@@ -141,6 +156,11 @@ impl Raft {
         };
         tally.count(&self.state, from, granted);
         match tally.outcome(&self.state) {
+            // The rival may fail, so this node asks again soon.
+            Some(true) if tally.yields => {
+                let again = self.state.now + self.state.config.heartbeat_interval;
+                self.state.timers.bring_forward(Timer::Election, again);
+            }
             // Since the pre-vote began, the node may have lost the ability to lead, for example because of
             // its disk.
             Some(true) if self.state.may_campaign() => self.become_candidate(None, out),
@@ -155,7 +175,7 @@ impl Raft {
     /// Counts a vote or its refusal. With a majority of votes, this node becomes the leader.
     pub(super) fn count_vote(&mut self, from: Replica, granted: bool, out: &mut Effects) {
         let own = self.state.id;
-        let Role::Candidate(tally) = &mut self.role else {
+        let Some(tally) = self.role.candidacy() else {
             // The election is over. If this node has won it, the vote still tells the leader which
             // incarnation of the sender is running, and a change of membership may wait for that.
             return self.on_reply(from, None, |leader, state| {
@@ -194,6 +214,7 @@ impl Raft {
         // The only initial member of a new group needs this request to found the group (`bootstrap`).
         self.state.may_found_alone = true;
         if !matches!(self.role, Role::Leader(_)) && self.state.may_campaign() {
+            self.doubt_leader();
             self.state.timers.stop(Timer::Election);
             self.become_pre_candidate(out);
         }

@@ -6,6 +6,9 @@
 //! Three things prevent flapping. The comparison is relative, so equally slow disks change nothing. Each further handover
 //! needs twice as long a streak, in case it is the leading that makes a node slow. And a priority does not bring the
 //! leadership back while the disk stays slow.
+//!
+//! A leader whose disk stalls steps down without a successor. If every quorum is that slow, no term would commit anything.
+//! A long election shows this, because a faster quorum would have won meanwhile. So its winner gives its disk more time.
 
 use std::time::Duration;
 
@@ -23,8 +26,40 @@ const DOUBLINGS_MAX: u32 = 8;
 const FORGOTTEN_AFTER_STREAKS: u32 = 32;
 /// A disk has recovered when its writes are this many times as fast as at the handover.
 const RECOVERY_FACTOR: u32 = 3;
+/// A write may wait this many times as long as the election took. It may queue behind a different write, and fsyncs vary.
+const ELECTION_FACTOR: u32 = 4;
+/// It may wait at most this many times as long as the fastest write of the term, and as `disk_stall_timeout`.
+const ALLOWANCE_FACTOR_MAX: u32 = 16;
 
 impl Leader {
+    /// The election of this leader took this long.
+    pub(crate) fn allow_for_election(&mut self, state: &NodeState, took: Duration) {
+        let timeout = state.config.disk_stall_timeout;
+        let allowance = ELECTION_FACTOR * took;
+        if allowance > timeout {
+            self.stall_allowance.0 = allowance.min(timeout.saturating_mul(ALLOWANCE_FACTOR_MAX));
+        }
+    }
+
+    /// The oldest write is about to be reported as durable. A disk that has become fast needs no allowance.
+    #[inline]
+    pub(crate) fn review_stall_allowance(&mut self, state: &NodeState) {
+        let allowance = &mut self.stall_allowance.0;
+        if allowance.is_zero() {
+            return;
+        }
+
+        *allowance = (ALLOWANCE_FACTOR_MAX * state.disk_waits()).min(*allowance);
+        if *allowance <= state.config.disk_stall_timeout {
+            *allowance = Duration::ZERO;
+        }
+    }
+
+    /// Whether this leader must step down because of its disk (rule 7).
+    pub(crate) fn is_stalled(&self, state: &NodeState) -> bool {
+        state.has_stalled_disk() && state.disk_waits() >= self.stall_allowance.0
+    }
+
     /// The commit index has advanced.
     #[inline]
     pub(crate) fn time_commit(&mut self, state: &NodeState) {
@@ -72,7 +107,7 @@ impl Leader {
     fn lasting_streak(&self, state: &NodeState) -> Option<&SlowStreak> {
         let streak = self.disk_race.streak.as_deref()?;
         let lasts = streak.last.since(streak.first) >= state.streak_after(state.slow_handovers());
-        (lasts && streak.score.is_steady()).then_some(streak)
+        (state.config.slow_disk_handover && lasts && streak.score.is_steady()).then_some(streak)
     }
 }
 
@@ -94,7 +129,8 @@ impl NodeState {
     /// Whether `leader` would hand over to this node for its priority, although its disk was slow a short while ago.
     pub(crate) fn is_too_slow_to_replace(&self, leader: NodeId) -> bool {
         self.slow_history.0.as_ref().is_some_and(|handover| {
-            self.now.since(handover.slow_at) < self.streak_after(handover.count)
+            self.config.slow_disk_handover
+                && self.now.since(handover.slow_at) < self.streak_after(handover.count)
                 && self.membership().priority(self.id) > self.membership().priority(leader)
         })
     }

@@ -57,6 +57,14 @@ impl Raft {
         if is_new && !granted && !transfer && !hears_leader {
             self.campaign_instead();
         }
+        if granted && !transfer {
+            // A grant would end the election that waits for this node's vote, and a refusal could make its candidate give up.
+            if self.state.pending.holds_vote() {
+                return;
+            }
+            self.yield_to(message.from, last);
+        }
+
         let answer = Body::PreVoteReply {
             granted,
             transfer,

@@ -258,13 +258,18 @@ impl NodeState {
         for (freshness, reads) in expired {
             self.fail_reads(reads, self.too_late(freshness), out);
         }
-        if let Some(leader) = leader {
+        self.ask_for_forwarded_reads(leader, out);
+        if !self.reads.forwarded.is_empty() || !self.reads.confirmed.is_empty() {
+            self.restart_reads_timer();
+        }
+    }
+
+    /// Asks the leader, if a different node leads, for the index of every forwarded read.
+    pub(super) fn ask_for_forwarded_reads(&self, leader: Option<NodeId>, out: &mut Effects) {
+        if let Some(leader) = leader.filter(|leader| *leader != self.id) {
             for (read, batch) in &self.reads.forwarded {
                 self.send(leader, batch.freshness.question(*read), out);
             }
-        }
-        if !self.reads.forwarded.is_empty() || !self.reads.confirmed.is_empty() {
-            self.restart_reads_timer();
         }
     }
 

@@ -23,6 +23,7 @@ use crate::consensus::state::{Forwards, NodeState, SentForward};
 use crate::entry::{HEADER_BYTES, Proposal};
 use crate::id::{LogIndex, NodeId, Term};
 use crate::message::{Body, ForwardId, Rejection};
+use crate::time::Timestamp;
 
 /// The leader's answer.
 #[derive(Clone, Copy, Debug)]
@@ -97,6 +98,23 @@ impl Raft {
             other => return Some(other),
         }
         None
+    }
+
+    /// If a leader is known, ends the waits for the silent leaders of earlier terms, so that the callers can try the new
+    /// one. A leader that was heard to the last, as in a transfer, is about to answer, and so to tell the outcome.
+    pub(crate) fn end_former_forwards(&mut self) {
+        if self.leader().is_none() {
+            return;
+        }
+
+        let state = &mut self.state;
+        let term = state.term();
+        for sent in state.forwards.waiting.values_mut() {
+            if sent.term < term {
+                sent.until = sent.until.min(sent.silent_at.max(state.now));
+            }
+        }
+        state.set_forwards_timer();
     }
 
     /// Another node has sent commands to the leader of `term`. That may be an earlier term than the present
@@ -226,12 +244,15 @@ impl NodeState {
         forwards.waiting_bytes += bytes;
         // The message travels behind earlier ones on the same link.
         let travel = (forwards.waiting_bytes / SLOWEST_LINK_BYTES) as u64;
+        let until = self.now + forward_timeout(&self.config) + Duration::from_secs(travel);
         let sent = SentForward {
             to,
+            term: self.hard_state.term,
             // A message has at most `COMMANDS_MAX` commands.
             count: u32::try_from(count).unwrap_or(u32::MAX),
             bytes,
-            until: self.now + forward_timeout(&self.config) + Duration::from_secs(travel),
+            until,
+            silent_at: until,
         };
         forwards.waiting.insert(forward, sent);
         self.timers.bring_forward(Timer::Forwards, sent.until);
@@ -263,13 +284,14 @@ impl NodeState {
         });
     }
 
-    /// Shortens the wait for answers of the nodes for which `is_doubtful` is true, because such an answer
-    /// comes soon or not at all: the connection broke, or the node no longer leads.
-    pub(crate) fn shorten_forward_waits(&mut self, is_doubtful: impl Fn(NodeId) -> bool) {
+    /// Shortens the wait for the answers of `peer`, because they come soon or not at all: the connection broke, or
+    /// `peer` no longer leads. It counts as silent from `silent_at` on.
+    pub(crate) fn doubt_forwards(&mut self, peer: NodeId, silent_at: Timestamp) {
         let soon = self.now + forward_timeout(&self.config);
         for sent in self.forwards.waiting.values_mut() {
-            if is_doubtful(sent.to) {
+            if sent.to == peer {
                 sent.until = sent.until.min(soon);
+                sent.silent_at = sent.silent_at.min(silent_at);
             }
         }
         self.set_forwards_timer();

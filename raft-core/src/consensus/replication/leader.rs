@@ -215,7 +215,7 @@ impl Leader {
         deadline: Timestamp,
         out: &mut Effects,
     ) -> Option<LeadershipReason> {
-        if state.has_stalled_disk() {
+        if self.is_stalled(state) {
             let stall = LeadershipReason::DiskStalled(state.disk_waits());
             return Some(stall); // rule 7
         }

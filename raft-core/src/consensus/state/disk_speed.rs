@@ -13,6 +13,10 @@ const SLOW_FACTOR: u32 = 4;
 /// A smaller difference is not worth a change of the leader.
 const SLOW_DIFFERENCE_MIN: Duration = Duration::from_millis(10);
 
+/// A measurement by which the model check does not tell states apart.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Unhashed<T>(pub(crate) T);
+
 /// A leader's comparison of its disk with those of its followers. It times one write at a time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DiskRace {
@@ -142,6 +146,10 @@ impl SlowScore {
     pub(crate) fn is_steady(self) -> bool {
         self.0 >= Self::STEADY
     }
+}
+
+impl<T> Hash for Unhashed<T> {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl Hash for DiskRace {

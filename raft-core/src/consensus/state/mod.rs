@@ -201,11 +201,14 @@ pub(crate) struct Forwards {
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct SentForward {
     pub(crate) to: NodeId,
+    pub(crate) term: Term,
     /// The number of commands in it.
     pub(crate) count: u32,
     pub(crate) bytes: usize,
     /// The time at which this node stops waiting for the answer.
     pub(crate) until: Timestamp,
+    /// The same if a later term has a leader: the time from which the receiver counts as silent.
+    pub(crate) silent_at: Timestamp,
 }
 
 /// Reads that were requested on this node (`read`). Those that it has to confirm as the leader are in

@@ -206,6 +206,14 @@ impl Pending {
         self.writes.front().map(|write| write.at)
     }
 
+    /// Whether a vote of this node, for itself or for a different candidate, waits for the disk.
+    pub(crate) fn holds_vote(&self) -> bool {
+        self.deferred.iter().any(|(_, deferred)| match deferred {
+            Deferred::Send(message) => matches!(message.body, Body::VoteReply { .. }),
+            Deferred::SolicitVotes(_) => true,
+        })
+    }
+
     fn has_draft(&self) -> bool {
         let Write {
             sequence: _,

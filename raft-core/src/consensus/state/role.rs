@@ -1,9 +1,10 @@
 //! The roles, each with its data. The functions that change the role are in `transitions`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use super::ReadBatch;
-use super::disk_speed::DiskRace;
+use super::disk_speed::{DiskRace, Unhashed};
 use super::progress::Progress;
 use super::snapshot_attempts::SnapshotAttempts;
 use crate::consensus::effect::RoleName;
@@ -59,6 +60,12 @@ pub(crate) struct VoteTally {
     pub(crate) replaced: BTreeSet<NodeId>,
     /// The leader that ordered this election to transfer its leadership. `None` for an ordinary election.
     pub(crate) ordered_by: Option<NodeId>,
+    /// For a candidate: the start of its election.
+    pub(crate) began: Unhashed<Timestamp>,
+    /// For a pre-candidate: its undecided election in the current term, which votes from slow disks may still win.
+    pub(crate) candidacy: Option<Box<VoteTally>>,
+    /// For a pre-candidate: whether it lets a rival go first, which has asked at the same time.
+    pub(crate) yields: bool,
 }
 
 /// Leads one term.
@@ -107,6 +114,8 @@ pub(crate) struct Leader {
     pub(crate) commit_notices: BTreeMap<NodeId, LogIndex>,
     /// The comparison of this node's disk with those of the followers (`slow_disk`).
     pub(crate) disk_race: DiskRace,
+    /// The time that a write may wait in spite of `disk_stall_timeout`, because the quorum is slow (`slow_disk`).
+    pub(crate) stall_allowance: Unhashed<Duration>,
     /// The search for a voter that is preferred as leader.
     pub(crate) preferred: PreferredLeader,
     /// The last membership for which [`Effect::MembershipSettled`](crate::consensus::Effect::MembershipSettled) was
@@ -196,6 +205,15 @@ impl Role {
             Self::PreCandidate(_) => RoleName::PreCandidate,
             Self::Candidate(_) => RoleName::Candidate,
             Self::Leader(_) => RoleName::Leader,
+        }
+    }
+
+    /// The votes of this node's election in the current term, while that is undecided.
+    pub(crate) fn candidacy(&mut self) -> Option<&mut VoteTally> {
+        match self {
+            Self::Candidate(tally) => Some(tally),
+            Self::PreCandidate(tally) => tally.candidacy.as_deref_mut(),
+            Self::Follower(_) | Self::Leader(_) => None,
         }
     }
 

@@ -21,7 +21,10 @@ struct Gated {
 
 impl Gated {
     async fn start() -> Self {
-        let mut cluster = Cluster::unstarted(3);
+        Self::start_on(Cluster::unstarted(3)).await
+    }
+
+    async fn start_on(mut cluster: Cluster) -> Self {
         let mut gates = BTreeMap::new();
         for id in 1..=3 {
             let gate = Gate::default();
@@ -74,6 +77,15 @@ async fn a_leader_with_a_slow_disk_hands_over_and_waits_twice_as_long_the_next_t
     succeeds(it.cluster.node(fast).transfer_leadership(back)).await;
     assert!(it.leader_stays(19, &[slow]).await);
     assert!(!it.leader_stays(4, &[slow]).await);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_leader_with_a_slow_disk_stays_if_the_handover_is_off() {
+    let mut cluster = Cluster::unstarted(3);
+    cluster.config.slow_disk_handover = false;
+    let it = Gated::start_on(cluster).await;
+    let slow = it.cluster.leader().await;
+    assert!(it.leader_stays(20, &[slow]).await);
 }
 
 #[cluster_test(start_paused = true)]
