@@ -5,6 +5,7 @@ use std::fmt;
 use raft_core::internal::SLOW_MACHINE_MILLIS;
 use serde::{Deserialize, Serialize};
 
+use super::foreign::foreign_disk;
 use super::verdict::{Fault, Verdict, can_lose};
 use crate::api::{MemberReport, NodeReport, NodeView, now};
 
@@ -89,6 +90,12 @@ fn trouble_of(
 ) -> Option<String> {
     let (id, address, fault) = (member.id, &member.address, verdict.fault(member.id)?);
     let report = view.and_then(|view| view.report.as_ref());
+    if let Some(obstacle) = report.and_then(foreign_disk) {
+        let remedy = start_afresh(view?, "stop it, move its directory aside, and start it");
+        return Some(format!(
+            "node {id}: {obstacle}. If the leader has the right data, {remedy}"
+        ));
+    }
     if report.is_some_and(|report| report.recovery_epoch < verdict.leader.recovery_epoch) {
         return None;
     }
@@ -165,6 +172,7 @@ fn missing(reports: &[&NodeReport]) -> String {
         .map(|voter| format!("{} ({})", voter.id, voter.address))
         .collect();
     match silent.is_empty() {
+        true if reports.iter().any(|it| foreign_disk(it).is_some()) => "no node leads: a quorum of the voters needs disks of the same cluster".into(),
         true => "no node leads: an election takes a moment. If it lasts, check the network between the nodes. Only if \
                  half of the voters or more have lost their data, recover the group (raftctl recover)"
             .into(),
@@ -196,7 +204,11 @@ fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
 /// The remedy for a node with a lower recovery epoch than its leader.
 fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
     let id = node.id;
-    let epoch = node.report.as_ref()?.recovery_epoch;
+    let epoch = node
+        .report
+        .as_ref()
+        .filter(|it| foreign_disk(it).is_none())?
+        .recovery_epoch;
     (epoch < leader.recovery_epoch).then(|| {
         let if_lone = format!(
             "stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY --follow PLAN --node {id} \

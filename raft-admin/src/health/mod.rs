@@ -2,6 +2,7 @@
 
 mod advice;
 pub(crate) mod cluster;
+mod foreign;
 mod host_advice;
 pub(crate) mod host_probe;
 pub(crate) mod host_readiness;
@@ -15,5 +16,6 @@ mod verdict;
 pub use advice::{Health, HealthState, tolerance};
 pub(crate) use advice::{TLS_REJECTED, days_of_old_certificate};
 pub(crate) use cluster::ClusterReport;
+pub(crate) use foreign::mark_foreign_disks;
 pub use verdict::StopVerdict;
 pub(crate) use verdict::{Fault, SILENT_MILLIS, Verdict, has_vote, readiness};

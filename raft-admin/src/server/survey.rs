@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::replica::Api;
 use super::urls::Location;
 use crate::api::NodeView;
-use crate::health::ClusterReport;
+use crate::health::{ClusterReport, mark_foreign_disks};
 
 /// The time that each node has to answer.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -56,7 +56,10 @@ async fn ask_all(api: &Api) -> ClusterReport {
     let others = join_all(ids.into_iter().map(|id| view_of(api, id))).await;
     let last = Some((Instant::now(), others.clone()));
     api.surveys.last.send_replace(last);
-    ClusterReport::new(others.into_iter().chain([own]).collect())
+
+    let mut views = Vec::from_iter(others.into_iter().chain([own]));
+    mark_foreign_disks(&mut views, &api.abouts().await);
+    ClusterReport::new(views)
 }
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
