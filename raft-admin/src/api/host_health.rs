@@ -44,6 +44,14 @@ pub struct HostVerdict {
     pub without_backup: Option<usize>,
     /// The reason why the host rejects its changed TLS files. `None` if it uses them.
     pub tls_rejection: Option<String>,
+    /// The number of replicas that the host has set aside.
+    pub copies: usize,
+    /// The size of those copies in bytes.
+    pub copy_bytes: u64,
+    /// The number of those that have expired, and stay because their group is not known to work.
+    pub overdue_copies: usize,
+    /// Up to ten groups that have a copy, and that the host does not know to work.
+    pub copy_groups: Vec<u64>,
 }
 
 /// The number of groups in which one member has one fault.
@@ -95,6 +103,10 @@ impl HostVerdict {
                 .declined
                 .as_ref()
                 .map(|(_, reason)| printable::line(reason)),
+            copies: sums.copies.count,
+            copy_bytes: sums.copies.bytes,
+            overdue_copies: sums.copies.overdue,
+            copy_groups: sums.copies.groups.iter().map(|it| it.get()).collect(),
             disk_waits: millis(sums.disk_waits),
             ..Self::default()
         }

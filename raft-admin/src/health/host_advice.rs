@@ -90,6 +90,25 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) ->
     each.into_iter().flatten().collect()
 }
 
+/// The copies that may end an outage without a loss.
+pub(super) fn last_copies(host: &HostReport) -> Option<String> {
+    let id = host.id;
+    let groups = Vec::from_iter(
+        host.verdict
+            .as_ref()?
+            .copy_groups
+            .iter()
+            .map(u64::to_string),
+    );
+    (!groups.is_empty()).then(|| {
+        format!(
+            "host {id} has set aside replicas that may have the last data of their groups ({}): before you recover, restore or \
+             forget one, see `copies`, and use `bring-back ID --host {id}`",
+            groups.join(", ")
+        )
+    })
+}
+
 fn given_up(id: u64, verdict: &HostVerdict) -> Option<String> {
     let replicas = some(verdict.given_up, "replica")?;
     let mut groups = Vec::from_iter(verdict.given_up_groups.iter().map(u64::to_string));
@@ -203,7 +222,9 @@ fn of_machine(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
         ));
     }
     if host.disk_is_full {
-        troubles.push(format!("the disk of host {id} is full: free some space"));
+        troubles.push(format!(
+            "the disk of host {id} is full: free some space, or add a host"
+        ));
     }
     if host.disk_is_stalled {
         troubles.push(format!(

@@ -6,7 +6,7 @@ use raft_core::host::Finding;
 use serde::{Deserialize, Serialize};
 
 use super::advice::HealthState;
-use super::host_advice::{as_member, counted, faults_of, troubles_of, without_leader};
+use super::host_advice::{as_member, counted, faults_of, last_copies, troubles_of, without_leader};
 use super::placement::{Placement, expected_hosts};
 use crate::api::directory::{DirectoryReport, DirectoryState};
 use crate::api::{HostReport, HostView};
@@ -140,6 +140,9 @@ impl HostHealth {
             directory.conflicts.count > 0 || reports.iter().copied().any(leads_conflict);
         let is_unavailable = has_outage || has_conflict;
         let mut troubles = placement.urgent_troubles();
+        if has_outage {
+            troubles.extend(reports.iter().copied().filter_map(last_copies));
+        }
         troubles.extend(troubles_of_hosts(hosts, &placement, has_outage));
         troubles.extend(placement.troubles());
         let (state, word) = match () {
@@ -169,8 +172,16 @@ impl HostHealth {
                 format!(", but not zone {}", names.join(" or "))
             }
         };
+        let set_aside = match reports
+            .iter()
+            .flat_map(|it| &it.verdict)
+            .any(|it| !it.copy_groups.is_empty())
+        {
+            true => "; replicas are set aside, see `copies`",
+            false => "",
+        };
         let summary = format!(
-            "{word}: {} of {} hosts answer, and lead {}{can_lose}{of_zones}",
+            "{word}: {} of {} hosts answer, and lead {}{can_lose}{of_zones}{set_aside}",
             reports.len(),
             hosts.len(),
             counted(led, "group")

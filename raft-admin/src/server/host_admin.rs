@@ -41,6 +41,7 @@ impl HostAdmin {
         let api = HostShared::new(host, &options);
         tasks::start(&api.admin, &options);
         tokio::spawn(tasks::host::enter_service(Arc::downgrade(&api)));
+        tokio::spawn(routes::expire_copies(Arc::downgrade(&api)));
         tokio::spawn(tasks::host::watch_loss(Arc::downgrade(&api)));
         if let Some(every) = options.rebalance_every {
             tokio::spawn(tasks::host::rebalance(Arc::downgrade(&api), every));

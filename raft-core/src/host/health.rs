@@ -1,6 +1,6 @@
 //! The health verdict of each replica on a host, and its sums.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -71,6 +71,22 @@ pub struct HealthSums {
     /// The last group whose replica this host has declined to create, with the reason for people. `None` if there is none, or
     /// the host has created that replica since.
     pub declined: Option<(GroupId, String)>,
+    /// The replicas that this host has set aside.
+    pub copies: CopySums,
+}
+
+/// The sums of a host's [copies](super::Host::copies).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CopySums {
+    /// The number of copies.
+    pub count: usize,
+    /// Their size in bytes.
+    pub bytes: u64,
+    /// The number of those that have expired, and stay because their group is not known to work.
+    pub overdue: usize,
+    /// Up to ten groups that have a copy and are not known to work, those of the newest copies.
+    pub groups: BTreeSet<GroupId>,
 }
 
 impl Finding {

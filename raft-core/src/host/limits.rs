@@ -47,6 +47,8 @@ pub struct HostLimits {
     /// The time for which the [copy](super::Host::copies) of a deleted replica is kept. The time during which the host is stopped
     /// counts too, by the system's clock. Default 7 days.
     #[serde(with = "duration")]
+    ///
+    /// An older copy stays until its group is known to work, or to be destroyed.
     pub set_aside_age_max: Duration,
     /// The size of all those copies, in bytes; each counts 16 KiB more than its data. No copy is erased to make room: a replica
     /// that does not fit [is not deleted](super::GroupError::NotSetAside). A start with a lower limit erases the oldest copies.

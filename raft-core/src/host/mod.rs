@@ -94,7 +94,7 @@ pub use builder::HostBuilder;
 pub use create::Create;
 pub use error::{DestroyedGroup, GroupError};
 pub use handle::Host;
-pub use health::{Finding, GroupHealth, HealthSums};
+pub use health::{CopySums, Finding, GroupHealth, HealthSums};
 pub use limits::HostLimits;
 pub use machines::{GroupInfo, LABEL_BYTES_MAX, StateMachines};
 pub use set_aside::listing::ReplicaCopy;

@@ -82,6 +82,21 @@ fn of_verdict(verdict: &HostVerdict) -> Vec<Metric> {
             count(verdict.given_up),
         ),
         gauge(
+            "raft_host_copies",
+            "Replicas that this host has set aside.",
+            count(verdict.copies),
+        ),
+        gauge(
+            "raft_host_copies_bytes",
+            "The size of the replicas that this host has set aside.",
+            number(verdict.copy_bytes),
+        ),
+        gauge(
+            "raft_host_copies_overdue",
+            "Copies that have expired, and stay because their group is not known to work.",
+            count(verdict.overdue_copies),
+        ),
+        gauge(
             "raft_host_groups_without_backup",
             "Groups that this host leads, whose scheduled backup has failed or is overdue.",
             verdict.without_backup.map(count),

@@ -1,18 +1,25 @@
 //! Lists, brings back and drops the replicas that a host has set aside.
 
+use std::sync::Weak;
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use raft_core::host::GroupError;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::groups::{Named, report};
 use super::loss::check_drop;
 use super::parameters::{ACCEPT_LOSS, COPY, check_query, invalid, is_set, value};
 use crate::api::{CopyList, CopyReport, GroupReport, Problem};
-use crate::server::host_state::HostApi;
+use crate::server::host_state::{HostApi, HostShared};
 
 const NUMBER: &str = "the number of a copy, as GET /copies lists it";
+/// The expired copies are looked at once in their lifetime, within these bounds.
+const EXPIRY_PAUSE_MIN: Duration = Duration::from_secs(1);
+const EXPIRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 
 pub(super) async fn list(State(api): State<HostApi>, uri: Uri) -> Result<Json<CopyList>, Problem> {
     check_query(&uri, &["node", "after"])?;
@@ -48,6 +55,39 @@ pub(super) async fn drop_copy(
     }
     api.host.drop_copy(group, number).await?;
     Ok(Json(json!({ "node": api.id.get(), "group": group.get() })))
+}
+
+/// Runs until the API is dropped or the host has stopped.
+pub(in crate::server) async fn expire_copies(api: Weak<HostShared>) {
+    while let Some(age_max) = api.upgrade().map(|it| it.host.limits().set_aside_age_max) {
+        sleep(age_max.clamp(EXPIRY_PAUSE_MIN, EXPIRY_PAUSE_MAX)).await;
+        let Some(api) = api.upgrade() else { return };
+        let Some(Ok(())) = api.while_running(Box::pin(drop_expired_copies(&api))).await else {
+            return;
+        };
+    }
+}
+
+/// Erases the expired copies whose groups work on other hosts. The host itself knows only the groups of its replicas.
+async fn drop_expired_copies(api: &HostApi) -> Result<(), GroupError> {
+    let mut after = 0;
+    loop {
+        let page = api.host.copies(after).await?;
+        let Some(last) = page.last() else {
+            return Ok(());
+        };
+        after = last.number;
+
+        for copy in page
+            .iter()
+            .filter(|it| it.expires_in.is_some_and(|left| left.is_zero()))
+        {
+            if check_drop(api, copy).await.is_ok() {
+                // The host logs a failure, and the next round tries again.
+                let _ = api.host.drop_copy(copy.group, copy.number).await;
+            }
+        }
+    }
 }
 
 fn number(uri: &Uri) -> Result<u64, Problem> {

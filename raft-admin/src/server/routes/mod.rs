@@ -34,6 +34,7 @@ use super::tasks::announce;
 use crate::api::Problem;
 use crate::http::{Retry, without_entity_tags};
 
+pub(super) use copies::expire_copies;
 pub use openapi::OPENAPI;
 pub(super) use to_replica::ReplicaFinder;
 

@@ -32,6 +32,8 @@ pub(super) struct CopyIndex {
 pub(super) struct Held {
     pub(super) copy: ReplicaCopy,
     pub(super) expires_at: Timestamp,
+    /// Whether it has expired, and stays because its group may need it. `expires_at` is then the time of the next check.
+    pub(super) is_overdue: bool,
     /// The caller that waits until the copy is dropped.
     pub(super) caller: Option<DropReply>,
 }
@@ -70,6 +72,7 @@ impl CopyIndex {
             Held {
                 copy,
                 expires_at,
+                is_overdue: false,
                 caller: None,
             },
         );

@@ -182,6 +182,7 @@ impl<D: Driver> Groups<D> {
         let running = counts.leader + counts.follower + counts.leaderless;
         HealthSums {
             disk_waits: self.disk_waits().max(self.awaited_job_waits()),
+            copies: self.copy_sums(),
             declined: self.agenda.declined.clone(),
             ..self.verdicts.sums(running)
         }

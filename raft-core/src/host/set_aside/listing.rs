@@ -32,7 +32,8 @@ pub struct ReplicaCopy {
     pub last: LogId,
     /// The copy's share of [`set_aside_bytes_max`](crate::host::HostLimits::set_aside_bytes_max), in bytes.
     pub bytes: u64,
-    /// The time until the host erases the copy. `None` unless a running host has listed it.
+    /// The time until the copy expires. At zero it stays while its group is not known to work.
+    /// `None` unless a running host has listed it.
     pub expires_in: Option<Duration>,
     /// The reason why the copy is incomplete or cannot be read, for people.
     pub problem: Option<String>,

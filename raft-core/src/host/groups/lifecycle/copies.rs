@@ -1,4 +1,4 @@
-//! Lists the replicas that were set aside, brings them back, and drops them when they expire.
+//! Lists the replicas that were set aside, brings them back, and drops them when they expire, unless their group may need them.
 //!
 //! ```text
 //! bring back   delete what the host has of the group -> fill the stores -> store the record -> remove the copy -> start
@@ -21,6 +21,7 @@ use crate::host::groups::deletion::Disposal;
 use crate::host::groups::driver::Driver;
 use crate::host::groups::slots::Hosted;
 use crate::host::groups::state::Groups;
+use crate::host::health::{CopySums, Finding};
 use crate::host::machines::GroupInfo;
 use crate::host::set_aside::job::{CopyDone, CopyJob, Fill, Outcome, Step};
 use crate::host::set_aside::listing::{ReplicaCopy, StoredCopies};
@@ -32,7 +33,8 @@ use crate::node::requests::request::ReplicaKey;
 use crate::store::{StoreError, Stores};
 
 const PAGE_MAX: usize = 1_000;
-/// The time until an expired copy whose removal has failed is removed again.
+const NAMED_GROUPS_MAX: usize = 10;
+/// The time until an expired copy that is still needed, or whose removal has failed, is looked at again.
 const DROP_PAUSE: Duration = Duration::from_secs(60);
 
 impl<D: Driver> Groups<D> {
@@ -62,7 +64,10 @@ impl<D: Driver> Groups<D> {
             .held
             .range((Bound::Excluded(after), Bound::Unbounded));
         let page = later.take(PAGE_MAX).map(|(_, held)| ReplicaCopy {
-            expires_in: Some(held.expires_at.since(self.now)),
+            expires_in: Some(match held.is_overdue {
+                true => Duration::ZERO,
+                false => held.expires_at.since(self.now),
+            }),
             ..held.copy.clone()
         });
         page.collect()
@@ -275,6 +280,57 @@ impl<D: Driver> Groups<D> {
         }
     }
 
+    /// Whether the copy may have the last data of its group: this host knows neither that the group works, nor that it is gone.
+    fn may_be_needed(&self, copy: &ReplicaCopy) -> bool {
+        if self.slots.key_of(copy.group).is_none() {
+            return copy.cause != "destroyed" && self.destruction(copy.group).is_none();
+        }
+
+        !self.slots.running(copy.group).is_some_and(|hosted| {
+            let counted = &hosted.counted;
+            // A group that has started again, or was recovered, may lack entries of the copy.
+            let has_come_as_far = hosted.replica.applied() >= copy.last.index;
+            has_come_as_far
+                && counted.leader.is_some()
+                && counted.judged.has_caught_up
+                && !counted.judged.has(Finding::Electing)
+        })
+    }
+
+    pub(in crate::host::groups) fn copy_sums(&self) -> CopySums {
+        let mut sums = CopySums::default();
+        for held in self.copies.held.values().rev() {
+            sums.count += 1;
+            sums.bytes += held.copy.bytes;
+            sums.overdue += usize::from(held.is_overdue);
+            if sums.groups.len() < NAMED_GROUPS_MAX && self.may_be_needed(&held.copy) {
+                sums.groups.insert(held.copy.group);
+            }
+        }
+        sums
+    }
+
+    fn expire_copy(&mut self, number: u64) {
+        let is_needed = self
+            .copies
+            .held
+            .get(&number)
+            .is_some_and(|it| self.may_be_needed(&it.copy));
+        let Some(held) = self.copies.held.get_mut(&number) else {
+            return;
+        };
+        let name = held.copy.name();
+        if !is_needed {
+            return self.begin_drop(name);
+        }
+
+        if !std::mem::replace(&mut held.is_overdue, true) {
+            tracing::info!(group = %name.group, copy = number, "keeping an expired copy until its group is known to work");
+        }
+        held.expires_at = self.now + DROP_PAUSE;
+        self.copies.end_use(name);
+    }
+
     /// Drops one copy that has expired, and repeats one that has failed. The next turn comes at once if more are due.
     pub(in crate::host::groups) fn wake_copies(&mut self) {
         if let Some(&(_, number)) = self
@@ -284,9 +340,7 @@ impl<D: Driver> Groups<D> {
             .filter(|(at, _)| *at <= self.now)
         {
             self.copies.expiries.pop_first();
-            if let Some(held) = self.copies.held.get(&number) {
-                self.begin_drop(held.copy.name());
-            }
+            self.expire_copy(number);
         }
         if let Some(&(_, group)) = self
             .copies

@@ -119,17 +119,33 @@ async fn a_crash_at_any_step_leaves_either_the_replica_or_its_copy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_expires_on_an_idle_host() {
-    let mut site = Site::new();
-    site.limits.set_aside_age_max = 2 * MINUTE;
-    let host = site.start(1, Books::default()).await;
-    create(&host, 1).await;
-    succeeds(host.discard(group(1))).await;
+async fn a_copy_expires_on_an_idle_host_only_while_its_group_works() {
+    let mut hosts = Hosts::unstarted(3);
+    hosts.limits.set_aside_age_max = 2 * MINUTE;
+    let mut hosts = hosts.and_groups(1).await;
+    hosts.write(1..=1, 0..2).await;
+    succeeds(hosts.host(3).discard(group(1))).await;
+    hosts.holds(3, 1, 0..2).await;
     sleep(MINUTE).await;
-    assert_eq!(site.names(), ["1-1"]);
+
+    hosts.shut_down(1).await;
+    hosts.shut_down(2).await;
     sleep(2 * MINUTE).await;
-    assert!(site.names().is_empty());
-    assert_eq!(succeeds(host.copies(0)).await, []);
+    let copies = hosts.status(3).await.health.copies;
+    assert_eq!((copies.overdue, copies.groups), (1, [group(1)].into()));
+
+    hosts.start(1).await;
+    sleep(2 * MINUTE).await;
+    assert_eq!(succeeds(hosts.host(3).copies(0)).await, []);
+}
+
+/// Whether each copy has expired.
+async fn expired(host: &Host) -> Vec<bool> {
+    let copies = succeeds(host.copies(0)).await;
+    copies
+        .iter()
+        .map(|it| it.expires_in == Some(Duration::ZERO))
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -170,16 +186,16 @@ async fn no_copy_is_written_to_a_full_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_with_a_lower_limit_erases_the_oldest_copies() {
+async fn a_start_with_a_lower_limit_expires_the_oldest_copies() {
     let mut site = site_with_copy().await;
     let host = site.start(1, Books::default()).await;
     create(&host, 2).await;
     succeeds(host.discard(group(2))).await;
     site.limits.set_aside_bytes_max = succeeds(host.copies(1)).await[0].bytes;
     succeeds(host.shutdown()).await;
-    let _host = site.start(1, Books::default()).await;
+    let host = site.start(1, Books::default()).await;
     sleep(TIMEOUT).await;
-    assert_eq!(site.names(), ["2-2"]);
+    assert_eq!(expired(&host).await, [true, false]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -364,7 +380,10 @@ async fn a_copy_of_format_1_comes_back() {
 async fn a_copy_ages_while_its_host_is_stopped() {
     // The fixture is dated 2020.
     let site = site_with_fixture();
-    let _host = site.start(1, Books::default()).await;
+    let host = site.start(1, Books::default()).await;
     sleep(TIMEOUT).await;
-    assert!(site.names().is_empty());
+    assert_eq!(expired(&host).await, [true]);
+
+    // It is the last data of its group.
+    succeeds(host.bring_back(group(1), 1)).await;
 }
