@@ -160,6 +160,7 @@ mod a_store_of_one_group_gives_its_space_back_to_a_full_disk {
         config.disk_reserve = 0;
         let node = succeeds(
             lone(1, stores, Last::default())
+                .initial_membership(voters(1))
                 .config(config.clone())
                 .start(),
         )

@@ -27,6 +27,7 @@ mod http;
 mod in_a_browser;
 mod metrics_facade;
 mod monitoring;
+mod old_data;
 mod online;
 mod raftctl;
 mod salvage;

@@ -226,3 +226,29 @@ fn bytes_within(directory: &Path) -> u64 {
 fn directory_of(data_directory: &Path, group: GroupId) -> PathBuf {
     data_directory.join(STATES).join(group.get().to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_opening_removes_only_a_directory_that_it_has_created() {
+        let place = tempfile::tempdir().unwrap();
+        let opener = Opener {
+            open: Arc::new(|opening| {
+                opening
+                    .directory()
+                    .and(Err(StateMachineError::new("no space")))
+            }),
+            is_on_disk: true,
+        };
+        let machines = opener.machines(place.path());
+        fs::create_dir_all(directory_of(place.path(), GroupId::new(1))).unwrap();
+
+        let stays = [1, 2].map(GroupId::new).map(|id| {
+            assert!(machines.open(&GroupInfo::new(id, "")).is_err());
+            directory_of(place.path(), id).exists()
+        });
+        assert_eq!(stays, [true, false]);
+    }
+}

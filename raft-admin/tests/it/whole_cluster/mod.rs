@@ -3,6 +3,7 @@
 #![cfg(all(feature = "redb", feature = "wal"))]
 
 mod backups;
+mod full_disks;
 mod offline;
 mod roster;
 mod site;

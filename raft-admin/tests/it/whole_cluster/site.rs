@@ -8,6 +8,7 @@ use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::{Directory, DirectoryOptions, GroupRecord, PlacementConfig};
 use raft_admin::server::{Access, AdminOptions, HostAdmin};
 use raft_backends::StoreKind;
+use raft_core::Config;
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::{ClusterId, GroupId};
 use raft_core::memory::Network;
@@ -23,6 +24,9 @@ pub(super) struct Site {
     pub(super) place: Place,
     pub(super) name: &'static str,
     pub(super) backups: BackupConfig,
+    pub(super) config: Config,
+    /// The size that each state machine is said to have on disk.
+    pub(super) state_bytes: u64,
     network: Network,
     running: BTreeMap<u64, Running>,
 }
@@ -40,6 +44,8 @@ impl Site {
             place: Place::new(StoreKind::Wal),
             name: "orders",
             backups: BackupConfig::default(),
+            config: unhurried(),
+            state_bytes: 0,
             network: Network::new(),
             running: BTreeMap::new(),
         }
@@ -73,9 +79,11 @@ impl Site {
                 Host::builder_boxed(id, store, Box::new(self.network.transport(id)), machines);
             let builder = builder
                 .cluster(ClusterId::from_name(self.name))
-                .config(unhurried());
+                .config(self.config.clone());
             let host = directory.install(builder).start().await.unwrap();
+            let state_bytes = self.state_bytes;
             let options = AdminOptions::new(Access::Loopback)
+                .state_bytes(move |_| state_bytes)
                 .cluster_name(self.name)
                 .url(&url)
                 .others(&urls);
