@@ -174,8 +174,8 @@ fn of_findings(
                 "has a slow state machine in {groups}: look for slow commands and CPU contention"
             ),
             Finding::Conflict => format!(
-                "has {groups} whose id a member uses for a different group: keep clients away, and use `discard-group` on \
-                 the wrong replicas"
+                "has {groups} whose id a member uses for a different group, as on the disk of an earlier cluster: keep \
+                 clients away, and use `discard-group` on the wrong replicas"
             ),
             // The summary, the members' faults and the replicas' states tell these.
             _ => return None,
