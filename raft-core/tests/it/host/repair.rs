@@ -72,6 +72,8 @@ async fn the_failed_attempts_of_a_repair_count_once() {
     recover_on_first_host(&hosts);
     hosts.limits.set_aside_bytes_max = 1;
     hosts.start_all().await;
+    // The replicas that were given up still are a quorum.
+    hosts.lead(2..=3, 1).await;
     hosts.write(1..=1, 3..4).await;
     corrupt(&hosts, 3).await;
     hosts.change(1, 1, add_learner(3)).await;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::{Deref, DerefMut, Range, RangeInclusive};
 use std::panic::Location;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use raft_core::MembershipChange;
@@ -181,18 +182,22 @@ impl Hosts {
         self.total(|it| it.messages_sent).await - before
     }
 
-    /// Waits until exactly one running host leads the group, and returns it.
+    /// Waits until exactly one running host leads the group, and returns it. The replicas that a recovery has given up
+    /// do not count, because they may elect a leader of their own, and do so first.
     pub async fn leader(&self, number: u64) -> u64 {
-        let leaders = async || {
+        let epoch = |host: &Host| Some(host.node(group(number))?.identity().epoch);
+        let found = OnceLock::new();
+        self.until(async || {
+            let latest = self.running.values().filter_map(epoch).max();
             let mut leaders = Vec::new();
-            for id in self.running.keys() {
+            for (id, host) in &self.running {
                 let leads = self.state(*id, number).await == Some(GroupState::Leader);
-                leaders.extend(leads.then_some(*id));
+                leaders.extend((leads && epoch(host) == latest).then_some(*id));
             }
-            leaders
-        };
-        self.until(async || leaders().await.len() == 1).await;
-        leaders().await[0]
+            matches!(leaders[..], [leader] if found.set(leader).is_ok())
+        })
+        .await;
+        found.into_inner().unwrap()
     }
 
     /// Proposes lines at the leader of each of these groups.
