@@ -136,6 +136,7 @@ fn one_write_a_restart_and_a_group_without_work_are_measured() {
 fn the_loss_of_a_leader_is_measured() {
     let report = report("failover --only tcp", &[]);
     assert!(fact(&report, "kill of the leader's process to the next write") > 0.0);
+    assert!(fact(&report, "kill to the next write of a client at a follower") > 0.0);
 }
 
 #[test]

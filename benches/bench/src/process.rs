@@ -40,6 +40,12 @@ impl NodeProcess {
         Ok(Self { child })
     }
 
+    /// Does not wait for the end of the process.
+    pub(super) fn kill(&mut self) {
+        // Fails if the process has ended by itself.
+        let _ = self.child.kill();
+    }
+
     /// The counters of the node, with the costs of its process. Blocks until the process has answered.
     pub(super) fn counts(&mut self) -> io::Result<Counts> {
         let pipes = self.child.stdin.as_mut().zip(self.child.stdout.as_mut());
@@ -53,8 +59,7 @@ impl NodeProcess {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
-        // Fails if the process has ended by itself. Waiting then removes its entry.
-        let _ = self.child.kill();
+        self.kill();
         let _ = self.child.wait();
     }
 }
