@@ -430,12 +430,18 @@ impl Entry {
         })
     }
 
-    /// The payload length that an intact header announces.
+    /// The payload length that an intact header announces. Every format has it in the same place, so a store finds the
+    /// end of a record that this build cannot decode.
     ///
     /// # Errors
     /// [`RecordError::Header`] if the header is corrupt.
     pub fn payload_length(header: &[u8; HEADER_BYTES]) -> Result<usize, RecordError> {
-        Fields::verified(header).map(|fields| fields.length)
+        match Fields::verified(header) {
+            Ok(_) | Err(RecordError::Unknown { .. }) => {
+                Ok(u32::from_le_bytes(array_at(header, LENGTH_AT)) as usize)
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 

@@ -4,9 +4,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use raft_backends::{OpenError, StoreKind};
+use raft_core::entry::{Entry, Payload, Proposal};
+use raft_core::id::{ChainLink, ClusterId, GroupId, LogIndex, Term};
+use raft_core::memory::Network;
+use raft_core::node::Node;
+use raft_core::restoration::Restoration;
+use raft_core::sessions::Sessions;
 use raft_core::store::{FileSnapshotStore, SnapshotStore as _, StoreError, stored_entry};
+use raft_core::time::ClusterTime;
+use raft_examples::kv::KvMachine;
+use raft_test_support::assert_matches;
 
-use super::{FIRST, Fixture, SECOND};
+use super::{FIRST, FOURTH, Fixture, SECOND};
 use crate::common::{image, refused};
 
 const STORES: [StoreKind; 2] = [StoreKind::Wal, StoreKind::Redb];
@@ -102,6 +111,87 @@ fn an_intact_entry_of_a_later_format_is_no_corruption() {
     let check = crc32c::crc32c(&record[..48]);
     record[48..52].copy_from_slice(&check.to_le_bytes());
     assert!(matches!(read(&record), StoreError::Format { .. }));
+}
+
+/// Gives an entry in a WAL an unknown kind. Its frame stays intact, because the header ends with its own CRC.
+fn change_kind(directory: &Path, entry: &Entry) {
+    let known = entry.header();
+    let mut later = known;
+    later[1] = 9;
+    let check = crc32c::crc32c(&later[..48]);
+    later[48..].copy_from_slice(&check.to_le_bytes());
+
+    for (file, mut bytes) in image(directory) {
+        if let Some(at) = bytes.windows(known.len()).position(|it| it == known) {
+            bytes[at..at + later.len()].copy_from_slice(&later);
+            fs::write(file, bytes).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_unknown_kind_of_entry_in_a_wal_is_no_corruption() {
+    let entries = Fixture::new(FOURTH, StoreKind::Wal).entries(3);
+    for entry in [&entries[0], &entries[8], entries.last().unwrap()] {
+        let fixture = Fixture::new(FOURTH, StoreKind::Wal);
+        change_kind(&fixture.path(3), entry);
+        let stores = match fixture.stores(3).open() {
+            Ok(stores) => stores,
+            failed => {
+                assert_format(failed, "with kind 9");
+                continue;
+            }
+        };
+
+        let machine = Sessions::new(KvMachine::new().0);
+        let error = Node::builder(3, stores, Network::new().transport(3), machine)
+            .cluster(ClusterId::from_name("fixture"))
+            .start()
+            .await
+            .unwrap_err();
+        assert!(
+            !error.is_damage() && error.to_string().contains("with kind 9"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn an_unknown_kind_of_entry_in_the_wal_of_a_host_is_no_corruption() {
+    let fixture = Fixture::new(&format!("{FOURTH}-hosts"), StoreKind::Wal);
+    let read = || {
+        let host = fixture.stores(1).open_host_read_only().unwrap();
+        assert!(host.damage().is_none());
+        let mut stores = host.open(GroupId::new(u64::MAX))?;
+        stores.read(stores.bounds().range(), usize::MAX)
+    };
+
+    change_kind(&fixture.path(1), &read().unwrap()[8]);
+    drop(fixture.stores(1).open_host().unwrap());
+    assert_matches!(read(), Err(StoreError::Format { .. }));
+}
+
+#[test]
+fn an_unknown_part_of_a_restore_is_no_corruption() {
+    let payload = Payload::Restoration {
+        part: Restoration::Abort {
+            begin: LogIndex::FIRST,
+        }
+        .into(),
+        encoded: vec![99; 9].into(),
+    };
+    let entry = Entry::new(
+        ChainLink::ORIGIN,
+        Term::new(1),
+        ClusterTime::ZERO,
+        Proposal::new(payload),
+    );
+    let mut record = Vec::new();
+    entry.encode_into(&mut record);
+    assert_matches!(
+        stored_entry("log", entry.index(), Some(&record)),
+        Err(StoreError::Format { .. })
+    );
 }
 
 #[cfg(feature = "tcp")]

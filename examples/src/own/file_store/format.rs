@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use crc32c::{crc32c, crc32c_append};
 use raft_core::codec;
-use raft_core::entry::Entry;
+use raft_core::entry::{Entry, RecordError};
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
 use raft_core::store::{LogBounds, StoreError};
 
@@ -97,7 +97,16 @@ impl Commit {
                 let (mut records, mut entries) = (Bytes::copy_from_slice(rest), Vec::new());
                 while !records.is_empty() {
                     let entry = Entry::take(&mut records);
-                    entries.push(entry.map_err(|error| corrupt(error.to_string()))?);
+                    entries.push(entry.map_err(|error| match error {
+                        RecordError::Unknown { id, .. } | RecordError::Restoration { id } => {
+                            StoreError::Format {
+                                place: format!("{place}, {name}"),
+                                found: format!("of a later build in entry {id}"),
+                                known: "only earlier kinds of entries".to_owned(),
+                            }
+                        }
+                        _ => corrupt(error.to_string()),
+                    })?);
                 }
                 Ok(Self::Log(LogBounds { purged, last }, entries))
             }

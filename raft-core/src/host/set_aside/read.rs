@@ -10,6 +10,7 @@ use crate::checkpoint::stub::store_error;
 use crate::entry::{Entry, HEADER_BYTES};
 use crate::id::{LogId, LogIndex};
 use crate::snapshot::{ContentDigest, Digesting, SnapshotHeader, SnapshotMeta};
+use crate::store::support::stored::unreadable;
 use crate::store::{
     LogBounds, LogReader, ReadOnlyStores, SnapshotRead, SnapshotSink, SnapshotStore, StoreError,
 };
@@ -141,7 +142,8 @@ impl LogCursor {
             .ok_or_else(|| self.corrupt(&"it is missing"))?;
         let length = Entry::payload_length(header).map_err(|error| self.corrupt(&error))?;
         let payload = self.read_up_to(length)?;
-        Entry::from_parts(header, payload.into()).map_err(|error| self.corrupt(&error))
+        Entry::from_parts(header, payload.into())
+            .map_err(|error| unreadable(&self.place, self.next, &error))
     }
 
     fn read_up_to(&mut self, count: usize) -> Result<Vec<u8>, StoreError> {

@@ -7,7 +7,7 @@ mod open_file;
 pub(crate) mod paced_file;
 pub mod records;
 pub(crate) mod reserve;
-pub(super) mod stored;
+pub(crate) mod stored;
 pub(super) mod sync_counter;
 pub(super) mod watermark;
 pub(super) mod write_buffer;

@@ -152,12 +152,18 @@ fn check_chain(place: &str, previous: Option<ChainLink>, entry: &Entry) -> Resul
 }
 
 /// An intact record of a later build must not pass for corruption, which would make the node discard it.
-fn unreadable(place: &str, index: LogIndex, error: &RecordError) -> StoreError {
+/// An intact record that this build does not know is of a newer format, and every other one is corrupt.
+pub(crate) fn unreadable(place: &str, index: LogIndex, error: &RecordError) -> StoreError {
     match error {
         RecordError::Unknown { version, kind, .. } => StoreError::Format {
             place: format!("{place}, {}", name(index)),
             found: format!("{version} with kind {kind}"),
             known: "1 to 3 with kinds 0 (without a payload, or with a jump) to 3".to_owned(),
+        },
+        RecordError::Restoration { .. } => StoreError::Format {
+            place: format!("{place}, {}", name(index)),
+            found: "2 with an unknown part of a restore".to_owned(),
+            known: "the parts begin, chunk, end, abort and jump".to_owned(),
         },
         _ => StoreError::damaged(place, name(index), error),
     }
