@@ -58,7 +58,7 @@ pub(super) async fn drop_copy(
 }
 
 /// Runs until the API is dropped or the host has stopped.
-pub(in crate::server) async fn expire_copies(api: Weak<HostShared>) {
+pub(crate) async fn expire_copies(api: Weak<HostShared>) {
     while let Some(age_max) = api.upgrade().map(|it| it.host.limits().set_aside_age_max) {
         sleep(age_max.clamp(EXPIRY_PAUSE_MIN, EXPIRY_PAUSE_MAX)).await;
         let Some(api) = api.upgrade() else { return };
