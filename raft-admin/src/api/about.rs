@@ -23,6 +23,9 @@ pub(crate) struct About {
     /// The restore in which the node takes part.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) restore: Option<RestoreReport>,
+    /// Whether a command on the node is about to discard its replica, or to remove a member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) reserved: bool,
 }
 
 /// The JSON of a [`RestoreStatus`](raft_core::node::RestoreStatus).

@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use super::access::Access;
 use super::options::AdminOptions;
+use super::reservations::Reservations;
 use super::urls::{Location, Urls};
 use crate::api::{About, EventReport, Problem, now};
 use crate::health::TLS_REJECTED;
@@ -30,6 +31,7 @@ use crate::http::{ConnectTo, HttpClient, OpenConnections};
 
 /// Describes this process, and reaches the admin APIs of the other ones.
 pub(crate) struct Endpoint {
+    pub(super) reservations: Reservations,
     pub(super) id: NodeId,
     pub(super) cluster: ClusterId,
     /// The name of the cluster, if the service has given it.
@@ -79,6 +81,7 @@ impl Endpoint {
             follows_files.spawn(Arc::clone(credentials).follow_files());
         }
         Self {
+            reservations: Reservations::default(),
             id,
             cluster,
             cluster_name: options.cluster_name.clone(),

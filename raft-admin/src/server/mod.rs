@@ -44,6 +44,7 @@ mod options;
 mod outside;
 mod recoveries;
 mod replica;
+mod reservations;
 mod routes;
 mod state;
 mod survey;

@@ -94,6 +94,20 @@ async fn a_replica_is_discarded_only_if_the_others_form_a_quorum() {
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
+async fn simultaneous_discards_leave_the_quorum() {
+    let hosts = &Hosts::start(3).await;
+    hosts.create([7], 3).await;
+    comes_to(hosts, 1, "can-stop 2 --group 7", 0, "can be stopped").await;
+
+    let discard = async |id| hosts.post(id, "/groups/7/discard?erase=true", "").await.0;
+    let all = async || <[u16; 3]>::from(tokio::join!(discard(1), discard(2), discard(3)));
+    until(all, |statuses| statuses.contains(&200)).await;
+
+    comes_to(hosts, 1, "can-stop 2 --group 7", 0, "can be stopped").await;
+    write(hosts).await;
+}
+
+#[cluster_test(host = "only a host deletes replicas")]
 async fn members_that_have_lost_their_data_do_not_count_as_copies() {
     let hosts = &Hosts::start(3).await;
     hosts.create([7], 3).await;

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
+use futures_util::future::join;
 use raft_core::consensus::{TransferError, TransferTarget};
 use raft_core::id::NodeId;
 use raft_core::node::TransferLeadershipError;
@@ -35,8 +36,9 @@ pub(super) async fn members(
     let is_current = request
         .unchanged_since
         .is_none_or(|entry| entry == raft.membership_at);
+    let mut reservation = api.reservations.prepare(node.identity().group, own.get());
     if leads && is_current && !accepts_loss {
-        check_removal(&api, &request).await?;
+        check_removal(&api, &request, &mut reservation).await?;
     }
     // The next leader can tell the caller how the change has ended. This node could not.
     if leads
@@ -44,6 +46,7 @@ pub(super) async fn members(
         && leaves.contains(&true)
         && let Ok(next) = node.transfer_leadership(TransferTarget::Best).await
     {
+        reservation.release();
         let problem = Problem::not_leader(Some(next), &"this node has transferred the leadership");
         return hops
             .pass_on_json(&api, next, &route_of(&uri), &request)
@@ -51,7 +54,13 @@ pub(super) async fn members(
             .unwrap_or(Err(problem));
     }
     unmark_promoted(&mut request, &NodeReport::of(&status));
-    let at = node.change_membership(request.change()).await?;
+    let release = async {
+        // The node serves requests in order, so from now on its report shows the change.
+        drop(node.status().await);
+        reservation.release();
+    };
+    let (changed, ()) = join(node.change_membership(request.change()), release).await;
+    let at = changed?;
     let (index, term) = (at.index.get(), at.term.get());
     Ok(Json(Changed { index, term }).into_response())
 }

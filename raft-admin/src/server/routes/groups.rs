@@ -94,8 +94,9 @@ pub(super) async fn discard(
     uri: Uri,
 ) -> Result<Json<Deleted>, Problem> {
     let erases = is_set(&uri, ERASE)?;
+    let mut reservation = api.reservations.prepare(group, api.id.get());
     if !is_set(&uri, ACCEPT_LOSS)? {
-        check_discard(&api, group).await?;
+        check_discard(&api, group, &mut reservation).await?;
     }
     let earlier = newest_copy(&api, group, None).await?;
     let done = match erases {
@@ -105,7 +106,9 @@ pub(super) async fn discard(
     match done {
         // A copy must not hold up the repair of a group that has its data elsewhere. The replica has stopped by now, so no
         // check on a different host counts on it.
-        Err(GroupError::NotSetAside { .. }) if check_discard(&api, group).await.is_ok() => {
+        Err(GroupError::NotSetAside { .. })
+            if check_discard(&api, group, &mut reservation).await.is_ok() =>
+        {
             api.host.erase(group).await?;
         }
         done => done?,

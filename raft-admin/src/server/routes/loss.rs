@@ -1,6 +1,7 @@
 //! Checks whether a request would cost a group its quorum, or the last copy of its data. The parameter `accept_loss` skips
 //! each check.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
@@ -8,19 +9,24 @@ use futures_util::future::join_all;
 use raft_core::host::{GroupError, ReplicaCopy};
 use raft_core::id::{GroupId, LogIndex};
 
-use crate::api::{ChangeRequest, NodeReport, NodeView, Problem};
+use crate::api::{About, ChangeRequest, Extended, NodeReport, NodeView, Problem};
 use crate::health::{ClusterReport, Verdict};
 use crate::http::Retry;
 use crate::server::host_state::HostShared;
 use crate::server::replica::Api;
+use crate::server::reservations::Reservation;
 use crate::server::survey::{ANSWER_WITHIN, own_view, survey};
 use crate::server::urls::Location;
 
 /// A replica that has just stopped may have led. Its successor must be elected, and hear its followers.
 const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 
-/// Fails unless the group could lose this host, whether or not its replica runs.
-pub(super) async fn check_discard(api: &HostShared, group: GroupId) -> Result<(), Problem> {
+/// Fails unless the group could lose this host, whether or not its replica runs. Keep `reservation` until the replica has stopped.
+pub(super) async fn check_discard(
+    api: &HostShared,
+    group: GroupId,
+    reservation: &mut Reservation<'_>,
+) -> Result<(), Problem> {
     let summary = api
         .host
         .group(group)
@@ -35,19 +41,26 @@ pub(super) async fn check_discard(api: &HostShared, group: GroupId) -> Result<()
              data, destroy it"
         )));
     }
+
     let own = api.id.get();
     let retry = Retry::within(SETTLES_WITHIN);
     loop {
-        let cluster = survey_of_group(api, group).await;
-        let verdict = cluster.can_stop(own);
-        if verdict.safe || is_failed_creation(&cluster, own) {
-            return Ok(());
-        }
+        let reason = match reservation.survey(survey_of_group(api, group)).await {
+            Ok(cluster) => {
+                let verdict = cluster.can_stop(own);
+                if verdict.safe || is_failed_creation(&cluster, own) {
+                    return Ok(());
+                }
+                reservation.release();
+                format!(
+                    "group {group} may need the data or the vote of its replica on host {own}: {}. Repair the other members first",
+                    verdict.reason
+                )
+            }
+            Err(conflict) => conflict,
+        };
         if !retry.pause().await {
-            return Err(rejected(&format!(
-                "group {group} may need the data or the vote of its replica on host {own}: {}. Repair the other members first",
-                verdict.reason
-            )));
+            return Err(rejected(&reason));
         }
     }
 }
@@ -61,7 +74,7 @@ fn is_failed_creation(cluster: &ClusterReport, own: u64) -> bool {
 
 /// Fails unless a quorum of the group runs, and has come as far as the copy.
 pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(), Problem> {
-    let cluster = survey_of_group(api, copy.group).await;
+    let (cluster, _) = survey_of_group(api, copy.group).await;
     let reason = match Verdict::of(&cluster.nodes) {
         None => "no leader of the group answers",
         Some(verdict) if verdict.tolerance(&[]).is_none() => {
@@ -79,14 +92,28 @@ pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(
 }
 
 /// Fails if a group that commits would stop doing so without the voters that leave. The leader itself only checks that the
-/// others answer, and not that their disks work.
-pub(super) async fn check_removal(api: &Api, change: &ChangeRequest) -> Result<(), Problem> {
+/// others answer, and not that their disks work. Keep `reservation` until the change has begun.
+pub(super) async fn check_removal(
+    api: &Api,
+    change: &ChangeRequest,
+    reservation: &mut Reservation<'_>,
+) -> Result<(), Problem> {
     let leaving = [change.remove.as_slice(), &change.demote].concat();
     // A new voter has caught up before any other one leaves.
     if leaving.is_empty() || !change.add.is_empty() || !change.promote.is_empty() {
         return Ok(());
     }
-    let cluster = survey(api).await;
+
+    let retry = Retry::within(SETTLES_WITHIN);
+    let cluster = loop {
+        let ask = async { (survey(api).await, api.abouts().await) };
+        match reservation.survey(ask).await {
+            Ok(cluster) => break cluster,
+            Err(_) if retry.pause().await => {}
+            Err(conflict) => return Err(rejected(&conflict)),
+        }
+    };
+
     match Verdict::of(&cluster.nodes).and_then(|it| harm_of_removal(&it, &leaving)) {
         Some(harm) => Err(rejected(&harm)),
         None => Ok(()),
@@ -109,37 +136,50 @@ fn harm_of_removal(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
 }
 
 /// Asks every known node, because a stopped or outdated replica cannot tell the members.
-async fn survey_of_group(api: &HostShared, group: GroupId) -> ClusterReport {
+async fn survey_of_group(
+    api: &HostShared,
+    group: GroupId,
+) -> (ClusterReport, BTreeMap<u64, About>) {
     let mut others = api.urls.nodes();
     others.retain(|id| *id != api.id.get());
-    let mut views = join_all(others.into_iter().map(|id| view_of(api, group, id))).await;
+    let answers = join_all(others.iter().map(|id| view_of(api, group, *id))).await;
+
+    let mut views = Vec::new();
+    let mut abouts = BTreeMap::new();
+    for (id, answer) in others.into_iter().zip(answers) {
+        match answer {
+            Some(Extended { base, more }) => {
+                views.push(base);
+                abouts.insert(id, more);
+            }
+            None => views.push(silent_view(api, group, id)),
+        }
+    }
     let own = match api.replica(group).await {
         Ok(replica) => own_view(&replica).await,
         Err(_) => silent_view(api, group, api.id.get()),
     };
     views.push(own.clone());
+
     let mut cluster = ClusterReport::new(views);
     // The report leaves out a stopped node that is not a member.
     if cluster.nodes.iter().all(|it| it.id != own.id) {
         cluster.nodes.push(own);
     }
-    cluster
+    (cluster, abouts)
 }
 
-async fn view_of(api: &HostShared, group: GroupId, id: u64) -> NodeView {
-    let silent = silent_view(api, group, id);
-    let Some(node) = silent.url.clone().map(Location::from) else {
-        return silent;
-    };
-    let asked = api.ask::<NodeView>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN);
+async fn view_of(api: &HostShared, group: GroupId, id: u64) -> Option<Extended<NodeView>> {
+    let node = Location::from(api.urls.url_of_group(id, group.get())?);
+    let asked = api.ask::<Extended<NodeView>>(&node, (Method::GET, "/node"), &(), ANSWER_WITHIN);
     // A lone node answers for its own group, and a different program may have taken over the URL.
     let is_expected = |it: &NodeReport| {
         it.id == id && it.group == group.get() && it.cluster == api.cluster.to_string()
     };
-    match asked.await {
-        Ok(view) if view.report.as_ref().is_some_and(is_expected) => view,
-        Ok(_) | Err(_) => silent,
-    }
+    asked
+        .await
+        .ok()
+        .filter(|view| view.base.report.as_ref().is_some_and(is_expected))
 }
 
 fn silent_view(api: &HostShared, group: GroupId, id: u64) -> NodeView {

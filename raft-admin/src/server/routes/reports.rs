@@ -63,9 +63,14 @@ pub(super) async fn events(api: Api, streams: Streams) -> Result<impl IntoRespon
 
 /// Reports this node alone.
 pub(super) async fn own(api: Api) -> Json<Extended<NodeView, Extended<About, Clock>>> {
+    // Before the report, which then shows the effect of a command that has ended.
+    let reserved = api.reservations.contains(api.node.identity().group);
     let base = own_view(&api).await;
     let more = Extended {
-        base: api.about_replica().await,
+        base: About {
+            reserved,
+            ..api.about_replica().await
+        },
         more: Clock { now: Some(now()) },
     };
     Json(Extended { base, more })
