@@ -35,6 +35,7 @@ pub use crate::host::manual::ManualNode;
 pub use crate::host::recovered_record::recovered_record;
 pub use crate::host::snapshot_gate::SnapshotGate;
 pub use crate::host::work::{LifecycleJob, LogJob, Opening, Report};
+pub use crate::lineage::Lineage;
 pub use crate::machine_error::corrupt_paths;
 pub use crate::migrate::replica::copy_replica;
 pub use crate::node::replica::Replica;

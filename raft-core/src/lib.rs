@@ -120,6 +120,7 @@ mod deprecated;
 mod first_release;
 mod former_incarnations;
 mod hard_state;
+mod lineage;
 mod machine_error;
 mod node_map;
 mod queue;

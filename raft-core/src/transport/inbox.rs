@@ -10,6 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::hard_state::Identity;
 use crate::id::{FoundingId, GroupId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use crate::lineage::Lineage;
 use crate::message::Message;
 use crate::snapshot::SnapshotMeta;
 use crate::store::SnapshotStore;
@@ -44,6 +45,7 @@ pub(super) struct Recipient {
     /// In a host: the replica, and the serial number of its start.
     hosted: Option<(Identity, u32)>,
     admission: Mutex<Admission>,
+    lineage: Mutex<Lineage>,
 }
 
 /// The snapshots that may arrive, by their bootstrap id (rule 203).
@@ -146,6 +148,13 @@ pub enum Inbound {
         serial: u32,
         /// The notice.
         notice: Box<Inbound>,
+    },
+    /// A snapshot was not stored, because it does not continue the node's history.
+    SnapshotRejected {
+        /// The sender's term.
+        term: Term,
+        /// The description of the snapshot.
+        meta: SnapshotMeta,
     },
 }
 
@@ -365,6 +374,14 @@ impl Inbox {
         }
     }
 
+    /// Lets only the snapshots arrive that continue this history.
+    #[doc(hidden)]
+    pub fn set_lineage(&self, lineage: Lineage) {
+        if let Some(replica) = &self.replica {
+            *replica.lineage() = lineage;
+        }
+    }
+
     /// Makes room for up to `bytes_max` bytes of entries, if there is less. Only the node itself may call this.
     pub(crate) fn make_room_for(&self, bytes_max: u32) {
         let present = self.lanes.bulk_bytes_max.load(Ordering::Relaxed);
@@ -408,7 +425,7 @@ impl Inbox {
     }
 
     /// Tells the node something, unless the lane is full.
-    fn hint(&self, notice: Inbound) {
+    pub(super) fn hint(&self, notice: Inbound) {
         let _ = self.lanes.control.try_send(self.addressed(notice));
     }
 
@@ -463,6 +480,7 @@ impl Recipient {
             term_and_commit: Horizon::default(),
             hosted,
             admission: Mutex::new(Admission::All),
+            lineage: Mutex::default(),
         })
     }
 
@@ -473,6 +491,10 @@ impl Recipient {
             // A snapshot from before the bootstrap has no id.
             Admission::Only(own) => meta.header.membership.founding().is_none_or(|it| it == own),
         }
+    }
+
+    pub(super) fn lineage(&self) -> MutexGuard<'_, Lineage> {
+        self.lineage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn admission(&self) -> MutexGuard<'_, Admission> {

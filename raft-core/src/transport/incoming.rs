@@ -41,7 +41,8 @@ impl Inbox {
     ///
     /// # Errors
     /// [`StoreError`] if no snapshot can be written; [`StoreError::Misuse`] if the sender's term is over,
-    /// its leader cannot have such a snapshot, or its group was bootstrapped separately.
+    /// its leader cannot have such a snapshot, its group was bootstrapped separately, or the snapshot does not continue
+    /// this node's history.
     pub fn receive_snapshot(
         &self,
         from: NodeId,
@@ -68,6 +69,13 @@ impl Inbox {
         if meta.id().index <= replica.term_and_commit.committed() {
             return Ok(SnapshotReceiver::Unneeded);
         }
+        if replica.lineage().objection(&meta.header).is_some() {
+            let detail = format!("{meta} is not known to continue the history of the receiver");
+            // If the lane is full, this is lost. The sender offers the snapshot again.
+            self.hint(Inbound::SnapshotRejected { term, meta });
+            return refuse(detail);
+        }
+
         let sink = replica.snapshots.receive(&meta)?;
         Ok(SnapshotReceiver::Wanted(IncomingSnapshot {
             from,

@@ -26,7 +26,7 @@ use raft_core::node::{StartError, StopReason};
 use raft_core::state_machine::StateMachine;
 use raft_core::store::{LogReader, SnapshotStore, Stores};
 use raft_core::time::Timestamp;
-use raft_core::transport::Inbox;
+use raft_core::transport::{Inbox, InboxReceiver};
 use raft_core::{FormerIncarnations, Identity};
 
 use self::calls::Calls;
@@ -123,6 +123,8 @@ pub(crate) struct SimNode {
     pub(crate) frozen: Option<Frozen>,
     /// Receives snapshots. Parts of them survive a restart, like the disk.
     pub(crate) inbox: Inbox,
+    /// The other end of the inbox, for the snapshots that it rejects. `None` for a bare replica.
+    pub(crate) notices: Option<InboxReceiver>,
     pub(crate) parts: Parts,
     /// The sender of the last snapshot.
     pub(crate) sender: Option<NodeId>,
@@ -181,6 +183,7 @@ impl SimNode {
             snapshots: None,
             frozen: None,
             inbox: parts.inbox(),
+            notices: None,
             parts,
             sender: None,
         }

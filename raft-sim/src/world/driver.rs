@@ -7,7 +7,7 @@ use raft_core::consensus::{Effects, Event, RoleName};
 use raft_core::host::HostEvent;
 use raft_core::id::{FoundingId, GroupId, NodeId};
 use raft_core::internal::{
-    Completion, Delivery, Driver, LifecycleJob, LogJob, Output, Parts, Replica, ReplicaKey,
+    Completion, Delivery, Driver, LifecycleJob, Lineage, LogJob, Output, Parts, Replica, ReplicaKey,
 };
 use raft_core::membership::Peer;
 use raft_core::message::Message;
@@ -144,6 +144,13 @@ impl Driver for Io {
         self.cluster.focus(*group);
         if let Some(node) = self.cluster.group.nodes.get(&self.id) {
             node.inbox.admit_snapshots(founding);
+        }
+    }
+
+    fn set_lineage(&mut self, group: &mut GroupId, lineage: Lineage) {
+        self.cluster.focus(*group);
+        if let Some(node) = self.cluster.group.nodes.get(&self.id) {
+            node.inbox.set_lineage(lineage);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use raft_core::id::{GroupId, NodeId};
+use raft_core::id::{GroupId, LogId, NodeId, Term};
 use raft_core::membership::{Membership, Priority};
 
 use super::in_force::Appended;
@@ -27,6 +27,8 @@ pub(crate) struct Group {
     pub(crate) clients: Clients,
     pub(crate) checks: Checks,
     pub(crate) rigor: Rigor,
+    /// The promises that nodes on old disks no longer know.
+    pub(super) forgotten: BTreeMap<NodeId, Forgotten>,
     /// The checkers' information about the latest start of each replica.
     pub(crate) watched: BTreeMap<NodeId, Watched>,
     /// The memberships that leaders have appended.
@@ -43,6 +45,13 @@ pub(crate) struct Group {
     pub(crate) subject: Option<Box<dyn Subject>>,
     /// After the last fault, the nodes that have no reason to campaign.
     pub(crate) calm: BTreeSet<NodeId>,
+}
+
+/// The latest term and the most recent entry that a replica has had on a disk that is gone.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Forgotten {
+    pub(super) term: Term,
+    pub(super) last: LogId,
 }
 
 /// The checks that apply. Each level adds to those before it, and assumes more.
@@ -84,6 +93,7 @@ impl Group {
             clients: Clients::new(seed),
             checks: Checks::default(),
             rigor: Rigor::Run,
+            forgotten: BTreeMap::new(),
             watched: BTreeMap::new(),
             appended: Appended::default(),
             group_time: GroupTime::default(),

@@ -48,6 +48,7 @@ impl Cluster {
         }
         let node = self.group.nodes.get_mut(&id).expect("it has made the step");
         let after = node.look_at_core(raft);
+        self.group.watch_for_fork(id, &moment, &after, raft);
         self.judge(id, replica, (&moment, &after), effects)?;
         self.group
             .sent_once

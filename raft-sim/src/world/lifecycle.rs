@@ -69,14 +69,16 @@ impl Cluster {
         node.config = config;
         node.key = Some(key);
         node.log_key = Some(key);
-        node.inbox = match &parts.gate {
-            Some(gate) => Inbox::for_host(INBOX_BYTES).0.add_group(
-                parts.identity,
-                key.serial(),
-                Arc::clone(gate) as _,
-            ),
-            None => Inbox::new(INBOX_BYTES, Arc::clone(&parts.snapshots) as _).0,
+        let (inbox, notices) = match &parts.gate {
+            Some(gate) => {
+                let (host, notices) = Inbox::for_host(INBOX_BYTES);
+                let inbox = host.add_group(parts.identity, key.serial(), Arc::clone(gate) as _);
+                (inbox, notices)
+            }
+            None => Inbox::new(INBOX_BYTES, Arc::clone(&parts.snapshots) as _),
         };
+        node.inbox = inbox;
+        node.notices = Some(notices);
         node.snapshots = Some(parts.snapshots);
         node.gate = parts.gate;
         if let Some(subject) = &mut self.group.subject {

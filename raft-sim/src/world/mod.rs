@@ -26,6 +26,7 @@ mod large_state;
 mod lifecycle;
 mod network;
 mod observe;
+mod old_disks;
 mod operations;
 mod outputs;
 mod processes;

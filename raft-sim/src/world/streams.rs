@@ -18,6 +18,7 @@ use raft_core::transport::{
 
 use super::connections::Stream;
 use super::large_state::Newest;
+use super::server::Input;
 use super::{Arrival, Cluster, Happening, Occasion, Own, Stage, StreamEnd, Way};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::damage::Rot;
@@ -130,9 +131,21 @@ impl Cluster {
                 self.streams.open.insert(number, stream);
                 self.send_stage(number, stage);
             }
-            Next::End(end) => self.end_stream(&stream, &end),
+            Next::End(end) => {
+                self.end_stream(&stream, &end);
+                self.tell_rejection(stream.to)?;
+            }
         }
         Ok(())
+    }
+
+    fn tell_rejection(&mut self, id: NodeId) -> CheckResult {
+        let node = self.group.nodes.get_mut(&id);
+        let Some(notice) = node.and_then(|it| it.notices.as_mut()?.control.try_recv().ok()) else {
+            return Ok(());
+        };
+        self.count("snapshots of an unknown history");
+        self.give(id, Input::Inbound(notice))
     }
 
     /// Whether the connection is lost before the next event.

@@ -11,6 +11,7 @@ use crate::consensus::state::role::{Follower, Role};
 use crate::consensus::state::timer::Timer;
 use crate::entry::{Entries, Entry};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
+use crate::lineage::{Lineage, Objection, Seat};
 use crate::message::{Acknowledged, Body, Round};
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
@@ -45,6 +46,11 @@ impl Raft {
         self.state.announce_repair(out);
         self.state.promise(from);
         Some((follower, &mut self.state))
+    }
+
+    /// The history that a snapshot must continue.
+    pub(crate) fn lineage(&self) -> Lineage {
+        self.state.lineage()
     }
 
     /// A leader's snapshot is durable in this node's store (thesis §5.3, rule 102).
@@ -240,6 +246,11 @@ impl Follower {
             // The log has all entries that the snapshot replaces.
             self.verified = self.verified.max(last.id.index);
             state.commit_through(last.id.index, out);
+        } else if let Some(Objection::Fork { ours, theirs }) =
+            state.lineage().objection(&meta.header)
+        {
+            let term = state.term();
+            return state.halt(Fault::CommittedConflict { term, ours, theirs }, out);
         } else {
             self.verified = last.id.index;
             state.install(meta, out);
@@ -250,6 +261,28 @@ impl Follower {
 }
 
 impl NodeState {
+    fn lineage(&self) -> Lineage {
+        // The void entries after a jump may have later terms than its landing.
+        let committed = self.until_jump(self.committed);
+        let Some((membership_at, membership)) = self.memberships.committed(committed) else {
+            return Lineage::default();
+        };
+
+        // A recovery needs the votes of its members, whatever earlier memberships say.
+        let has_seat = self.hosting.is_some()
+            && membership.incarnation(self.id) == Some(self.incarnation)
+            && membership_at.term >= self.epoch.first_term();
+        Lineage {
+            committed: self.log.id_at(committed).unwrap_or_default(),
+            membership_at: *membership_at,
+            seat: has_seat.then(|| Seat {
+                node: self.id,
+                membership: Arc::clone(membership),
+                log_end: self.log.last().id.index,
+            }),
+        }
+    }
+
     /// Replaces the log and the state machine's state by a snapshot.
     fn install(&mut self, meta: SnapshotMeta, out: &mut Effects) {
         let header = &meta.header;

@@ -48,9 +48,12 @@ impl Memberships {
 
     /// The entry of the newest committed membership.
     pub(crate) fn committed_at(&self, committed: LogIndex) -> Option<LogId> {
-        let known = self.history.iter().rev();
-        let mut known = known.map(|(at, _)| *at);
-        known.find(|at| at.index <= committed)
+        self.committed(committed).map(|(at, _)| *at)
+    }
+
+    /// The newest committed membership, with its entry.
+    pub(crate) fn committed(&self, committed: LogIndex) -> Option<&(LogId, Arc<Membership>)> {
+        self.history.iter().rfind(|(at, _)| at.index <= committed)
     }
 
     /// A membership was appended with the entry `at`.

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | The replica's own log has its removal, or a member that has its whole log reports it. | erased |
 //! | A member reports a removal that the replica's log does not contradict. | set aside |
+//! | The leader offers a snapshot in which the group has gone on without the replica. | set aside |
 //! | The voters of the replica's latest membership have committed the destruction. | erased |
 //! | One member of that membership has destroyed the group, or reports that later voters have. | set aside |
 //! | The replica is corrupt, and the leader has just heard a quorum without it. | set aside if possible |
@@ -48,6 +49,8 @@ pub(super) enum Contents {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Evidence {
     Removal(Removal, RemovalSource),
+    /// The leader's snapshot [leaves the replica out](crate::lineage::Objection::LeftOut). The leader creates it again.
+    LeftOut,
     /// The replica's own log has a committed destruction.
     LoggedDestruction {
         at: LogId,
@@ -123,7 +126,9 @@ pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Dele
         }
         Evidence::DestroyRequest => replica.deletion(own_word(replica)?, Disposal::SetAside),
         Evidence::EraseRequest => replica.deletion(Cause::Discarded, Disposal::Erase),
-        Evidence::DiscardRequest => replica.deletion(Cause::Discarded, Disposal::SetAside),
+        Evidence::DiscardRequest | Evidence::LeftOut => {
+            replica.deletion(Cause::Discarded, Disposal::SetAside)
+        }
     };
     if replica.is_empty() {
         deletion.disposal = Disposal::Erase;

@@ -10,6 +10,7 @@ use crate::host::snapshot_gate::SnapshotGate;
 use crate::host::status::HostEvent;
 use crate::host::work::{LifecycleJob, LogJob};
 use crate::id::{FoundingId, NodeId};
+use crate::lineage::Lineage;
 use crate::membership::Peer;
 use crate::node::replica::Replica;
 use crate::node::replica::output::Output;
@@ -60,6 +61,9 @@ pub trait Driver {
 
     /// Calls [`Inbox::admit_snapshots`](crate::transport::Inbox::admit_snapshots) on the replica's inbox.
     fn admit_snapshots(&mut self, workers: &mut Self::Workers, founding: Option<FoundingId>);
+
+    /// Calls [`Inbox::set_lineage`](crate::transport::Inbox::set_lineage) on the replica's inbox, if it has one.
+    fn set_lineage(&mut self, _workers: &mut Self::Workers, _lineage: Lineage) {}
 
     /// The replica has had its last input of the turn.
     fn end_turn(&mut self, _workers: &mut Self::Workers, _replica: &Replica) {}

@@ -55,6 +55,7 @@ impl<D: Driver> Groups<D> {
             // These come only through the inbox of a group.
             Inbound::LaterEpoch(_)
             | Inbound::SnapshotReceived { .. }
+            | Inbound::SnapshotRejected { .. }
             | Inbound::SnapshotProgressed { .. }
             | Inbound::SnapshotSent { .. } => {}
         }

@@ -296,6 +296,9 @@ impl<D: Driver> Groups<D> {
         }
         hosted.replica.end_turn();
         self.advance(hosted);
+        if let Some(lineage) = hosted.replica.take_lineage() {
+            self.driver.set_lineage(&mut hosted.workers, lineage);
+        }
         self.driver.end_turn(&mut hosted.workers, &hosted.replica);
         let due = [hosted.replica.deadline(), hosted.pace.invites_at];
         self.set_deadline(hosted, due.into_iter().flatten().min());

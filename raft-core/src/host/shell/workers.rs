@@ -22,6 +22,7 @@ use crate::host::snapshot_gate::GateGuard;
 use crate::host::status::{HostEvent, HostStatus};
 use crate::host::work::{LifecycleJob, LifecycleStep, LogJob, Report};
 use crate::id::{FoundingId, GroupId, NodeId};
+use crate::lineage::Lineage;
 use crate::membership::Peer;
 use crate::node::clock::Clock;
 use crate::node::handle::Shared;
@@ -203,6 +204,10 @@ impl Driver for Shell {
 
     fn admit_snapshots(&mut self, workers: &mut Workers, founding: Option<FoundingId>) {
         workers.inbox.admit_snapshots(founding);
+    }
+
+    fn set_lineage(&mut self, workers: &mut Workers, lineage: Lineage) {
+        workers.inbox.set_lineage(lineage);
     }
 
     fn end_turn(&mut self, workers: &mut Workers, replica: &Replica) {

@@ -149,6 +149,7 @@ impl Replica {
             // While it caught up, an outdated address may have replaced its own, and no other member may be left to report it.
             self.state_own_address();
         }
+        self.has_new_lineage = true;
         self.schedule_verification(self.raft.config().verify_interval);
         let before = self.leadership.replace(leadership);
         let Leadership {

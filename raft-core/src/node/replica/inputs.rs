@@ -40,6 +40,7 @@ impl Replica {
                 let meta = received;
                 self.push_event(Event::SnapshotReceived { from, term, meta });
             }
+            Inbound::SnapshotRejected { term, meta } => self.on_snapshot_rejected(term, &meta),
             Inbound::SnapshotProgressed {
                 to,
                 term,

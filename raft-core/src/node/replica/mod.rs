@@ -31,6 +31,7 @@ pub(crate) mod dispatch;
 mod execute;
 mod hosted;
 mod inputs;
+mod lineage;
 pub(crate) mod output;
 pub(crate) mod peers;
 pub(crate) mod published;
@@ -130,6 +131,10 @@ pub struct Replica {
     leaving: bool,
     /// The reason why the node must stop, if it must. The first reason counts.
     stop: Option<Box<StopReason>>,
+    /// Whether the inbox needs the current history (`lineage`).
+    has_new_lineage: bool,
+    /// Whether the host is to set this replica aside (`lineage`).
+    is_left_out: bool,
     /// Whether it shares its host with other groups.
     is_hosted: bool,
 }
@@ -203,6 +208,8 @@ impl Replica {
             latency: LatencyMeter::default(),
             leaving: false,
             stop: None,
+            has_new_lineage: true,
+            is_left_out: false,
             is_hosted: false,
             seed,
         };

@@ -70,6 +70,17 @@ async fn a_host_on_an_old_disk_removes_nobody_though_it_has_purged_its_log() {
     assert_that_the_others_keep_their_data(hosts).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_a_fork_has_added_again_is_set_aside_before_it_takes_a_snapshot() {
+    let mut hosts = after_return_on_old_disk().await;
+    hosts.change(1, 1, add_learner(2)).await;
+    snapshot_of(&hosts.node(1, 1)).await;
+
+    hosts.start(2).await;
+    hosts.holds(2, 1, 100..130).await;
+    assert_eq!(copies(&hosts, 2).await, 1);
+}
+
 #[cluster_test(start_paused = true, host = "only a host deletes its replica")]
 async fn a_removed_replica_is_erased_only_if_a_member_has_its_whole_log() {
     let mut hosts = purging(3).and_groups(2).await;

@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::id::{LogId, LogIndex, Term};
-use raft_core::node::{Node, NodeEvent, SnapshotError, StartError};
+use raft_core::node::{Node, NodeEvent, SnapshotError, StartError, StopReason};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::StoreError;
 use raft_core::transport::{Inbox, SnapshotReceiver};
 use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_test_support::{
-    AlteredTransport, Book, Cluster, assert_matches, assert_says, cluster_test, event, fails,
-    found_if_new, id, is_hosted, known_leader, members, next_snapshot, on_snapshot_create,
-    on_snapshot_open, succeeds, write_at_once,
+    AlteredTransport, Book, Cluster, add_learner, add_voter, assert_matches, assert_says,
+    cluster_test, event, fails, found_if_new, id, is_hosted, known_leader, members, next_snapshot,
+    on_snapshot_create, on_snapshot_open, soon, succeeds, write_at_once,
 };
 
 use crate::fixtures::{header, link};
@@ -301,4 +301,34 @@ async fn by_default_small_writes_beside_a_large_state_cause_fewer_snapshots() {
     assert!(first < 110_000, "{first}");
     // 70 % of the state, in entries of about 60 bytes.
     assert!(second - first > 120_000, "{first}, {second}");
+}
+
+#[cluster_test(start_paused = true)]
+async fn the_snapshot_of_a_fork_stops_its_receiver_and_is_not_stored() {
+    let mut cluster = Cluster::start(1).await;
+    let leader = cluster.leader().await;
+    cluster.write(leader, 0..1).await;
+    let alone = succeeds(cluster.node(1).status()).await.raft.last.index;
+    cluster.join(2).await;
+    succeeds(cluster.node(1).change_membership(add_voter(2))).await;
+    cluster.write(1, 1..5).await;
+    cluster.all_have(5).await;
+    cluster.stop_node(2).await;
+    cluster.stop_node(1).await;
+
+    // Node 1 returns with the log from the time when it was the only voter.
+    let mut stores = cluster.disks[&1].open_replica();
+    stores.log.truncate_suffix(alone.next()).unwrap();
+    stores.log.sync().unwrap();
+    drop(stores);
+    cluster.config.trailing_entries = 0;
+    cluster.start_node(1).await;
+    cluster.write_at_leader(100..130).await;
+    succeeds(cluster.node(1).snapshot()).await;
+
+    cluster.start_node(2).await;
+    let receiver = cluster.node(2).clone();
+    succeeds(cluster.node(1).change_membership(add_learner(2))).await;
+    assert_matches!(soon(receiver.stopped()).await, StopReason::Fault(_));
+    assert_eq!(cluster.disks[&2].snapshots().list().unwrap(), []);
 }

@@ -17,6 +17,7 @@ const WORDS: Ring = &[
     "former_incarnations",
     "hard_state",
     "id",
+    "lineage",
     "machine_error",
     "membership",
     "message",

@@ -13,7 +13,7 @@ use raft_core::membership::Membership;
 use raft_core::node::StopReason;
 
 use super::console::{Console, change};
-use super::witness::{Command, fork};
+use super::witness::Command;
 use crate::check::{Broken, CheckResult};
 use crate::node::disk::Image;
 use crate::node::stores::corruption;
@@ -254,11 +254,8 @@ impl Blunders {
         cluster.note(id, "old disks put back");
         cluster.crash(id);
         for group in cluster.group_ids() {
-            cluster.focused(group, fork);
-        }
-        for node in cluster.nodes_on(id) {
-            node.forget_everything(false);
-            node.disk = images.remove(&node.group).unwrap_or_default().into();
+            let image = images.remove(&group).unwrap_or_default();
+            cluster.focused(group, |it| it.group.put_back(id, image));
         }
         cluster.start(id)
     }

@@ -179,7 +179,6 @@ impl Fault for Witness {
                     );
                 }
             }
-            Occasion::Published(id, HostEvent::Stopped { .. }) => facts.note_stop(cluster, id),
             Occasion::Published(id, HostEvent::Deleted(_)) => {
                 let replica = facts
                     .replicas
@@ -223,17 +222,6 @@ impl GroupFacts {
             if cluster.leads(id) && self.replicas.iter().any(is_back) {
                 doom(cluster);
             }
-        }
-    }
-
-    /// After a fork, a snapshot can bring a membership with a lower index. A replica that it lacks stops before the next look.
-    fn note_stop(&mut self, cluster: &Cluster, id: NodeId) {
-        let node = cluster.group.nodes.get(&id);
-        let applied = node.and_then(|it| it.machine.membership.as_ref());
-        if let Some((at, _)) = applied
-            && let Some(replica) = self.replicas.get_mut(&id)
-        {
-            replica.membership_at = *at;
         }
     }
 

@@ -177,8 +177,13 @@ impl<D: Driver> Groups<D> {
         }
     }
 
-    /// At the end of a turn: deletes the replica if its own log has its removal. It first answers its callers.
+    /// At the end of a turn: deletes the replica if its leader's snapshot or its own log has its removal. It first answers its callers.
     pub(in crate::host::groups) fn review_removal(&mut self, hosted: &mut Hosted<D::Workers>) {
+        if hosted.replica.take_left_out() {
+            self.delete_running_on(hosted, &Evidence::LeftOut);
+            return;
+        }
+
         let raft = hosted.replica.raft();
         if !hosted.is_member
             && let Some(as_of) = raft.absent_as_of(self.id())
