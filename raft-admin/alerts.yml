@@ -53,8 +53,8 @@ groups:
           summary: Node {{ $labels.member }} is {{ $value }} entries behind.
       - alert: RaftStatesDiffer
         expr: >-
-          raft_member_fault{fault=~"diverged|disputed"} == 1
-          or raft_host_member_faults{fault=~"diverged|disputed"} > 0
+          raft_member_fault{fault=~"diverged|disputed|corrupt"} == 1
+          or raft_host_member_faults{fault=~"diverged|disputed|corrupt"} > 0
         labels: { severity: critical }
         annotations:
           summary: The state of node {{ $labels.member }} of {{ $labels.job }} is {{ $labels.fault }}. Run raftctl status.
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups that lose their quorum if one more voter fails.
       - alert: RaftHostIsUnreliable
-        expr: sum by (job, member, fault) (raft_host_member_faults{fault!~"diverged|disputed"} > 0)
+        expr: sum by (job, member, fault) (raft_host_member_faults{fault!~"diverged|disputed|corrupt"} > 0)
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -47,6 +47,7 @@ pub use crate::node::requests::pending_snapshots::SnapshotResult;
 pub use crate::node::requests::request::ReplicaKey;
 pub use crate::node::requests::restore_order::{Demand, OpenedBackup, RestoreOrder, RestoreResult};
 pub use crate::node::results::{ProposeResult, ReadResult};
+pub use crate::node::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
 pub use crate::node::startup::stores::{Recovered, ReplicaSpec};
 pub use crate::node::verification::digesting::{AppliedEntries, DigestJob, Digested};
 pub use crate::node::verification::round::VerifyResult;

@@ -26,10 +26,11 @@ impl StateMachineError {
     /// Reports that this member's copy of the state is corrupt, so that it is repaired from the other members. Do not
     /// use it for an invalid command or backup, which every member would report.
     ///
-    /// The node stops with a reason that [is corruption](crate::node::StopReason::is_damage), also if the error comes
-    /// from a [`SnapshotView`](crate::SnapshotView). A host then replaces the replica. A lone service renames `paths`,
-    /// in this order, and starts again. So name the files or directories without which the machine opens empty, and
-    /// none that contains the node's log. They need not all exist.
+    /// The node stops with a reason that [is corruption](crate::node::StopReason::is_damage). If the error comes from a
+    /// [`SnapshotView`](crate::SnapshotView), it first waits until a different member has passed the same check. A service or a
+    /// host then keeps the log and the vote, renames `paths` in this order once it has a replacement, and opens the machine
+    /// again. So name the files or directories without which the machine opens empty, and none that contains the node's log.
+    /// They need not all exist.
     pub fn corrupt(
         cause: impl Into<Box<dyn Error + Send + Sync>>,
         paths: impl IntoIterator<Item = impl Into<PathBuf>>,

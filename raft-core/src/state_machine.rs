@@ -189,6 +189,12 @@ pub trait StateMachine: Send + 'static {
         let _ = (at, membership);
     }
 
+    /// Whether the library has put this machine in the place of one whose state is being repaired.
+    #[doc(hidden)]
+    fn is_stand_in(&self) -> bool {
+        false
+    }
+
     /// Whether [`StateMachine::apply`] may block or compute for long. If it returns false, as for a map in
     /// memory, the node applies commands on its event loop. This saves two hops between threads for each
     /// write.

@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
+use raft_admin::server::Problem;
 use raft_core::host::{GroupInfo, StateMachines as _};
 use raft_core::id::GroupId;
+use raft_core::internal::BadState;
+use raft_core::node::ReadError;
 use raft_core::sessions::Sessions;
 use raft_core::typed::Durable;
 use raft_core::{DurableStateMachine, StateMachine, TypedAdapter};
@@ -89,6 +92,16 @@ impl App {
         Ok(Self::new(machine, |replica| {
             routes(DurableReplica::new(replica))
         }))
+    }
+
+    /// Takes the place of an application whose state is being repaired.
+    pub(crate) fn stand_in(fault: BadState) -> Self {
+        let reject = async || Problem::from(ReadError::Repairing);
+        Self {
+            machine: Box::new(fault.stand_in()),
+            link: None,
+            routes: Box::new(move |_| Router::new().fallback(reject)),
+        }
     }
 }
 

@@ -110,7 +110,7 @@ impl<C: Command> DurableStateMachine for Database<C> {
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
         let frozen = self.writer.freeze();
         let files = self.writer.files.clone();
-        // An error of the view, such as a lack of file descriptors, stops the node only if it is corruption.
+        // An error of the view, such as a lack of file descriptors, fails only this snapshot, unless it is corruption.
         Ok(SnapshotView::new(move |out| {
             let frozen = frozen.map_err(|error| files.blame(error))?;
             check::integrity(&frozen.sql).map_err(|error| files.blame(error))?;

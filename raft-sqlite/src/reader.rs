@@ -52,6 +52,16 @@ enum Mode {
     Closed,
 }
 
+/// The way by which the node learns of corruption that a read finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reporter {
+    /// The next command fails, which stops the node.
+    NextCommand,
+    /// The caller reports it, so the node can first find out whether a different member is intact.
+    #[cfg(feature = "service")]
+    Caller,
+}
+
 struct Pooled {
     sql: Connection,
     guard: Guard,
@@ -89,8 +99,16 @@ impl Reader {
         T: Send + 'static,
         F: FnOnce(&mut Connection) -> Result<T, Error> + Send + 'static,
     {
+        self.queue(read, Reporter::NextCommand).await
+    }
+
+    pub(crate) async fn queue<T, F>(&self, read: F, reporter: Reporter) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: FnOnce(&mut Connection) -> Result<T, Error> + Send + 'static,
+    {
         let reader = self.clone();
-        let result = self.0.queue.run(move || reader.blocking_read(read)).await;
+        let result = self.0.queue.run(move || reader.run(read, reporter)).await;
         result.unwrap_or_else(|| Err(Error::Failed("the runtime is shutting down".into())))
     }
 
@@ -102,10 +120,18 @@ impl Reader {
         &self,
         read: impl FnOnce(&mut Connection) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        self.run(read, Reporter::NextCommand)
+    }
+
+    fn run<T>(
+        &self,
+        read: impl FnOnce(&mut Connection) -> Result<T, Error>,
+        reporter: Reporter,
+    ) -> Result<T, Error> {
         let result = self.0.take().and_then(|(place, mut pooled)| {
             let begun = pooled.sql.execute_batch("BEGIN").map_err(Error::from);
             let result = begun.and_then(|()| pooled.guard.run(|| read(&mut pooled.sql)).0);
-            let result = result.map_err(|error| place.on_error(error));
+            let result = result.map_err(|error| place.on_error(error, reporter));
             place.give_back(pooled);
             result
         });
@@ -210,12 +236,12 @@ impl Pool {
 }
 
 impl Place<'_> {
-    fn on_error(&self, error: Error) -> Error {
+    fn on_error(&self, error: Error, reporter: Reporter) -> Error {
         let mut state = self.pool.lock();
         match error {
             // That file is not the state any more.
             Error::Corrupt(cause) if self.read < state.reusable_from => Error::Failed(cause),
-            Error::Corrupt(cause) => {
+            Error::Corrupt(cause) if reporter == Reporter::NextCommand => {
                 state.corruption = Some(cause.to_string());
                 Error::Corrupt(cause)
             }

@@ -9,7 +9,7 @@ use crate::command::Command;
 use crate::database::Database;
 use crate::error::{Error, Rejection};
 use crate::options::Options;
-use crate::reader::Reader;
+use crate::reader::{Reader, Reporter};
 
 /// The state of a [`Group`] that is a SQLite database with commands of type `C`.
 pub type Sqlite<C> = OnDisk<Database<C>, Reader>;
@@ -71,16 +71,18 @@ impl<C: Command> Query for Group<Sqlite<C>> {
         // Before the reader, so that corruption is never blamed on a replica that was repaired meanwhile.
         let node = self.node().await?;
         let reader = self.read_with(mode, |reader, _| reader.clone()).await?;
-        reader.read(read).await.map_err(|error| match error {
-            Error::Rejected(reason) => reason.into(),
-            Error::Failed(_) => Problem::unavailable(&error),
-            Error::Corrupt(_) => {
-                let problem = Problem::unavailable(&error);
-                // Otherwise the repair would wait for the next write.
-                node.report_corruption(error.into());
-                problem
-            }
-        })
+        reader
+            .queue(read, Reporter::Caller)
+            .await
+            .map_err(|error| match error {
+                Error::Rejected(reason) => reason.into(),
+                Error::Failed(_) => Problem::unavailable(&error),
+                Error::Corrupt(_) => {
+                    let problem = Problem::unavailable(&error);
+                    node.report_corruption(error.into());
+                    problem
+                }
+            })
     }
 }
 

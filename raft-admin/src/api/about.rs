@@ -26,6 +26,9 @@ pub(crate) struct About {
     /// Whether a command on the node is about to discard its replica, or to remove a member.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) reserved: bool,
+    /// Whether requests should avoid the node's replica.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) unfit: bool,
 }
 
 /// The JSON of a [`RestoreStatus`](raft_core::node::RestoreStatus).

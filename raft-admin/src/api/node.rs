@@ -105,7 +105,7 @@ pub struct ProgressReport {
     /// The last entry through which the member's durable log equals the leader's.
     pub matched: u64,
     /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. While a verification has a finding
-    /// against its state, `diverged` or `disputed` instead.
+    /// against its state, `diverged` or `disputed` instead, and `corrupt` while its state fails a check or is being replaced.
     pub state: String,
     /// The time since the leader last heard it.
     pub last_contact: u64,
@@ -174,6 +174,9 @@ impl NodeReport {
         for member in &mut report.members {
             let id = NodeId::new(member.id);
             match &mut member.progress {
+                Some(progress) if status.corrupt.contains(&id) => {
+                    progress.state = "corrupt".into();
+                }
                 Some(progress) if status.diverged.contains(&id) => {
                     progress.state = "diverged".into();
                 }

@@ -113,6 +113,10 @@ fn trouble_of(
             let remedy = start_afresh(view?, "stop it, move its data aside, and start it");
             return Some(format!("node {id} {fault}: {remedy}"));
         }
+        Fault::Corrupt => &format!(
+            "keep its data: it gets an intact state from a different member. If none has one, fix the cause that the node's log \
+             names, and run `raftctl verify{group_flag}`"
+        ),
         Fault::Disputed => &format!(
             "make the state machine deterministic, restore a backup of the best member, and run `raftctl verify{group_flag}`"
         ),

@@ -94,7 +94,8 @@ impl HostReadiness {
         let catching_up = verdict.count(Finding::CatchingUp);
         // An unrepaired replica that knows no members also counts as missing.
         let lost = verdict.missing.max(verdict.count(Finding::Unrepaired))
-            + verdict.count(Finding::OldDisk);
+            + verdict.count(Finding::OldDisk)
+            + verdict.count(Finding::SlowMachine);
         let opening = host.groups.starting;
         let with_data = (host.groups.leaderless).saturating_sub(verdict.count(Finding::Unrepaired));
         let electing = verdict.count(Finding::Electing).min(with_data);

@@ -125,6 +125,7 @@ fn evidence_of(
     evidence.must_catch_up = progress.state == "snapshot";
     evidence.has_diverged = progress.state == "diverged";
     evidence.is_disputed = progress.state == "disputed";
+    evidence.is_corrupt = progress.state == "corrupt";
     evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
     let heard = progress.incarnation.zip(report);
     evidence.has_new_disk = heard.is_some_and(|(heard, report)| heard != report.incarnation);

@@ -10,7 +10,7 @@ use raft_core::id::GroupId;
 use super::host_state::{HostShared, other_urls};
 use super::survey::ANSWER_WITHIN;
 use super::urls::Location;
-use crate::api::{NodeReport, Problem};
+use crate::api::{Extended, NodeReport, Problem};
 use crate::cluster::{GroupRecord, RecordState};
 
 /// The result of a search.
@@ -24,7 +24,8 @@ pub(super) enum Whereabouts {
     Nowhere,
 }
 
-/// Asks all other hosts at the same time, except the `failed` ones. The first one whose replica knows a leader wins.
+/// Asks all other hosts at the same time, except the `failed` ones. The first one whose replica knows a leader and is fit to
+/// serve wins.
 pub(super) async fn search(
     api: &HostShared,
     group: GroupId,
@@ -43,8 +44,11 @@ pub(super) async fn search(
     let mut answers = FuturesUnordered::from_iter(asked);
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(report) if report.leader.is_some() => return Whereabouts::Found(report.id),
-            Ok(report) => result = Whereabouts::Found(report.id),
+            Ok(report) if report.more.unfit && matches!(result, Whereabouts::Found(_)) => {} // It is the last resort.
+            Ok(report) if report.more.unfit || report.base.leader.is_none() => {
+                result = Whereabouts::Found(report.base.id);
+            }
+            Ok(report) => return Whereabouts::Found(report.base.id),
             Err(said) if result == Whereabouts::Nowhere => result = said,
             Err(_) => {}
         }
@@ -52,15 +56,21 @@ pub(super) async fn search(
     result
 }
 
-async fn status_at(api: &HostShared, host: u64, group: GroupId) -> Result<NodeReport, Whereabouts> {
+async fn status_at(
+    api: &HostShared,
+    host: u64,
+    group: GroupId,
+) -> Result<Extended<NodeReport>, Whereabouts> {
     let url = Location::from(api.url_of_host(host).ok_or(Whereabouts::Unknown)?);
     let path = format!("/groups/{group}/status");
     match api
-        .request::<NodeReport>(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
+        .request::<Extended<NodeReport>>(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
         .await
     {
         // A different program may have taken over the URL.
-        Ok(report) if report.id == host && report.cluster == api.cluster.to_string() => Ok(report),
+        Ok(report) if report.base.id == host && report.base.cluster == api.cluster.to_string() => {
+            Ok(report)
+        }
         Err(problem) if problem.code == NO_REPLICA => Err(Whereabouts::Nowhere),
         Ok(_) | Err(_) => Err(Whereabouts::Unknown),
     }

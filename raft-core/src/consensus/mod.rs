@@ -58,6 +58,7 @@ pub use event::{Conditions, Event, IndexRange, Reader, Sequence, TransferTarget}
 pub use reasons::{LeadershipReason, Obstacle};
 #[cfg_attr(not(api_check), doc(hidden))]
 pub use snapshot::restore::{Backup, Gathered, Gathering};
+pub(crate) use state::Integrity;
 pub(crate) use state::findings::{Findings, Suspect, VerificationEntry};
 pub(crate) use state::quorum::has_majority;
 pub use status::{PeerStatus, RaftStatus};
@@ -146,7 +147,7 @@ impl Raft {
             greeted_by: Vec::new(),
             may_found_alone: false,
             obstacle: None,
-            apply: ApplyQueue::new(applied),
+            apply: ApplyQueue::new(applied, recovery.integrity),
             compaction: Compaction::after(recovery.snapshot.as_ref()),
             reads: Reads::new(first_request),
             forwards: Forwards::new(first_request),

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::state::Jump;
 use super::state::findings::{Findings, VerificationEntry};
 use super::state::log_view::LogView;
 use super::state::memberships::Memberships;
+use super::state::{Integrity, Jump};
 use crate::config::Config;
 use crate::entry::{Entry, OutlinedEntry, Payload};
 use crate::former_incarnations::FormerIncarnations;
@@ -34,6 +34,7 @@ pub struct Recovery {
     pub(super) former: Option<FormerIncarnations>,
     pub(super) epoch: RecoveryEpoch,
     pub(super) findings: Option<Box<Findings>>,
+    pub(crate) integrity: Integrity,
 }
 
 /// Stored parts that do not fit together: the data is corrupt, or comes from several nodes.
@@ -102,6 +103,7 @@ impl Recovery {
             jump: None,
             former: None,
             findings: None,
+            integrity: Integrity::Intact,
             epoch: RecoveryEpoch::default(),
         })
     }

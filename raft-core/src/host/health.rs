@@ -20,9 +20,9 @@ pub enum Finding {
     Degraded,
     /// It leads, and a membership change is in progress.
     Changing,
-    /// It knows no leader, or has a fault itself. A lone node would fail its readiness probe.
+    /// It knows no leader, has a fault itself, or follows with a slow state machine. A lone node would fail its readiness probe.
     Unready,
-    /// It knows a leader, and still gets its data or its vote.
+    /// It knows a leader, and still gets or applies its data, or lacks its vote.
     CatchingUp,
     /// A different incarnation has its vote, and only an operator can change that.
     OldDisk,

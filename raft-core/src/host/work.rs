@@ -1,6 +1,7 @@
 //! The work that may block and that concerns the host itself, and the reports of all work.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::config::Config;
 use crate::consensus::Write;
 use crate::id::{GroupId, Incarnation};
 use crate::node::requests::request::ReplicaKey;
+use crate::node::startup::state_repair::StateRepair;
 use crate::node::startup::stores::{Process, Recovered, ReplicaSpec, recover};
 use crate::node::workers::completion::Completion;
 use crate::node::workers::log_writer::LogWriter;
@@ -67,6 +69,12 @@ pub struct LifecycleJob {
 
 pub(super) enum LifecycleStep {
     OpenMachine(GroupInfo),
+    /// Takes the place of `OpenMachine` while the state is repaired.
+    RepairMachine {
+        info: GroupInfo,
+        repair: Box<StateRepair>,
+        stores: Option<PathBuf>,
+    },
     Recover(Box<Opened>),
     DeleteMachine(GroupInfo),
     Copy(Box<CopyJob>),
@@ -130,6 +138,7 @@ impl LifecycleJob {
     pub fn group(&self) -> GroupId {
         match &self.kind {
             LifecycleStep::OpenMachine(info) | LifecycleStep::DeleteMachine(info) => info.id,
+            LifecycleStep::RepairMachine { info, .. } => info.id,
             LifecycleStep::Recover(opened) => opened.spec.group,
             LifecycleStep::Copy(job) => job.name.group,
         }
@@ -139,6 +148,7 @@ impl LifecycleJob {
     pub fn may_open_machine(&self) -> bool {
         match &self.kind {
             LifecycleStep::OpenMachine(_) => true,
+            LifecycleStep::RepairMachine { repair, .. } => repair.has_replacement,
             LifecycleStep::Copy(job) => matches!(job.step, Step::Save(_)),
             LifecycleStep::Recover(_) | LifecycleStep::DeleteMachine(_) => false,
         }
@@ -149,6 +159,21 @@ impl LifecycleJob {
         match self.kind {
             LifecycleStep::OpenMachine(info) => {
                 let opened = guarded(|| machines.open(&info)).flatten();
+                Report::MachineOpened(self.key, opened.map_err(StartError::MachineNotOpened))
+            }
+            LifecycleStep::RepairMachine {
+                info,
+                repair,
+                stores,
+            } => {
+                let opened = if repair.has_replacement {
+                    repair
+                        .fault
+                        .move_aside(stores.as_deref())
+                        .and_then(|()| guarded(|| machines.open(&info)).flatten())
+                } else {
+                    Ok(Box::new(repair.fault.stand_in()) as _)
+                };
                 Report::MachineOpened(self.key, opened.map_err(StartError::MachineNotOpened))
             }
             LifecycleStep::Recover(parts) => {

@@ -304,6 +304,14 @@ pub enum ReadError {
     /// The node has stopped, or did so meanwhile.
     #[error("{0}")]
     Stopped(StopReason),
+    /// A [verification](super::Node::verify) has found that this node's state differs from that of a majority.
+    #[error(
+        "this node's state has diverged from the majority: read at a different member, and run `raftctl verify` after the repair"
+    )]
+    Diverged,
+    /// This node's state is corrupt or lost, and the node waits for that of the leader.
+    #[error("this node's state is being repaired: read at a different member, or try again later")]
+    Repairing,
 }
 
 /// The reason why a [subscription](super::Node::subscribe) has ended. It has returned every command before that point.

@@ -34,10 +34,12 @@ pub struct Status {
     /// The size of the session tables. `None` if the machine has no [sessions](crate::sessions).
     pub sessions: Option<SessionUsage>,
     /// The members that have [diverged](super::Agreement::Diverged), as far as this node knows. A member leaves the list
-    /// when its data is replaced, or when it agrees in a later [verification](super::Node::verify).
+    /// when it agrees in a later [verification](super::Node::verify), which it requests after each start and each restore.
     pub diverged: Vec<NodeId>,
     /// As [`Status::diverged`], for the members whose state is [disputed](super::Agreement::Disputed).
     pub disputed: Vec<NodeId>,
+    /// The members whose state has failed a check or is being replaced. Only a leader knows that of other members.
+    pub corrupt: Vec<NodeId>,
     /// The [restore](super::Node::restore_backup) in which this node takes part. `None` if there is none.
     pub restore: Option<RestoreStatus>,
 }

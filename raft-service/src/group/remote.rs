@@ -126,11 +126,14 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Bytes, Failed>
         })?;
     let group = envelope.group;
     let is_own = envelope.cluster == replicas.host().identity().cluster.to_string();
-    let replica = replicas.running(group).filter(|_| is_own).ok_or_else(|| {
-        Problem::unavailable(&format!(
-            "the replica of group {group} has moved or stopped: try again"
-        ))
-    })?;
+    let replica = replicas
+        .running(group)
+        .filter(|it| is_own && it.node().is_fit_to_serve())
+        .ok_or_else(|| {
+            Problem::unavailable(&format!(
+                "the replica of group {group} has moved, has stopped or cannot serve: try again"
+            ))
+        })?;
     replicas.admin().fence(group).check()?;
     let bytes_max = replica.node().config().entry_bytes_max;
     let command = to_bytes(request.into_body(), bytes_max)

@@ -91,7 +91,7 @@ impl Target {
     }
 
     async fn attempt(&self, submission: &mut Submission, left: Duration) -> Result<Bytes, Failed> {
-        match self.place()? {
+        match self.place_for_commands()? {
             Place::Here(Local { replica, view }) => {
                 // A reader may keep a database from opening again.
                 drop(view);
@@ -138,8 +138,8 @@ impl Target {
                 Err(error) => error,
             };
             drop(local);
-            let has_stopped = matches!(error, ReadError::Stopped(_));
-            if !has_stopped || !self.may_get_replica() || !retry.pause().await {
+            let may_restart = matches!(error, ReadError::Stopped(_) | ReadError::Repairing);
+            if !may_restart || !self.may_get_replica() || !retry.pause().await {
                 return Err(error.into());
             }
         }
@@ -176,6 +176,23 @@ impl Target {
         match retry.pause().await {
             true => Ok(()),
             false => Err(Stage::Starting.problem()),
+        }
+    }
+
+    /// As [`Self::place`], but avoids a replica whose response would be wrong or late.
+    fn place_for_commands(&self) -> Result<Place, Problem> {
+        match self.place()? {
+            Place::Here(local)
+                if self.pinned.is_none() && !local.replica.node().is_fit_to_serve() =>
+            {
+                match self.stage() {
+                    Stage::Host(hosted) => Ok(Place::Elsewhere(hosted.replicas)),
+                    _ => Err(Problem::unavailable(
+                        &"this node's state has diverged or is being repaired: ask a different node",
+                    )),
+                }
+            }
+            place => Ok(place),
         }
     }
 

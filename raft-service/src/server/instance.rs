@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, reload};
 use raft_core::id::RecoveryEpoch;
+use raft_core::internal::StateRepair;
 use raft_core::{Config, Node, StopReason};
 
 use super::repair::{End, corrupt_state_or, corrupt_stores_or};
@@ -55,8 +56,8 @@ impl Instance {
     ) -> Result<(), End> {
         if let Cause::NodeStopped(reason) = &cause {
             let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
-            return Err(match reason.corrupt_paths() {
-                Some(paths) => corrupt_state_or(config, paths, stopped),
+            return Err(match StateRepair::after_stop(reason) {
+                Some(repair) => corrupt_state_or(config, repair, stopped),
                 None => corrupt_stores_or(parts, config, reason.is_damage(), stopped),
             });
         }

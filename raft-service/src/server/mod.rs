@@ -1,7 +1,6 @@
 //! Runs one node of a service, and serves its clients.
 
 mod api;
-mod corrupt_state;
 mod embedded;
 mod first_start;
 mod guard;

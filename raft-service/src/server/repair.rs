@@ -1,16 +1,14 @@
 //! The ends of a lone node after which it starts again. A host repairs its replicas while it runs.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_backends::OpenError;
 use raft_core::id::RecoveryEpoch;
-use raft_core::internal::without_remedy;
+use raft_core::internal::{BadState, REPAIRS_MAX, StateRepair, without_remedy};
 use raft_core::store::StoreError;
 use tokio::time::{Instant, sleep};
 
-use super::corrupt_state::move_aside;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
 
@@ -20,20 +18,35 @@ pub(super) enum End {
     Failed(Failure),
     /// The stores are corrupt, and the node is to get its data from the others.
     CorruptStores(String),
-    /// The state machine's files are corrupt, and the node is to start without them.
-    CorruptState { paths: Vec<PathBuf>, reason: String },
+    /// Only the state is corrupt or lost.
+    CorruptState(StateRepair),
     /// The node has no data, and its cluster has this recovery epoch.
     LaterEpoch(RecoveryEpoch),
 }
 
+/// The repairs of a node's state, across its starts.
+#[derive(Default)]
+pub(super) struct StateRepairs {
+    /// Set if the next start is to use a stand-in for this state.
+    pub(super) awaited: Option<BadState>,
+    replaced: usize,
+}
+
 impl End {
     /// Prepares the next start, or fails if there is to be none.
-    pub(super) async fn repair(self, parts: &Parts, config: &ServiceConfig) -> Result<(), Failure> {
+    pub(super) async fn repair(
+        self,
+        parts: &Parts,
+        config: &ServiceConfig,
+        repairs: &mut StateRepairs,
+    ) -> Result<(), Failure> {
         match self {
             Self::Failed(failure) => Err(failure),
             Self::CorruptStores(reason) => rebuild(config, &reason).await,
-            Self::CorruptState { paths, reason } => {
-                replace_state(parts, config, &paths, &reason).await
+            Self::CorruptState(repair) => {
+                tracing::warn!("node {}: {repair}", config.id);
+                await_closed(parts, config).await;
+                repairs.prepare(repair, config)
             }
             Self::LaterEpoch(later) => {
                 tracing::info!(
@@ -44,6 +57,27 @@ impl End {
                 Ok(())
             }
         }
+    }
+}
+
+impl StateRepairs {
+    fn prepare(&mut self, repair: StateRepair, config: &ServiceConfig) -> Result<(), Failure> {
+        let fault = repair.fault;
+        if !repair.has_replacement {
+            self.awaited = Some(fault);
+            return Ok(());
+        }
+        if self.replaced == REPAIRS_MAX {
+            return Err(Failure::new(format!(
+                "{fault}; node {} has replaced its state too often: check the disk",
+                config.id
+            )));
+        }
+
+        self.replaced += 1;
+        fault
+            .move_aside(Some(&config.raft.directory))
+            .or_fail(|| format!("node {} cannot be repaired", config.id))
     }
 }
 
@@ -66,30 +100,17 @@ pub(super) fn corrupt_stores_or(
     }
 }
 
-/// As [`corrupt_stores_or`], if the corruption is in these files of the state machine.
-pub(super) fn corrupt_state_or(config: &ServiceConfig, paths: &[PathBuf], failure: Failure) -> End {
-    match config.repairs_itself() {
-        true => End::CorruptState {
-            paths: paths.to_vec(),
-            reason: failure.to_string(),
-        },
-        false => End::Failed(failure),
-    }
-}
-
-async fn replace_state(
-    parts: &Parts,
+/// As [`corrupt_stores_or`], for the state. Its repair costs no vote, so two nodes are enough.
+pub(super) fn corrupt_state_or(
     config: &ServiceConfig,
-    paths: &[PathBuf],
-    reason: &str,
-) -> Result<(), Failure> {
-    tracing::warn!(
-        "node {} is being repaired, and moves its state aside: {reason}",
-        config.id
-    );
-    await_closed(parts, config).await;
-    move_aside(paths, &config.raft.directory)
-        .or_fail(|| format!("{reason}; node {} cannot be repaired", config.id))
+    repair: StateRepair,
+    failure: Failure,
+) -> End {
+    if config.repairs_itself() || (config.self_repair && config.peers.len() > 1) {
+        End::CorruptState(repair)
+    } else {
+        End::Failed(failure)
+    }
 }
 
 async fn rebuild(config: &ServiceConfig, reason: &str) -> Result<(), Failure> {

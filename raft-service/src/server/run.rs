@@ -17,7 +17,7 @@ use super::api::Api;
 use super::instance::Cause;
 use super::process::{Hangups, READY, STOPPING, notify};
 use super::reload::{Reload, Reloads};
-use super::repair::End;
+use super::repair::{End, StateRepairs};
 use super::start::Start;
 use super::startup::{announce, credentials, prepare, warn_of};
 use crate::config::{Members, ServiceConfig, read_text};
@@ -52,6 +52,7 @@ struct Lasting<'a> {
     limits: watch::Sender<HttpLimits>,
     epoch: RecoveryEpoch,
     handles: Option<Attachment>,
+    repairs: StateRepairs,
 }
 
 impl<A: DeserializeOwned> Service<A> {
@@ -117,8 +118,9 @@ impl<A: DeserializeOwned> Service<A> {
             limits: watch::Sender::default(),
             epoch: RecoveryEpoch::default(),
             handles: None,
+            repairs: StateRepairs::default(),
         };
-        // A directory is rebuilt only a few times, and each epoch is joined once, so this loop ends.
+        // A directory or a state is rebuilt only a few times, and each epoch is joined once, so this loop ends.
         loop {
             let served = self.serve_once(&file, &mut lasting, told_to_stop.as_mut());
             let Err(end) = Box::pin(served).await else {
@@ -127,7 +129,8 @@ impl<A: DeserializeOwned> Service<A> {
             if let End::LaterEpoch(later) = end {
                 lasting.epoch = later;
             }
-            end.repair(&self.parts, &file.0).await?;
+            end.repair(&self.parts, &file.0, &mut lasting.repairs)
+                .await?;
             // The file may have changed since the start. If it cannot be used now, the former settings stay.
             file = self.read(path).unwrap_or(file);
         }
@@ -149,6 +152,7 @@ impl<A: DeserializeOwned> Service<A> {
             config,
             api: &api,
             epoch: lasting.epoch,
+            bad_state: lasting.repairs.awaited.take(),
             handles: &mut lasting.handles,
         };
         let (instance, routes) = Box::pin(start.run(&self.open, settings)).await?;

@@ -6,6 +6,7 @@ use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::internal::{BadState, StateRepair};
 use raft_core::store::HostStore;
 use raft_core::{Host, Node, Stores, Transport};
 
@@ -29,6 +30,8 @@ pub(super) struct Start<'a> {
     pub(super) api: &'a Api,
     /// The recovery epoch that the node has learnt from its cluster.
     pub(super) epoch: RecoveryEpoch,
+    /// Set if the node is to run without its application, until it has a replacement for this state.
+    pub(super) bad_state: Option<BadState>,
     pub(super) handles: &'a mut Option<Attachment>,
 }
 
@@ -45,7 +48,11 @@ impl Start<'_> {
         let started = match open {
             Open::Node(open) => {
                 let stores = self.open_stores()?;
-                self.node(stores, transport, open(config, settings)).await
+                let app = match self.bad_state.take() {
+                    Some(fault) => Ok(App::stand_in(fault)),
+                    None => open(config, settings),
+                };
+                self.node(stores, transport, app).await
             }
             Open::Host(open) => {
                 let store = self.open_host_store()?;
@@ -89,11 +96,18 @@ impl Start<'_> {
         app: Result<App, Failure>,
     ) -> Result<Started, End> {
         let config = self.config;
-        let app = app.map_err(|failure| match failure.corrupt_paths().map(<[_]>::to_vec) {
-            Some(paths) => corrupt_state_or(config, &paths, failure),
+        let app = app.map_err(|failure| match failure.corrupt_paths() {
+            Some(paths) => {
+                let repair = StateRepair::of_files(&failure.to_string(), paths);
+                corrupt_state_or(config, repair, failure)
+            }
             None => End::Failed(failure),
         })?;
-        Attachment::renew(self.handles, app.link)?;
+        // The handles wait for the application's next start.
+        if !app.machine.is_stand_in() {
+            Attachment::renew(self.handles, app.link)?;
+        }
+
         let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
             .cluster(ClusterId::from_name(&config.cluster))
             .config(config.raft.tuning.clone())
@@ -104,8 +118,8 @@ impl Start<'_> {
         let node = builder.start().await.map_err(|error| {
             let failure = Failure::of(&error);
             let failure = Failure::new(format!("node {} cannot start: {failure}", config.id));
-            match error.corrupt_paths() {
-                Some(paths) => corrupt_state_or(config, paths, failure),
+            match StateRepair::after_start(&error) {
+                Some(repair) => corrupt_state_or(config, repair, failure),
                 None => corrupt_stores_or(self.parts, config, error.is_damage(), failure),
             }
         })?;

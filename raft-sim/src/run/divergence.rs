@@ -1,11 +1,11 @@
 //! One state machine is not deterministic. A verification reports exactly that member, which then neither leads nor gives
-//! snapshots, until it agrees again.
+//! snapshots or reads, until it agrees again. Before that, a check may fail on all members, which must stop none.
 
 use std::collections::BTreeSet;
 
-use raft_core::StateMachine;
 use raft_core::id::NodeId;
-use raft_core::node::{Agreement, SnapshotError, Verification};
+use raft_core::node::{Agreement, ReadMode, SnapshotError, Verification};
+use raft_core::{StateMachine, StateMachineError};
 
 use super::idle::know_all;
 use super::without_clients::{TIMEOUTS, call, until};
@@ -37,6 +37,10 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
     else {
         return Ok(());
     };
+    if chance.coin() {
+        fail_check_everywhere(cluster)?;
+    }
+
     cluster.note(odd, "diverged states");
     machine.set_local_value(Some(chance.number()));
     if chance.coin() {
@@ -68,6 +72,13 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
     if gives_snapshots(cluster, odd)? {
         return broken(PROPERTY, format!("node {odd} gives a snapshot"));
     }
+    let read = call(cluster, odd, "a read", async |node| {
+        node.read_barrier(ReadMode::Local).await
+    })?;
+    if read.is_ok() {
+        return broken(PROPERTY, format!("node {odd} serves a read"));
+    }
+
     machine.set_local_value(None);
     let found = verify(cluster)?;
     match found.is_unanimous() && gives_snapshots(cluster, odd)? {
@@ -76,6 +87,34 @@ pub(super) fn find_divergence(cluster: &mut Cluster, chance: &mut Chance) -> Che
             PROPERTY,
             format!("node {odd} is correct again, and stays suspect: {found}"),
         ),
+    }
+}
+
+/// No member can show an intact state, so all keep theirs. The next verification ends the doubt.
+fn fail_check_everywhere(cluster: &mut Cluster) -> CheckResult {
+    let members = cluster.members();
+    let knows_leader = |id: &NodeId| {
+        cluster
+            .raft(*id)
+            .is_some_and(|it| it.leadership().leader.is_some())
+    };
+    if !members.iter().all(knows_leader) {
+        return Ok(());
+    }
+
+    cluster.count("checks that fail everywhere");
+    for id in &members {
+        let error = StateMachineError::corrupt("a simulated check has failed", ["state"]);
+        cluster.turn(*id, |replica| replica.report_corruption(error))?;
+    }
+    cluster.run_until(cluster.now + 10 * cluster.plan.config.election_timeout)?;
+
+    match members.iter().find(|id| !cluster.is_up(**id)) {
+        Some(id) => broken(
+            "a check that fails everywhere stops no member",
+            format!("node {id} has stopped"),
+        ),
+        None => verify(cluster).map(drop),
     }
 }
 

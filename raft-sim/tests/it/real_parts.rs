@@ -30,6 +30,7 @@ fn programs_subscribe_lead_and_find_only_a_diverged_state() {
         "leader tasks",
         "unanimous verifications",
         "diverged states",
+        "checks that fail everywhere",
         "stretches without clients",
     ];
     assert_reached(&seeds, &situations);

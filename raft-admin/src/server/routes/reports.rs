@@ -24,7 +24,10 @@ use crate::server::survey::{own_view, survey};
 pub(super) async fn status(api: Api) -> Result<Json<Extended<NodeReport>>, Problem> {
     let status = api.node.status().await?;
     let base = api.report_of(&status);
-    let more = api.about().with_status(&status);
+    let more = About {
+        unfit: !api.node.is_fit_to_serve(),
+        ..api.about().with_status(&status)
+    };
     Ok(Json(Extended { base, more }))
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct ReplicaFinder(Mutex<BTreeMap<GroupId, (Hint, Instant)>>);
 enum Hint {
     /// A search has found a replica on this host.
     Found(u64),
-    /// A request has failed, so the next one searches for a host that works.
+    /// A request has failed or was passed on again, so the next one searches for a host that works.
     Failed,
 }
 
@@ -52,7 +52,8 @@ impl ReplicaFinder {
         request: Request,
         next: Next,
     ) -> Response {
-        if api.host.node(group).is_some() || !Hops::of(request.headers()).may_pass() {
+        let is_served_here = api.host.node(group).is_some_and(|it| it.is_fit_to_serve());
+        if is_served_here || !Hops::of(request.headers()).may_pass() {
             return next.run(request).await;
         }
         self.forward_elsewhere(api, group, request, next).await
@@ -69,10 +70,14 @@ impl ReplicaFinder {
         Box::pin(async move {
             let hops = Hops::of(request.headers());
             match self.find(api, group, hops, &BTreeSet::new()).await {
-                Some(host) => self
-                    .deliver(api, group, host, as_of_client(request), Base::Server)
-                    .await
-                    .into_response(),
+                Some(host) => {
+                    let answer = self
+                        .deliver(api, group, host, as_of_client(request), Base::Server)
+                        .await;
+                    // Tells the host that has chosen this one to search for a better one.
+                    let detour = (!hops.is_direct()).then(|| [(HEADER, hops.next())]);
+                    (detour, answer).into_response()
+                }
                 // The route may create the group.
                 None => next.run(request).await,
             }
@@ -113,11 +118,13 @@ impl ReplicaFinder {
         let mut failed = BTreeSet::new();
         loop {
             let loan = Loan::of(&mut body);
-            let answer = attempt(api, host, Request::from_parts(head.clone(), body), base).await;
-            if !answer
-                .as_ref()
-                .is_ok_and(|it| it.status() != StatusCode::SERVICE_UNAVAILABLE)
-            {
+            let mut answer =
+                attempt(api, host, Request::from_parts(head.clone(), body), base).await;
+            let was_served_there = answer.as_mut().is_ok_and(|it| {
+                it.headers_mut().remove(HEADER).is_none()
+                    && it.status() != StatusCode::SERVICE_UNAVAILABLE
+            });
+            if !was_served_there {
                 self.note(group, Hint::Failed);
             }
             let reason = match answer {

@@ -1,15 +1,16 @@
-//! Keeps the leadership away from a member whose state differs from that of a majority.
+//! Keeps the leadership away from a member whose state differs from that of a majority, is in doubt, or is missing.
 //!
 //! Its log is intact, so it still votes and stores entries. It may also be the only running member with the newest
 //! entries. Then it has to win the election, and hands the leadership over as soon as a different voter has them.
 
 use crate::consensus::Raft;
-use crate::consensus::state::NodeState;
 use crate::consensus::state::findings::{Findings, Suspect};
-use crate::id::NodeId;
+use crate::consensus::state::progress::Replication;
+use crate::consensus::state::{Integrity, NodeState};
+use crate::id::{LogIndex, NodeId};
 
 impl NodeState {
-    /// The finding against a member, unless its data was replaced since.
+    /// The finding against a member, whatever its incarnation: a state can outlast the log beside it.
     #[inline]
     pub(crate) fn suspect(&self, node: NodeId) -> Option<Suspect> {
         let mut suspects = self.findings.as_ref()?.suspects.iter();
@@ -19,21 +20,22 @@ impl NodeState {
 
     #[cold]
     fn is_current(&self, suspect: &Suspect) -> bool {
-        if suspect.node == self.id {
-            return suspect.incarnation == self.incarnation;
-        }
-        let recorded = self.membership().incarnation(suspect.node);
-        self.membership().contains(suspect.node)
-            && recorded.is_none_or(|it| it == suspect.incarnation)
+        suspect.node == self.id || self.membership().contains(suspect.node)
     }
 
     pub(crate) fn has_diverged(&self, node: NodeId) -> bool {
         self.suspect(node).is_some_and(|it| it.has_diverged)
     }
 
+    /// Whether this node's state must answer no client.
+    #[inline]
+    pub(crate) fn withholds_state(&self) -> bool {
+        self.apply.lacks_state() || self.has_diverged(self.id)
+    }
+
     /// Whether this node, if it leads, should leave that to any voter that is able to.
     pub(crate) fn is_unfit_to_lead(&self) -> bool {
-        self.disk_is_full || self.has_diverged(self.id)
+        self.disk_is_full || self.has_diverged(self.id) || self.apply.integrity != Integrity::Intact
     }
 }
 
@@ -41,6 +43,49 @@ impl Raft {
     /// Whether this node's state differs from that of a majority.
     pub(crate) fn has_diverged(&self) -> bool {
         self.state.has_diverged(self.state.id)
+    }
+
+    /// The finding against a member.
+    pub(crate) fn suspect(&self, node: NodeId) -> Option<Suspect> {
+        self.state.suspect(node)
+    }
+
+    pub(crate) fn integrity(&self) -> Integrity {
+        self.state.apply.integrity
+    }
+
+    /// Begins or ends the doubt about a state that is not missing.
+    pub(crate) fn set_in_doubt(&mut self, is_in_doubt: bool) {
+        if self.state.apply.lacks_state() {
+            return;
+        }
+
+        self.state.apply.integrity = if is_in_doubt {
+            Integrity::InDoubt
+        } else {
+            Integrity::Intact
+        };
+        // A leader learns of it by the reply to a heartbeat, and hands over with one of its own.
+        self.end_delegation();
+        self.settle_hosted();
+    }
+
+    /// This node has no use for a snapshot that ends at this index or before.
+    #[doc(hidden)]
+    #[inline]
+    pub fn snapshot_horizon(&self) -> LogIndex {
+        let apply = &self.state.apply;
+        if apply.lacks_state() && !apply.is_restoring() {
+            LogIndex::new(apply.applied.get().saturating_sub(1))
+        } else {
+            self.state.committed
+        }
+    }
+
+    /// Whether this node leads, and sends a snapshot to `node` because the entries for it are purged.
+    pub(crate) fn sends_snapshot_to(&self, node: NodeId) -> bool {
+        let progress = self.role.as_leader().and_then(|it| it.peers.get(&node));
+        progress.is_some_and(|it| matches!(it.state, Replication::Snapshot { .. }))
     }
 
     /// The findings of the last verification, as far as they still hold.

@@ -22,7 +22,7 @@ use crate::membership::Priority;
 const TURNS_MAX: usize = 3;
 /// The number of election timeouts that a drained host leaves to the others.
 const DRAINED_TURNS: usize = 2;
-/// The number of election timeouts that a node whose state has diverged leaves to the others.
+/// The number of election timeouts that a node whose state has diverged or is missing leaves to the others.
 const DIVERGED_TURNS: u32 = 10;
 /// The number of election timeouts for which a voter of higher priority must have been ready before the
 /// leadership is transferred to it. This is also the shortest time between two attempts, so that the
@@ -59,7 +59,7 @@ impl NodeState {
         let is_drained = (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_draining);
         let drained = if is_drained { DRAINED_TURNS } else { 0 };
         let defers = (turns as usize) < (better.len() + drained).min(TURNS_MAX);
-        let defers = defers || (turns < DIVERGED_TURNS && self.has_diverged(self.id));
+        let defers = defers || (turns < DIVERGED_TURNS && self.withholds_state());
         self.backoff.turns += u32::from(defers);
         defers
     }

@@ -168,7 +168,8 @@ impl Raft {
         if self.leader() != Some(from) || !self.state.could_lead() || is_draining {
             return; // The leader gives the transfer up after a while.
         }
-        if self.has_diverged() {
+        // Clients would get no answers, or late ones.
+        if self.state.withholds_state() || self.has_backlog() || self.has_slow_machine() {
             return;
         }
         let now = self.state.now;

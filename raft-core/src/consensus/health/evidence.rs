@@ -8,6 +8,7 @@ use crate::consensus::reasons::Obstacle;
 use crate::consensus::state::Repair;
 use crate::consensus::state::progress::Replication;
 use crate::id::{LogId, NodeId};
+use crate::time::Timestamp;
 
 impl Raft {
     /// The facts about this node, apart from its disk.
@@ -17,6 +18,7 @@ impl Raft {
         let mut evidence = Evidence {
             lag: (state.relied_on.index.get()).saturating_sub(state.apply.applied.get()),
             has_diverged: state.has_diverged(state.id),
+            is_corrupt: state.apply.lacks_state(),
             ..Evidence::default()
         };
         let membership = state.membership();
@@ -87,6 +89,22 @@ impl Raft {
     #[inline]
     pub(crate) fn has_slow_machine(&self) -> bool {
         self.state.apply.lag(self.state.now) >= Duration::from_millis(SLOW_MACHINE_MILLIS)
+    }
+
+    /// The future time from which the state machine counts as slow, unless it catches up.
+    #[inline]
+    pub(crate) fn machine_is_slow_at(&self) -> Option<Timestamp> {
+        let at = self.state.apply.behind_since()? + Duration::from_millis(SLOW_MACHINE_MILLIS);
+        (at > self.state.now).then_some(at)
+    }
+
+    /// On a host: whether the state machine still applies the entries that were committed before this replica's start.
+    #[inline]
+    pub(crate) fn has_backlog(&self) -> bool {
+        let state = &self.state;
+        let end = state.hosting.as_ref().and_then(|it| it.backlog_end);
+        end.is_some_and(|end| state.apply.applied < end.min(state.committed))
+            && !state.apply.lacks_state()
     }
 
     /// Whether the last election has shown that too many voters have lost their data.

@@ -42,6 +42,8 @@ pub enum Fault {
     Diverged,
     /// The members' states differ, and no majority confirms this one.
     Disputed,
+    /// Its state has failed a check, or is missing. Its log and its vote are intact.
+    Corrupt,
 }
 
 /// The known facts about one member. The default is a member against which nothing is known.
@@ -78,6 +80,8 @@ pub struct Evidence {
     pub has_diverged: bool,
     /// A verification has found a mismatch, and no majority that confirms its state.
     pub is_disputed: bool,
+    /// Its state has failed a check, or is missing.
+    pub is_corrupt: bool,
 }
 
 impl Evidence {
@@ -91,6 +95,7 @@ impl Evidence {
             () if self.disk_is_stalled => Fault::DiskStalled,
             () if self.is_repairing => Fault::Repairing,
             () if self.has_old_disk => Fault::OldDisk,
+            () if self.is_corrupt => Fault::Corrupt,
             () if self.has_diverged => Fault::Diverged,
             () if self.is_disputed => Fault::Disputed,
             () if self.is_probing => Fault::Probing,
@@ -141,7 +146,7 @@ pub fn commits<Id: Copy>(
 
 impl Fault {
     /// The values of the label `fault` in the metrics.
-    pub const LABELS: [&str; 12] = [
+    pub const LABELS: [&str; 13] = [
         "silent",
         "given_up",
         "disk_full",
@@ -154,6 +159,7 @@ impl Fault {
         "api_silent",
         "diverged",
         "disputed",
+        "corrupt",
     ];
 
     /// The name of the fault for programs: one of [`Self::LABELS`].
@@ -171,6 +177,7 @@ impl Fault {
             Self::ApiSilent => "api_silent",
             Self::Diverged => "diverged",
             Self::Disputed => "disputed",
+            Self::Corrupt => "corrupt",
         }
     }
 }
@@ -191,6 +198,7 @@ impl fmt::Display for Fault {
             Self::ApiSilent => f.write_str("does not answer at its admin API"),
             Self::Diverged => f.write_str("has a state that has diverged from the majority"),
             Self::Disputed => f.write_str("has a state that no majority confirms"),
+            Self::Corrupt => f.write_str("has a corrupt state"),
         }
     }
 }

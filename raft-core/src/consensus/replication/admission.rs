@@ -13,7 +13,7 @@
 use crate::consensus::effect::Refusal;
 use crate::consensus::state::role::Leader;
 use crate::consensus::state::{NodeState, quorum};
-use crate::entry::Proposal;
+use crate::entry::{Payload, Proposal};
 use crate::id::{LogIndex, NodeId};
 use crate::message::Round;
 use crate::restoration::Restoration;
@@ -97,6 +97,12 @@ impl Leader {
             return Some(Refusal::Transferring(successor));
         }
         if state.membership().is_being_destroyed() {
+            return Some(Refusal::NotLeader(None));
+        }
+        // Its response would be wrong, or would never come. A verification may still end the finding.
+        if state.withholds_state()
+            && (state.apply.lacks_state() || matches!(command.payload(), Payload::Command(_)))
+        {
             return Some(Refusal::NotLeader(None));
         }
         if let Some(reason) = self.too_new(state, command.command_version()) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::event::Reader;
-use crate::consensus::state::{ApplyQueue, NodeState};
+use crate::consensus::state::{ApplyQueue, Integrity, NodeState};
 use crate::entry::{Entries, Entry};
 use crate::id::LogIndex;
 use crate::queue::pop_front_if;
@@ -12,10 +12,11 @@ use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
 impl ApplyQueue {
-    pub(crate) fn new(applied: LogIndex) -> Self {
+    pub(crate) fn new(applied: LogIndex, integrity: Integrity) -> Self {
         Self {
             handed: applied,
             applied,
+            integrity,
             ..Self::default()
         }
     }
@@ -34,8 +35,18 @@ impl ApplyQueue {
     /// How long the state machine has lacked entries that an earlier [check](Self::check_lag) noted. Zero if
     /// it keeps up.
     pub(crate) fn lag(&self, now: Timestamp) -> Duration {
-        let behind = self.behind.filter(|(_, through)| self.applied < *through);
-        behind.map_or(Duration::ZERO, |(since, _)| now.since(since))
+        self.behind_since()
+            .map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// The time at which the [lag](Self::lag) began. A machine without a state is not slow.
+    pub(crate) fn behind_since(&self) -> Option<Timestamp> {
+        let (since, through) = self.behind?;
+        (self.applied < through && !self.lacks_state()).then_some(since)
+    }
+
+    pub(crate) fn lacks_state(&self) -> bool {
+        self.integrity == Integrity::Missing
     }
 
     /// Whether a snapshot is being restored. Until that is done the node must not campaign (rule 104).
@@ -56,7 +67,9 @@ impl ApplyQueue {
             self.outstanding_bytes -= bytes;
             self.bytes_since_snapshot += bytes as u64;
         }
-        self.restoring = self.restoring.filter(|last| *last > index);
+        if self.restoring.take_if(|last| *last <= index).is_some() {
+            self.integrity = Integrity::Intact;
+        }
     }
 
     /// Gives entries to the state machine. They follow those that it was given before.
@@ -79,6 +92,9 @@ impl NodeState {
     pub(crate) fn pump_apply(&mut self, out: &mut Effects) {
         let through = self.until_jump(self.committed.min(self.log.durable()));
         while !self.apply.is_restoring() && self.apply.handed < through {
+            if self.apply.lacks_state() {
+                return;
+            }
             let room = self
                 .config
                 .applying_bytes_max
@@ -128,6 +144,10 @@ impl NodeState {
         self.apply.applied_through(index);
         self.release_reads(out);
         self.pump_apply(out);
+        // An idle group has no heartbeats that would note the next part of a backlog.
+        if self.apply.behind.is_some() && self.hosting.is_some() {
+            self.apply.check_lag(self.now, self.apply.handed);
+        }
         self.consider_snapshot(out);
     }
 }

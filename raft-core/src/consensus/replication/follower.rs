@@ -6,9 +6,9 @@ use super::admission::DISK_IS_FULL;
 use crate::consensus::Raft;
 use crate::consensus::effect::{Effects, Fault, InvalidMessage};
 use crate::consensus::reasons::LeadershipReason;
-use crate::consensus::state::NodeState;
 use crate::consensus::state::role::{Follower, Role};
 use crate::consensus::state::timer::Timer;
+use crate::consensus::state::{Integrity, NodeState};
 use crate::entry::{Entries, Entry};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
 use crate::lineage::{Lineage, Objection, Seat};
@@ -201,6 +201,10 @@ impl Follower {
         let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
         let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
         let may_lead = may_lead && !state.is_too_slow_to_replace(from);
+        let may_lead = may_lead && state.apply.integrity == Integrity::Intact;
+        if let Some(hosting) = &mut state.hosting {
+            hosting.backlog_end.get_or_insert(through);
+        }
         if round == Round::RELAYED && self.is_delegated {
             let has_news = lost_after.is_some()
                 || state.committed < through
@@ -253,7 +257,13 @@ impl Follower {
             return state.halt(Fault::CommittedConflict { term, ours, theirs }, out);
         } else {
             self.verified = last.id.index;
-            state.install(meta, out);
+            state.install(meta.clone(), out);
+        }
+        if state.apply.lacks_state()
+            && !state.apply.is_restoring()
+            && last.id.index >= state.apply.applied
+        {
+            state.regain_state(meta, out);
         }
         let through = last.id.index.max(state.committed);
         state.send_when_durable(from, Body::SnapshotInstalled { through }, out);
@@ -290,6 +300,13 @@ impl NodeState {
         self.memberships
             .reset(header.membership_at, Arc::clone(&header.membership));
         self.announce_membership(out);
+        self.compaction.snapshot_bytes = meta.size;
+        self.restore(meta, out);
+    }
+
+    /// Gives a machine that lacks its state a snapshot from within the log. The log stays (rule 228).
+    fn regain_state(&mut self, meta: SnapshotMeta, out: &mut Effects) {
+        self.compaction.snapshot = Some(meta.id());
         self.compaction.snapshot_bytes = meta.size;
         self.restore(meta, out);
     }

@@ -32,7 +32,7 @@ pub(crate) struct Findings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Suspect {
     pub(crate) node: NodeId,
-    /// The finding ends with the data of this incarnation.
+    /// The incarnation that was compared. In release 0.1.3, the finding ends with it.
     pub(crate) incarnation: Incarnation,
     /// Whether a majority agrees on a different state. Otherwise this one may be the best.
     pub(crate) has_diverged: bool,

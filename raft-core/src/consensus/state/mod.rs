@@ -156,6 +156,18 @@ pub(crate) struct ApplyQueue {
     /// Set while the state machine is behind: a commit index that it has not reached, and the time at which
     /// that index was noted.
     pub(crate) behind: Option<(Timestamp, LogIndex)>,
+    pub(crate) integrity: Integrity,
+}
+
+/// This node's own knowledge of its state, apart from the findings of a verification (`divergence`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum Integrity {
+    #[default]
+    Intact,
+    /// A check has failed. It may fail on every member, so the state is still used.
+    InDoubt,
+    /// The state machine lacks the state at the applied index. It gets no entries until it has restored a snapshot.
+    Missing,
 }
 
 /// The newest snapshot, and whether another is being taken (`snapshot`).
@@ -340,6 +352,8 @@ pub(crate) struct Hosting {
     pub(crate) unapplied_bytes_max: Option<usize>,
     /// The host's log is full, so this group's log should be purged through this index.
     pub(crate) purge_wanted: LogIndex,
+    /// The commit index in the first heartbeat since the start.
+    pub(crate) backlog_end: Option<LogIndex>,
 }
 
 /// A node with its incarnation.

@@ -16,6 +16,8 @@ mod tombstone;
 pub(super) use origin::{INITIAL, Origin};
 pub(crate) use tombstone::{Cause, Tombstone};
 
+use std::path::PathBuf;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +37,8 @@ pub struct Catalog {
     pub(super) lost: Vec<GroupId>,
     /// As [`HostStore::may_repair`].
     pub(super) may_repair: bool,
+    /// As [`HostStore::directory`].
+    pub(super) directory: Option<PathBuf>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,6 +109,7 @@ impl Catalog {
             entries,
             lost,
             may_repair: store.may_repair(),
+            directory: store.directory(),
         })
     }
 }

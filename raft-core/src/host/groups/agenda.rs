@@ -1,11 +1,13 @@
 //! The starts, repairs and destructions that a host has not finished. This file decides nothing.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::id::GroupId;
 use crate::membership::Membership;
 use crate::node::requests::request::ReplicaKey;
+use crate::node::startup::state_repair::StateRepair;
 use crate::time::Timestamp;
 
 #[derive(Debug, Default)]
@@ -19,6 +21,8 @@ pub(super) struct Agenda {
     pub(super) destroying: BTreeSet<GroupId>,
     /// As [`HostStore::may_repair`](crate::store::HostStore::may_repair).
     pub(super) may_repair: bool,
+    /// No repair of a state may move this directory.
+    pub(super) store_directory: Option<PathBuf>,
     /// The groups whose replica corruption has stopped since the host started.
     pub(super) corrupt: BTreeMap<GroupId, Corrupt>,
     /// The last group for which the host has failed to create a replica, with the reason, until it has created that.
@@ -41,4 +45,8 @@ pub(super) struct Corrupt {
     pub(super) waiting: Option<ReplicaKey>,
     /// The replicas whose repair has begun. A deletion that fails is repeated with the same key.
     pub(super) repaired: BTreeSet<ReplicaKey>,
+    /// The preparation of the next start, if only the state is corrupt.
+    pub(super) state_repair: Option<StateRepair>,
+    /// The number of attempts to replace only the state.
+    pub(super) states_replaced: usize,
 }

@@ -34,7 +34,11 @@ impl<D: Driver> Groups<D> {
         // A replica that catches up passes through the memberships of its former incarnations.
         own.has_old_disk &= judged.has_caught_up;
         let needs_repair = own.is_repairing || own.lacks_vote;
-        judged.note(Finding::SlowMachine, raft.has_slow_machine());
+        let is_slow = raft.has_slow_machine();
+        judged.note(Finding::SlowMachine, is_slow);
+        // A leader's clients have no better replica.
+        let lags = (is_slow || raft.has_backlog()) && leader != Some(self.id());
+        hosted.replica.published.set_slow(lags && is_slow);
         judged.note(Finding::Conflict, hosted.namesake().is_some());
         let Some(leader) = leader else {
             let is_empty = raft.membership_in_force().1.members().is_empty();
@@ -45,12 +49,14 @@ impl<D: Driver> Groups<D> {
             return judged;
         };
         let catches_up = own.must_catch_up || (needs_repair && !own.has_old_disk);
-        judged.note(Finding::Unready, own.fault().is_some());
-        judged.note(Finding::CatchingUp, catches_up);
+        judged.note(Finding::Unready, own.fault().is_some() || lags);
+        // A slow machine may hang, and must not keep the whole host out of service.
+        judged.note(Finding::CatchingUp, catches_up || (lags && !is_slow));
         judged.note(Finding::OldDisk, own.has_old_disk);
         if leader == self.id() {
             // A dispute leaves the replicas ready, or it would take the whole group out of service.
             own.is_disputed = raft.is_disputed(leader);
+            own.is_corrupt = hosted.replica.is_corrupt(leader);
             self.judge_members(hosted, own, &mut judged);
         } else if !raft.is_delegated(leader) {
             // The leader may be gone: a follower remembers it until its election timeout.
@@ -66,6 +72,7 @@ impl<D: Driver> Groups<D> {
             faulty.push((self.id(), own));
         }
         raft.evidence_of_peers(|peer, mut evidence| {
+            evidence.is_corrupt = hosted.replica.is_corrupt(peer);
             if self.verdicts.has_faulty_peer
                 && let Some(host) = self.verdicts.peers.get(&peer)
             {

@@ -300,7 +300,13 @@ impl<D: Driver> Groups<D> {
             self.driver.set_lineage(&mut hosted.workers, lineage);
         }
         self.driver.end_turn(&mut hosted.workers, &hosted.replica);
-        let due = [hosted.replica.deadline(), hosted.pace.invites_at];
+        // A slow machine gives no input by which the verdict would notice it.
+        let slow_at = hosted
+            .replica
+            .raft()
+            .machine_is_slow_at()
+            .filter(|_| self.lone.is_none());
+        let due = [hosted.replica.deadline(), hosted.pace.invites_at, slow_at];
         self.set_deadline(hosted, due.into_iter().flatten().min());
         if self.lone.is_none() && hosted.due == hosted.replica.verification_scheduled() {
             hosted.replica.shrink();

@@ -233,8 +233,10 @@ impl Driver for Shell {
                 .post(std::mem::take(&mut workers.jobs), pool);
         }
         // The transport rejects snapshots that are no longer useful.
-        let (term, committed) = replica.raft().term_and_commit();
-        workers.inbox.set_term_and_commit(term, committed);
+        let (term, _) = replica.raft().term_and_commit();
+        workers
+            .inbox
+            .set_term_and_commit(term, replica.raft().snapshot_horizon());
     }
 
     fn release(&mut self, workers: Workers) {

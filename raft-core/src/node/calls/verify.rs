@@ -30,10 +30,19 @@ impl Node {
             .unwrap_or_else(|reason| Err(ProposeError::Stopped { reason, outcome }))
     }
 
-    /// Stops the node as if its state machine had returned `error`. Use it if a query finds the state
-    /// [corrupt](StateMachineError::corrupt), so that the node is repaired. Returns at once.
+    /// Reports that a query has found the state [corrupt](StateMachineError::corrupt), so that the node is repaired. Returns
+    /// at once.
+    ///
+    /// The node stops as if its state machine had returned `error`. If it has other members and knows a leader, it first waits
+    /// until a different member has shown an intact state: the same query may fail on all of them.
     pub fn report_corruption(&self, error: StateMachineError) {
         // A node that has stopped serves nothing.
         self.send(Request::ReportCorruption(error));
+    }
+
+    /// Whether clients should be sent to this replica, as far as its state is concerned. `false` if the state has diverged or is
+    /// being replaced, and for a host's follower whose state machine is 3 s or more behind. It does not wait.
+    pub fn is_fit_to_serve(&self) -> bool {
+        self.shared.published.serves()
     }
 }

@@ -8,13 +8,13 @@ use tokio::sync::oneshot;
 
 use super::Replica;
 use crate::address::AddressForm;
-use crate::consensus::{Effect, Event, Raft, Recovery, Refusal, Write};
+use crate::consensus::{Effect, Event, Raft, Recovery, Write};
 use crate::entry::{Entry, Payload, Proposal};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
-use crate::node::error::FoundError;
+use crate::node::error::{FoundError, ReadError};
 use crate::time::ClusterTime;
 
 impl Replica {
@@ -46,7 +46,9 @@ impl Replica {
         let core = self.core_with(first.clone());
         let former = std::mem::replace(&mut self.raft, core);
         self.raft.keep_hosting(former);
-        self.pending.proposals.fail_reads(&Refusal::NotLeader(None));
+        self.pending
+            .proposals
+            .fail_reads(&ReadError::NotLeader { leader: None });
         let (at, membership) = (first.id(), self.raft.membership());
         self.execute(Effect::Persist(Write {
             append: [first].into(),

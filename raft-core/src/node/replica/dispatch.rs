@@ -1,7 +1,5 @@
 //! Passes each request of a handle to the method that serves it.
 
-use std::sync::Arc;
-
 use tokio::sync::oneshot;
 
 use super::Replica;
@@ -10,7 +8,7 @@ use crate::config::{Config, SettingChange};
 use crate::consensus::Event;
 use crate::membership::Membership;
 use crate::node::check_config::SetConfigError;
-use crate::node::error::{FoundError, StopReason};
+use crate::node::error::FoundError;
 use crate::node::requests::pending_changes::ChangeResult;
 use crate::node::requests::request::Request;
 use crate::node::workers::replay_start::ReplayStart;
@@ -46,9 +44,7 @@ impl Replica {
             Request::ReadLog(read) => self.read_log(read),
             Request::Snapshot(within, reply) => self.snapshot_within(within, reply),
             Request::Verify(within, reply) => self.verify(within, reply),
-            Request::ReportCorruption(error) => {
-                self.stop_for(StopReason::StateMachine(Arc::new(error)));
-            }
+            Request::ReportCorruption(error) => self.report_corruption(error),
             Request::Transfer(to, reply) => self.transfer_leadership(to, reply),
             Request::Turn => {} // The rest of the turn does the work.
             // The core takes a request for an election as the permission to bootstrap a group of one.

@@ -73,6 +73,7 @@ impl Replica {
         last: LogId,
         outcome: Result<(), String>,
     ) {
+        self.note_delivery_end(to);
         if let Err(detail) = outcome {
             log!(self, warn, %to, detail, "snapshot not sent");
             self.publish(NodeEvent::SnapshotNotSent { to, detail });
@@ -96,6 +97,9 @@ impl Replica {
             && let Some(content) = DigestMessage::decode(responses)
         {
             return self.on_digest_message(&message, content);
+        }
+        if self.verifying.is_some() && self.intercept_diverged(&message) {
+            return;
         }
         if self.history_end.is_none() {
             self.history_end = match message.body {
@@ -144,11 +148,13 @@ impl Replica {
             Completion::StateNotSent(delivery, detail) => {
                 self.fail_delivery(&delivery, &SnapshotError::Failed(detail));
             }
+            Completion::CheckFailed(error) => self.on_check_failed(error),
             Completion::Digested(digested) => self.on_digested(digested),
             Completion::Tried(tried) => self.on_tried(tried),
             Completion::StateWanted(delivery) => self.member_needs_state(delivery),
             Completion::SnapshotUnreadable { to, term, detail } => {
                 tracing::error!(group = %self.identity.group, %to, detail, "failed to read the snapshot to send");
+                self.note_delivery_end(to);
                 self.publish(NodeEvent::SnapshotUnreadable { to, detail });
                 self.push_event(Event::SnapshotUnreadable { to, term });
             }
@@ -191,6 +197,10 @@ impl Replica {
     /// Handles the progress of the state machine: first answers callers, then tells the core, which may
     /// release reads.
     fn on_progress(&mut self, mut progress: Progress) {
+        // First, so that no reader sees a state together with the entry that finds it wrong.
+        if let Some(applied) = progress.verification.take() {
+            self.on_verification_applied(*applied);
+        }
         if let Some(through) = progress.through {
             // A caller that has its response may read at once.
             (self.applied, self.pending.time) = (through.index, progress.time);
@@ -206,9 +216,6 @@ impl Replica {
         }
         for (to, responses) in self.pending.owed.take_ready() {
             self.push_event(Event::Responded { to, responses });
-        }
-        if let Some(applied) = progress.verification {
-            self.on_verification_applied(*applied);
         }
         if progress.restored > 0 {
             self.queues
@@ -241,6 +248,7 @@ impl Replica {
             FollowUp::TransferBegun => self.pending.administration.transfer_begun(),
             FollowUp::Restored(count) => {
                 self.restores = self.restores.saturating_sub(count);
+                self.note_new_state();
                 self.retain_snapshots();
             }
             FollowUp::Delayed => self.snapshotting.delayed(),

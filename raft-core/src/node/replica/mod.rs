@@ -35,6 +35,7 @@ mod lineage;
 pub(crate) mod output;
 pub(crate) mod peers;
 pub(crate) mod published;
+mod remedies;
 mod requests;
 mod restore;
 mod restoring;
@@ -72,7 +73,8 @@ use super::verification::Verifying;
 use super::watched::Watched;
 use super::workers::log_reader::LogRead;
 use crate::consensus::{
-    Effects, Event, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence, Setup, Write,
+    Effects, Event, Integrity, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence,
+    Setup, Write,
 };
 use crate::hard_state::Identity;
 use crate::id::{LogIndex, NodeId};
@@ -100,7 +102,7 @@ pub struct Replica {
     /// The number of times that entries were to be removed from the log.
     removals: u64,
     snapshotting: Snapshotting,
-    /// `None` until the first verification.
+    /// `None` until there is a verification, a finding or a doubt about a state.
     verifying: Option<Box<Verifying>>,
     /// The number of snapshots that the machine still has to restore.
     restores: usize,
@@ -213,6 +215,14 @@ impl Replica {
             is_hosted: false,
             seed,
         };
+        let has_suspects = replica
+            .raft
+            .findings()
+            .is_some_and(|it| !it.suspects.is_empty());
+        if has_suspects || replica.raft.integrity() != Integrity::Intact {
+            replica.verifying = Some(Box::default());
+            replica.review_reads();
+        }
         replica.publish_reads();
         replica
     }

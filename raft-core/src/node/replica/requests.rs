@@ -22,6 +22,26 @@ use crate::node::status::Status;
 impl Replica {
     /// Adds a proposal to those that wait for [`Self::flush`].
     pub fn propose(&mut self, proposal: Proposal, responder: Responder, conditions: Conditions) {
+        if self.withheld_reason().is_some() {
+            // The response would come from this state. A leader is about to hand over.
+            let leader = self
+                .raft
+                .leadership()
+                .leader
+                .filter(|id| *id != self.identity.node);
+            return responder.answer(Err(ProposeError::NotLeader { leader }));
+        }
+        self.queue_proposal(proposal, responder, conditions);
+    }
+
+    /// As [`Self::propose`], for an entry whose response does not depend on the state.
+    #[inline(always)] // A call would copy every proposal.
+    pub(super) fn queue_proposal(
+        &mut self,
+        proposal: Proposal,
+        responder: Responder,
+        conditions: Conditions,
+    ) {
         if self.proposals.conditions != conditions {
             self.flush_proposals();
             self.proposals.conditions = conditions;
@@ -41,6 +61,10 @@ impl Replica {
 
     /// Adds a read to those that wait for [`Self::flush`].
     pub fn read(&mut self, mode: ReadMode, reply: ReplySender<ReadResult>) {
+        if let Some(reason) = self.withheld_reason() {
+            return reply.send(Err(reason));
+        }
+
         let reads = self.reads.get_or_insert_default();
         let group = match mode {
             ReadMode::Linearizable => &mut reads.linearizable,
@@ -123,6 +147,13 @@ impl Replica {
     fn status(&self) -> Status {
         let raft = self.raft.status();
         let snapshot = self.snapshotting.newest();
+        let corrupt = raft
+            .membership
+            .members()
+            .keys()
+            .copied()
+            .filter(|id| self.is_corrupt(*id))
+            .collect();
         Status {
             identity: self.identity,
             snapshot_age: snapshot.map(|newest| raft.time.since(newest.header.time)),
@@ -134,6 +165,7 @@ impl Replica {
             sessions: None,
             diverged: self.suspects(true),
             disputed: self.suspects(false),
+            corrupt,
             disk_free: None,
             restore: self.restore_status(),
         }

@@ -25,9 +25,9 @@ impl Replica {
     /// As [`Self::snapshot`], with this deadline.
     pub fn snapshot_within(&mut self, within: Duration, reply: oneshot::Sender<SnapshotResult>) {
         let deadline = self.now + within;
-        if self.raft.has_diverged() {
+        if let Some(refusal) = self.snapshot_refusal() {
             // Fails if the caller has gone.
-            let _ = reply.send(Err(SnapshotError::Diverged));
+            let _ = reply.send(Err(refusal));
         } else if self.snapshotting.caller_asks(self.applied, reply, deadline) {
             self.begin_snapshot(Job::TakeSnapshot);
         }
@@ -81,11 +81,11 @@ impl Replica {
         }
     }
 
-    /// Sends the newest snapshot to a member, unless that would spread a diverged state.
+    /// Sends the newest snapshot to a member, unless that would spread a diverged or corrupt state.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
-        match self.raft.has_diverged() {
-            true => self.fail_delivery(&delivery, &SnapshotError::Diverged),
-            false => self.output(Output::SendSnapshot(delivery)),
+        match self.snapshot_refusal() {
+            Some(refusal) => self.fail_delivery(&delivery, &refusal),
+            None => self.output(Output::SendSnapshot(delivery)),
         }
     }
 
@@ -174,6 +174,7 @@ impl Replica {
         self.raft.snapshot_cost().forget();
         // The earlier snapshot and its log can undo the restore.
         self.raft.snapshot_cost().room.is_being_made = false;
+        self.note_new_state();
         self.published.restored.replace(());
         if self.history_end.is_some_and(|end| end < meta.id().index) {
             log!(self, info, %meta, "a backup has replaced the state");

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Replica;
 use super::output::Output;
-use crate::consensus::{Conditions, Event, Findings, RoleName, VerificationEntry};
+use crate::consensus::{Conditions, Event, Findings, Integrity, RoleName, VerificationEntry};
 use crate::entry::Proposal;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId};
 use crate::message::Message;
@@ -18,7 +18,7 @@ use crate::node::requests::pending_proposals::Responder;
 use crate::node::results::ProposeResult;
 use crate::node::verification::Verifying;
 use crate::node::verification::digesting::{AppliedEntries, Digested};
-use crate::node::verification::message::DigestMessage;
+use crate::node::verification::message::{Answer, DigestMessage};
 use crate::node::verification::round::{Action, Round, VerifyResult};
 use crate::time::Timestamp;
 
@@ -31,6 +31,12 @@ impl Replica {
         let waiting = &mut self.verifying().waiting;
         waiting.retain(|(_, reply)| !reply.is_closed());
         waiting.push((within, reply));
+    }
+
+    /// Begins a verification for which no caller waits.
+    pub(super) fn verify_unattended(&mut self) {
+        let (reply, _result) = oneshot::channel();
+        self.verify(SCHEDULED_WITHIN, reply);
     }
 
     /// The time of the next scheduled verification.
@@ -76,7 +82,7 @@ impl Replica {
                 self.propose_verification(&VerificationEntry::Findings(findings), reply);
             }
         } else {
-            return false;
+            return self.continue_remedies();
         }
         true
     }
@@ -116,6 +122,7 @@ impl Replica {
             }
             false => log!(self, info, "verified the state: {verification}"),
         }
+        self.tell_compared(verification);
         self.publish(NodeEvent::Verified(verification.clone()));
     }
 
@@ -128,7 +135,7 @@ impl Replica {
             reply: reply.into(),
             deadline: None,
         };
-        self.propose(
+        self.queue_proposal(
             Proposal::new(entry.payload()),
             responder,
             Conditions::default(),
@@ -144,11 +151,15 @@ impl Replica {
 
     fn answer_with_digest(&mut self, to: NodeId, at: LogId) {
         let applied = self.applied;
-        let reply = self.verifying().digesting.reply(at, applied);
+        let reply = if self.raft.integrity() == Integrity::Missing {
+            DigestMessage::Answer(at, Answer::Missing("its state is being repaired".into()))
+        } else {
+            self.verifying().digesting.reply(at, applied)
+        };
         self.tell_of_digest(to, reply);
     }
 
-    fn tell_of_digest(&mut self, to: NodeId, message: DigestMessage) {
+    pub(super) fn tell_of_digest(&mut self, to: NodeId, message: DigestMessage) {
         if to == self.identity.node {
             return self.hear_of_digest(to, self.identity.incarnation, message);
         }
@@ -167,6 +178,8 @@ impl Replica {
     fn hear_of_digest(&mut self, from: NodeId, incarnation: Incarnation, message: DigestMessage) {
         if let DigestMessage::Question(at) = message {
             self.answer_with_digest(from, at);
+        } else if let DigestMessage::Remedy(message) = message {
+            self.on_remedy_message(from, message);
         } else if let Some(round) = &mut self.verifying().round {
             round.hear(from, incarnation, message);
         }
@@ -191,32 +204,35 @@ impl Replica {
         }
     }
 
-    fn on_findings(&mut self, findings: Findings) {
+    pub(super) fn on_findings(&mut self, findings: Findings) {
         let corruption = self.verifying().digesting.end(findings.at);
         let had_diverged = self.raft.has_diverged();
         self.raft.note_findings(findings);
+        self.review_reads();
         if !self.raft.has_diverged() {
             return;
         }
         // Only now is it certain that the group can repair this member. A check that fails everywhere stops nobody.
-        self.verifying().corruption = corruption;
+        if corruption.is_some() {
+            self.verifying().corruption = corruption;
+        }
         self.snapshotting.refuse_all(&SnapshotError::Diverged);
         if !had_diverged {
             tracing::error!(group = %self.identity.group, "{}", SnapshotError::Diverged);
         }
     }
 
-    /// A snapshot ends at this index. No snapshot has the findings, so the leader appends them again before they are
-    /// purged.
+    /// A snapshot ends at this index. No snapshot has the findings, so the leader is asked to append them again before they
+    /// are purged.
     pub(super) fn keep_findings_after(&mut self, snapshot: LogIndex) {
-        if self.raft.leadership().role == RoleName::Leader
-            && self
-                .raft
-                .findings()
-                .is_some_and(|it| !it.suspects.is_empty())
+        if self
+            .raft
+            .findings()
+            .is_some_and(|it| !it.suspects.is_empty())
+            && self.verifying().recorded < snapshot
+            && let Some(leader) = self.raft.leadership().leader
         {
-            let verifying = self.verifying();
-            verifying.must_repeat = verifying.recorded < snapshot;
+            self.tell_findings(leader);
         }
     }
 
@@ -227,7 +243,7 @@ impl Replica {
         suspects.map(|it| it.node).collect()
     }
 
-    fn verifying(&mut self) -> &mut Verifying {
+    pub(super) fn verifying(&mut self) -> &mut Verifying {
         self.verifying.get_or_insert_default()
     }
 }

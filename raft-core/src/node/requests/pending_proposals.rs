@@ -155,9 +155,10 @@ impl PendingProposals {
     }
 
     /// No read can be served.
-    pub(crate) fn fail_reads(&mut self, reason: &Refusal) {
-        let reads: Vec<ReadId> = self.reads.keys().copied().collect();
-        self.reads_failed(&reads, reason);
+    pub(crate) fn fail_reads(&mut self, error: &ReadError) {
+        for reply in std::mem::take(&mut self.reads).into_values() {
+            reply.send(Err(error.clone()));
+        }
     }
 
     /// The earliest deadline.
@@ -197,9 +198,7 @@ impl PendingProposals {
             }));
         }
         self.deadlines.clear();
-        for (_, reply) in std::mem::take(&mut self.reads) {
-            reply.send(Err(ReadError::Stopped(reason.clone())));
-        }
+        self.fail_reads(&ReadError::Stopped(reason.clone()));
     }
 
     fn forget_deadline(&mut self, responder: &Responder, index: LogIndex) {

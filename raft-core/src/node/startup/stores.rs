@@ -17,14 +17,19 @@
 //!    which the machine cannot load can still be undone.
 //! 5. Every entry is verified against its predecessor, and passed to the core (`node/startup/scan.rs`).
 //! 6. The state machine restores the base, unless its own disk has every command of the base.
+//!
+//! A machine that stands in for a corrupt one (`state_repair`), or has outlived its log (`outlived`), restores nothing. The
+//! node then runs without a state until its leader has sent one.
 
 use std::sync::Arc;
 
+use super::outlived::{adopt_state, has_outlived_log};
 use super::scan::{Scan, lacks_nothing};
+use super::state_repair::machine_behind;
 use crate::address::AddressForm;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::config::{Config, ConfigError};
-use crate::consensus::{Recovery, Setup};
+use crate::consensus::{Integrity, Recovery, Setup};
 use crate::entry::{Entry, Payload, Proposal};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
@@ -32,7 +37,7 @@ use crate::id::{
     ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
 };
 use crate::membership::Membership;
-use crate::node::error::StartError;
+use crate::node::error::{StartError, StopReason};
 use crate::node::restore::InitialState;
 use crate::node::workers::applier::{Applier, open};
 use crate::snapshot::SnapshotMeta;
@@ -40,8 +45,8 @@ use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
 use crate::store::rng::entropy;
 use crate::store::walk::{LOG, continued};
 use crate::store::{
-    LogReader, LogStore, MigrationMarker, ProtectiveStop, SnapshotStore, StableRecord, StableStore,
-    StoreError, Stores, contents, finish_new_incarnation,
+    LogBounds, LogReader, LogStore, MigrationMarker, ProtectiveStop, SnapshotStore, StableRecord,
+    StableStore, StoreError, Stores, contents, finish_new_incarnation,
 };
 use crate::time::ClusterTime;
 
@@ -112,70 +117,72 @@ pub(crate) enum Process<'a> {
     Host,
 }
 
+/// The contents of stores that belong to this node.
+struct Claimed {
+    identity: Identity,
+    hard_state: Option<HardState>,
+    /// The snapshots, the newest first.
+    list: Vec<SnapshotMeta>,
+    /// The error of a snapshot that cannot be listed.
+    unreadable: Option<StoreError>,
+    /// Whether the stores were rebuilt after corruption, and the group does not count them yet.
+    is_repairing: bool,
+    /// Otherwise a lost or corrupt snapshot may have named a checkpoint.
+    knows_all_snapshots: bool,
+}
+
 /// Prepares the stores and the state machine. Blocks.
 pub(crate) fn recover(
     spec: &ReplicaSpec,
     config: &Config,
     mut stores: Stores,
-    machine: Box<dyn StateMachine>,
+    mut machine: Box<dyn StateMachine>,
     process: Process<'_>,
 ) -> Result<Recovered, StartError> {
     let is_hosted = matches!(process, Process::Host);
-    let initial_state = match process {
-        Process::Lone(state) => state,
-        Process::Host => None,
-    };
-    MigrationMarker::check(stores.stable.as_ref())?;
-    ProtectiveStop::check(stores.stable.as_ref())?;
-    join_later_epoch(spec, &mut stores)?;
-    let Stores {
-        mut log,
-        mut stable,
-        snapshots,
-    } = stores;
+    let snapshots = Arc::clone(&stores.snapshots);
     let snapshots = Arc::new(NodeSnapshots::new(snapshots, machine.state_directory()));
-    let mut list = snapshots.list()?;
-    let unreadable = snapshots.damaged()?.into_iter().next();
-    let hard_state = HardState::load(stable.as_ref())?;
-    let contents = contents(log.bounds()?.last, hard_state, &list, unreadable.as_ref());
-    let before = FormerIncarnations::load(stable.as_ref())?;
-    let damaged_before = before.filter(|former| !former.stores_were_empty);
-    let (what, damaged) = (contents.as_deref(), damaged_before.as_ref());
-    let identity = claim(spec, stable.as_mut(), what, damaged)?;
+    let Claimed {
+        identity,
+        hard_state,
+        mut list,
+        unreadable,
+        is_repairing,
+        knows_all_snapshots,
+    } = claim_stores(spec, &mut stores, &snapshots, machine.as_ref(), process)?;
+    let mut log = stores.log;
+    let stable = stores.stable;
     let former = FormerIncarnations::load(stable.as_ref())?;
-    let joins_host = is_hosted && spec.initial_membership.is_none();
-    if contents.is_none() && damaged_before.is_none() && !joins_host {
-        let founded = bootstrap(
-            spec,
-            identity,
-            initial_state,
-            machine.as_ref(),
-            &snapshots,
-            log.as_mut(),
-        )?;
-        list.extend(founded);
-    }
-    let purged = log.bounds()?.purged;
-    let mut reader = log.reader()?;
-    let mut kept = machine.last_applied();
-    if let (Some(own), Some(newest)) = (kept, list.first().map(SnapshotMeta::id))
-        && lacks_nothing(reader.as_mut(), &log.bounds()?, own, newest)?
+
+    let mut lacks_state = machine.is_stand_in();
+    if let Some(applied) = machine.last_applied()
+        && has_outlived_log(applied, identity, list.first(), log.as_ref())?
     {
-        kept = Some(newest);
+        match adopt_state(&mut *machine, identity, hard_state, &*log, &snapshots)? {
+            Some(adopted) => list.insert(0, adopted),
+            None => lacks_state = true,
+        }
     }
-    let is_repairing = damaged_before.is_some_and(|former| !former.is_repaired);
+
+    let stored = log.bounds()?;
+    let purged = stored.purged;
+    let mut reader = log.reader()?;
+    let kept = kept_by(machine.as_ref(), list.first(), reader.as_mut(), &stored)?;
+    let kept = kept.filter(|_| !lacks_state);
     if is_repairing && purged.id == LogId::ORIGIN {
         // The corruption may be in the spool that a placeholder names, which nothing verifies before the restore ends.
         list.retain(|meta| !matches!(snapshots.spooled(meta), Ok(Some(_))));
     }
-    // A lost or corrupt snapshot may have named a checkpoint.
-    let knows_all_snapshots = contents.is_some() && unreadable.is_none() && !is_repairing;
-    let base = newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?;
-    let stored = log.bounds()?;
+    let base = if lacks_state {
+        base_without_state(machine.as_mut(), &snapshots, list, purged.id)?
+    } else {
+        newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?
+    };
     let bounds = match &base {
         Some(base) => continued(stored, reader.as_mut(), base.header.last)?,
         None => stored,
     };
+
     let hard_state = hard_state.unwrap_or_default(); // New stores have none.
     // A machine with its own disk survives damage of the log, and its state says nothing about the new log.
     let (kept, ahead) = match is_repairing {
@@ -184,10 +191,15 @@ pub(crate) fn recover(
     };
     let recovery = Recovery::new(config, hard_state, base.clone(), bounds.purged)?;
     let mut scan = Scan::new(recovery.after(former), base.as_ref(), kept);
-    let spooled = base.as_ref().map_or(Ok(None), |it| snapshots.spooled(it))?;
+    let state = base.as_ref().filter(|_| !lacks_state);
+    let spooled = state.map_or(Ok(None), |it| snapshots.spooled(it))?;
     scan.gathering.open = spooled.as_ref().map(|it| it.restore);
     scan.read_all(reader.as_mut(), &bounds, &log.outline()?)?;
-    let recovery = scan.recovery.of_epoch(identity.epoch);
+    let mut recovery = scan.recovery.of_epoch(identity.epoch);
+    if lacks_state {
+        recovery.integrity = Integrity::Missing;
+    }
+
     let applied = scan.position.last.id.index;
     let begin = (scan.position, scan.gathering);
     let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots) as _, log.reader()?);
@@ -195,7 +207,8 @@ pub(crate) fn recover(
     let base_end = base.as_ref().map(|it| it.id().index);
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
-    begin_with(&mut applier, base.as_ref(), kept.or(ahead))?;
+    begin_with(&mut applier, state, kept.or(ahead))?;
+
     if bounds.purged != stored.purged {
         tracing::info!(base = %bounds.purged, "the log continues after the snapshot");
         log.purge_prefix(bounds.purged)?;
@@ -220,6 +233,60 @@ pub(crate) fn recover(
         applier,
         restore_check,
         command_versions,
+    })
+}
+
+/// Steps 0 to 2.
+fn claim_stores(
+    spec: &ReplicaSpec,
+    stores: &mut Stores,
+    snapshots: &Arc<NodeSnapshots>,
+    machine: &dyn StateMachine,
+    process: Process<'_>,
+) -> Result<Claimed, StartError> {
+    MigrationMarker::check(stores.stable.as_ref())?;
+    ProtectiveStop::check(stores.stable.as_ref())?;
+    join_later_epoch(spec, stores)?;
+
+    let Stores { log, stable, .. } = stores;
+    let mut list = snapshots.list()?;
+    let unreadable = snapshots.damaged()?.into_iter().next();
+    let hard_state = HardState::load(stable.as_ref())?;
+    let contents = contents(log.bounds()?.last, hard_state, &list, unreadable.as_ref());
+    let before = FormerIncarnations::load(stable.as_ref())?;
+    let damaged_before = before.filter(|former| !former.stores_were_empty);
+    let identity = claim(
+        spec,
+        stable.as_mut(),
+        contents.as_deref(),
+        damaged_before.as_ref(),
+    )?;
+
+    let joins_host = matches!(process, Process::Host) && spec.initial_membership.is_none();
+    if contents.is_none() && damaged_before.is_none() && !joins_host {
+        let initial_state = match process {
+            Process::Lone(state) => state,
+            Process::Host => None,
+        };
+        let founded = bootstrap(
+            spec,
+            identity,
+            initial_state,
+            machine,
+            snapshots,
+            log.as_mut(),
+        )?;
+        list.extend(founded);
+    }
+
+    let is_repairing = damaged_before.is_some_and(|former| !former.is_repaired);
+    Ok(Claimed {
+        identity,
+        hard_state,
+        list,
+        is_repairing,
+        knows_all_snapshots: contents.is_some() && unreadable.is_none() && !is_repairing,
+        unreadable,
     })
 }
 
@@ -404,14 +471,38 @@ fn newest_usable(
     }
 }
 
-/// The error for a machine that lacks the state for which `placeholder` stands.
-fn machine_behind(placeholder: &SnapshotMeta, kept: Option<LogId>) -> StoreError {
-    let found = kept.map_or("is empty".into(), |kept| format!("ends with entry {kept}"));
-    let detail = format!(
-        "the machine had reported its state as durable through this entry, and now it {found}; its files were \
-         removed, replaced or not fsynced"
-    );
-    StoreError::damaged("state machine", placeholder.id().to_string(), &detail)
+/// The base of a node that runs without a state, which needs only its header. A stand-in gives way instead if the stores can
+/// rebuild the state. A checkpoint does not count for that, because it shares its files with the state.
+fn base_without_state(
+    machine: &mut dyn StateMachine,
+    snapshots: &NodeSnapshots,
+    mut list: Vec<SnapshotMeta>,
+    purged: LogId,
+) -> Result<Option<SnapshotMeta>, StartError> {
+    list.retain(|meta| meta.id().index >= purged.index);
+    let is_whole = |meta| open(snapshots, meta, true).is_ok();
+    if machine.is_stand_in() && (purged == LogId::ORIGIN || list.iter().any(is_whole)) {
+        machine
+            .apply(&[])
+            .map_err(|error| StartError::StateMachine(StopReason::StateMachine(Arc::new(error))))?;
+    }
+    Ok(list.into_iter().next())
+}
+
+/// The last entry whose state the machine has. That is the `newest` snapshot's, if no entry up to there changes a state.
+fn kept_by(
+    machine: &dyn StateMachine,
+    newest: Option<&SnapshotMeta>,
+    reader: &mut dyn LogReader,
+    bounds: &LogBounds,
+) -> Result<Option<LogId>, StoreError> {
+    let kept = machine.last_applied();
+    if let (Some(own), Some(newest)) = (kept, newest.map(SnapshotMeta::id))
+        && lacks_nothing(reader, bounds, own, newest)?
+    {
+        return Ok(Some(newest));
+    }
+    Ok(kept)
 }
 
 /// Checks the addresses in the initial membership, unless the stores have a state and so ignore it. Blocks.

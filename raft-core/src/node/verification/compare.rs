@@ -58,7 +58,7 @@ pub(super) fn compare(index: LogIndex, membership: &Membership, answers: &Answer
     }
 }
 
-/// The findings after a verification. Only agreement with a majority, or new data, ends one of the `former` ones.
+/// The findings after a verification. Only agreement with a majority ends one of the `former` ones.
 pub(super) fn findings(
     verification: &Verification,
     answers: &Answers,
@@ -67,7 +67,6 @@ pub(super) fn findings(
     let suspects = verification.members.iter().filter_map(|member| {
         let incarnation = answers.get(&member.id).map(|(incarnation, _)| *incarnation);
         let former = former.iter().copied().find(|it| it.node == member.id);
-        let former = former.filter(|it| incarnation.is_none_or(|now| now == it.incarnation));
         let has_diverged = match member.agreement {
             Agreement::Agrees => return None,
             Agreement::Unknown => return former,
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finding_lasts_until_the_member_agrees_or_has_new_data() {
+    fn a_finding_lasts_until_the_member_agrees() {
         let lasts = |states, incarnation| {
             let former = Suspect {
                 node: NodeId::new(3),
@@ -145,7 +144,7 @@ mod tests {
         };
         assert!(lasts("aa-", 7));
         assert!(lasts("a-b", 7));
-        assert!(!lasts("a-b", 6));
+        assert!(lasts("a-b", 6));
         assert!(!lasts("a-a", 7));
     }
 }

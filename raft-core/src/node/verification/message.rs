@@ -4,15 +4,42 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec;
-use crate::id::LogId;
+use crate::consensus::Findings;
+use crate::id::{LogId, LogIndex};
 
-/// A message about the digest at an entry. Add variants only at the end.
+/// A message about the digest at an entry, or about a state that is in doubt. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DigestMessage {
     Question(LogId),
     /// The sender has not reached the entry, or still computes the digest.
     Working(LogId),
     Answer(LogId, Answer),
+    /// Since release 0.1.4.
+    Remedy(RemedyMessage),
+}
+
+/// A message between a leader and a member whose state is in doubt. Add variants only at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RemedyMessage {
+    /// A member repeats this in each election timeout, with its applied index.
+    Needs(Need, LogIndex),
+    /// The leader's state has passed the checks of a snapshot at this index.
+    CheckPassed(LogIndex),
+    /// A verification has compared the receiver's state.
+    Compared { agrees: bool },
+    /// The sender's findings, which the receiver may have purged.
+    Findings(Findings),
+}
+
+/// The help that a member needs from its leader. Add variants only at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Need {
+    /// Its state has failed a check, which may fail on the leader too.
+    Check,
+    /// It lacks its state.
+    Snapshot,
+    /// There is a finding against it, and its state may have been replaced since.
+    Verification,
 }
 
 /// A member's last word on its state at an entry. Add variants only at the end.

@@ -14,6 +14,7 @@
 mod compare;
 pub(crate) mod digesting;
 pub(crate) mod message;
+pub(crate) mod remedies;
 pub(crate) mod report;
 pub(crate) mod round;
 
@@ -22,6 +23,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use self::digesting::Digesting;
+use self::remedies::Remedies;
 use self::round::{Round, VerifyResult};
 use crate::id::LogIndex;
 use crate::state_machine::StateMachineError;
@@ -42,11 +44,13 @@ pub(crate) struct Verifying {
     pub(crate) recorded: LogIndex,
     /// Whether the findings are to be appended again.
     pub(crate) must_repeat: bool,
+    pub(crate) remedies: Remedies,
 }
 
 impl Verifying {
     /// The time at which there is something to do, unless input comes earlier.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
-        self.round.as_ref().map_or(self.scheduled, |it| it.due())
+        let round = self.round.as_ref().map_or(self.scheduled, |it| it.due());
+        round.into_iter().chain(self.remedies.deadline()).min()
     }
 }

@@ -96,7 +96,10 @@ impl Round {
                 answers.insert(from, (incarnation, answer));
             }
             // It is repeated, or belongs to an earlier verification.
-            DigestMessage::Question(_) | DigestMessage::Working(_) | DigestMessage::Answer(..) => {}
+            DigestMessage::Question(_)
+            | DigestMessage::Working(_)
+            | DigestMessage::Answer(..)
+            | DigestMessage::Remedy(_) => {}
         }
     }
 

@@ -572,7 +572,7 @@ impl Applier {
     /// others.
     pub(crate) fn must_know(&self, needed: u16, entry: LogId) -> Result<(), StopReason> {
         let known = self.command_version;
-        match needed > known {
+        match needed > known && !self.machine.is_stand_in() {
             true => Err(StopReason::ProgramTooOld {
                 entry,
                 needed,

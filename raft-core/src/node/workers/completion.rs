@@ -1,6 +1,5 @@
 //! The reports of the workers to the replica.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::jobs::{Delivery, Progress};
@@ -35,6 +34,8 @@ pub enum Completion {
     SnapshotTooLarge(String),
     /// A state that is in no snapshot could not be given to the transport. With the reason, for people.
     StateNotSent(Delivery, String),
+    /// This node's own snapshot was not written, because the state has failed a check.
+    CheckFailed(StateMachineError),
     /// The digest of a frozen state is computed, or has failed.
     Digested(Box<Digested>),
     /// The trial of a staged backup has ended.
@@ -69,12 +70,10 @@ pub enum Completion {
 }
 
 impl Completion {
-    /// The end of an attempt to store a view. Only a corrupt state stops the node.
+    /// The end of an attempt to store a view.
     pub fn of_snapshot(taken: Result<SnapshotMeta, StateMachineError>) -> Self {
         match taken {
-            Err(error) if error.is_corruption() => {
-                Self::Failed(StopReason::StateMachine(Arc::new(error)))
-            }
+            Err(error) if error.is_corruption() => Self::CheckFailed(error),
             taken => Self::SnapshotWritten(taken.map_err(|error| error.to_string())),
         }
     }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use raft_core::consensus::TransferTarget;
 use raft_core::host::{Finding, GroupQuery, HealthSums};
-use raft_test_support::{Disk, Hosts, group, id, succeeds};
+use raft_test_support::{Disk, Hosts, fails, group, id, succeeds};
 
 async fn sums(hosts: &Hosts, host: u64) -> HealthSums {
     hosts.status(host).await.health
@@ -101,4 +102,35 @@ async fn a_lost_quorum_is_told_from_hosts_that_are_down() {
     // It may return on its old disk.
     hosts.shut_down(3).await;
     finds(&hosts, 1, Finding::QuorumLost, 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_has_entries_to_apply_is_not_ready_and_takes_no_leadership() {
+    let mut hosts = Hosts::with_groups(3, 1).await;
+    hosts.shut_down(3).await;
+    hosts.write(1..=1, 0..3).await;
+    hosts.books[&3].state().may_block = true;
+    hosts.books[&3].gate(1).close();
+    hosts.start(3).await;
+    let leader = hosts.node(1, 1);
+    let hand_over = || leader.transfer_leadership(TransferTarget::Node(id(3)));
+    let last = succeeds(leader.status()).await.raft.last.index;
+    succeeds(hosts.node(3, 1).wait_for(|it| it.raft.committed == last)).await;
+
+    fails(hand_over()).await;
+    finds(&hosts, 3, Finding::CatchingUp, 1).await;
+    hosts.books[&3].gate(1).open();
+    finds(&hosts, 3, Finding::Unready, 0).await;
+
+    // The group is idle after this write, so only a deadline shows the delay.
+    hosts.books[&3].gate(1).close();
+    hosts.write(1..=1, 3..4).await;
+    finds(&hosts, 3, Finding::SlowMachine, 1).await;
+    finds(&hosts, 3, Finding::Unready, 1).await;
+    assert!(!hosts.node(3, 1).is_fit_to_serve());
+    fails(hand_over()).await;
+
+    hosts.books[&3].gate(1).open();
+    finds(&hosts, 3, Finding::Unready, 0).await;
+    succeeds(hand_over()).await;
 }

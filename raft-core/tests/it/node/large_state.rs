@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::LogId;
-use raft_core::node::{BackupDescription, NodeEvent};
+use raft_core::internal::StateRepair;
+use raft_core::node::{BackupDescription, NodeEvent, ReadError};
 use raft_core::sessions::{SessionLimits, execute_named};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::ClusterTime;
@@ -15,7 +16,10 @@ use raft_core::{
     Committed, MembershipChange, Node, ReadMode, SnapshotView, StartError, StateMachine,
     StateMachineError, codec,
 };
-use raft_test_support::{Book, Cluster, Disk, Shelf, cluster_test, event, found_if_new, soon};
+use raft_test_support::{
+    Book, Cluster, Disk, Shelf, add_voter, assert_matches, cluster_test, event, fails,
+    found_if_new, soon, succeeds, until,
+};
 
 /// Empty stores for a sole voter and a learner. Each purges its whole log after every entry.
 fn place() -> Cluster {
@@ -96,6 +100,46 @@ async fn a_machine_that_has_lost_its_durable_state_is_corrupt() {
         error.is_damage() && error.to_string().contains("now it is empty"),
         "{error}"
     );
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_member_without_its_state_votes_until_it_has_the_leaders_snapshot() {
+    let mut cluster = place();
+    let first = start(&cluster, Shelf::new(true).machine()).await;
+    cluster.disks.insert(2, Disk::default());
+    cluster
+        .start_by(2, |it, _| {
+            it.builder_that_joins(2, Shelf::new(true).machine())
+        })
+        .await;
+    succeeds(first.change_membership(add_voter(2))).await;
+    add(&first, 1).await;
+    let last = succeeds(first.status()).await.raft.last.index;
+    succeeds(cluster.node(2).wait_for(|it| it.raft.purged == last)).await;
+    let identity = cluster.node(2).identity();
+    cluster.stop_node(2).await;
+    succeeds(first.wait_for(|it| it.raft.leadership.leader.is_none())).await;
+
+    let empty = Shelf::new(true);
+    let error = fails(cluster.builder_that_joins(2, empty.machine()).start()).await;
+    let stand_in = StateRepair::after_start(&error).unwrap().fault.stand_in();
+    let second = succeeds(cluster.builder_that_joins(2, stand_in).start()).await;
+    assert_matches!(
+        fails(second.read_barrier(ReadMode::Local)).await,
+        ReadError::Repairing
+    );
+    let reason = soon(second.stopped()).await;
+    assert!(StateRepair::after_stop(&reason).unwrap().has_replacement);
+    drop(second);
+
+    let second = succeeds(cluster.builder_that_joins(2, empty.machine()).start()).await;
+    until(
+        async || second.read_barrier(ReadMode::Linearizable).await,
+        Result::is_ok,
+    )
+    .await
+    .unwrap();
+    assert_eq!((empty.count(), second.identity()), (1, identity));
 }
 
 #[cluster_test(start_paused = true)]

@@ -1,9 +1,12 @@
 //! A group that has lost its quorum permanently, and is recovered by its operator.
 
+use raft_core::StateMachine;
 use raft_core::id::{NodeId, RecoveryEpoch};
 use raft_core::membership::Membership;
 use raft_core::recover::{RecoveryPlan, follow, force_membership, join, plan};
-use raft_test_support::{Book, Cluster, Disk, Member, cluster_test, lines, members, succeeds};
+use raft_test_support::{
+    Book, Cluster, Disk, Ledger, Member, cluster_test, lines, members, succeeds, until,
+};
 
 /// Three stopped nodes with twenty lines. Returns the one that will survive, and the others.
 async fn stopped() -> (Cluster, u64, Vec<u64>) {
@@ -187,4 +190,48 @@ async fn a_node_that_joined_a_plan_founds_no_group() {
     cluster.start_node(survivor).await;
     assert_eq!(cluster.leader().await, survivor);
     cluster.book(4).has(20).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_state_that_is_ahead_of_the_recovered_log_becomes_that_of_every_member() {
+    let mut cluster = Cluster::unstarted(3);
+    let ledgers = [(); 3].map(|()| Ledger::default());
+    let start = async |cluster: &mut Cluster, count| {
+        for (id, ledger) in (1..=count).zip(&ledgers) {
+            cluster
+                .start_by(id, |it, _| it.builder(id, ledger.clone()))
+                .await;
+        }
+    };
+    let reaches = async |ledger: &Ledger, count| {
+        until(async || ledger.lines(), |it| *it == lines(0..count)).await
+    };
+    start(&mut cluster, 3).await;
+    cluster.bootstrapped().await;
+    cluster.write_at_leader(0..5).await;
+    reaches(&ledgers[0], 5).await;
+    let lost_from = ledgers[0].last_applied().unwrap().index;
+    cluster.write_at_leader(5..10).await;
+    reaches(&ledgers[0], 10).await;
+    cluster.stop_node(1).await;
+    cluster.write_at_leader(10..20).await;
+    reaches(&ledgers[1], 20).await;
+    cluster.stop_all().await;
+
+    for id in [1, 2] {
+        let mut log = cluster.disks[&id].open_replica().log;
+        log.truncate_suffix(lost_from).unwrap();
+        log.sync().unwrap();
+    }
+    let plan = recover(&cluster, 1, &[1, 2]);
+    follow(&mut cluster.disks[&2].open_replica(), &plan).unwrap();
+
+    for count in [11, 12] {
+        start(&mut cluster, 2).await;
+        cluster.write_at_leader(count - 1..count).await;
+        for ledger in &ledgers[..2] {
+            reaches(ledger, count).await;
+        }
+        cluster.stop_all().await;
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::consensus::TransferTarget;
 use raft_core::message::Body;
-use raft_core::node::{Agreement, NodeEvent, Verification};
+use raft_core::node::{Agreement, NodeEvent, ProposeOptions, ReadError, ReadMode, Verification};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::DigestView;
 use raft_core::{
@@ -15,7 +15,7 @@ use raft_core::{
 };
 use raft_test_support::{
     Altered, BOOKS, Book, Cluster, Disk, assert_matches, assert_says, cluster_test, event, fails,
-    happens, id, lines, sampled, soon, succeeds, until,
+    happens, id, known_leader, lines, sampled, soon, succeeds, until,
 };
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
@@ -272,14 +272,121 @@ async fn a_corrupt_member_stops_when_a_majority_is_intact() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn corruption_that_a_snapshot_or_a_query_finds_stops_the_node() {
+async fn corruption_that_a_snapshot_or_a_query_finds_stops_the_node_if_another_is_intact() {
     let cluster = with_flaws(&[Flaw::Corrupt]).await;
-    let error = fails(cluster.node(1).snapshot()).await;
-    assert_matches!(error, SnapshotError::Stopped(ref reason) if reason.is_damage());
+    lead(&cluster, 1).await;
+    assert_says(fails(cluster.node(1).snapshot()).await, "page 7 is empty");
+    assert!(soon(cluster.node(1).stopped()).await.is_damage());
+
     cluster
         .node(2)
         .report_corruption(Flaw::Corrupt.check().unwrap_err());
     assert!(soon(cluster.node(2).stopped()).await.is_damage());
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_check_that_fails_on_every_member_is_a_finding_and_stops_none() {
+    let cluster = with_flaws(&[Flaw::Corrupt; 3]).await;
+    lead(&cluster, 1).await;
+    fails(cluster.node(1).snapshot()).await;
+    cluster
+        .node(2)
+        .report_corruption(Flaw::Corrupt.check().unwrap_err());
+
+    let at_leader = async || {
+        succeeds(cluster.node(cluster.leader().await).status())
+            .await
+            .corrupt
+    };
+    until(at_leader, |corrupt| corrupt.len() == 3).await;
+    cluster.write_at_leader(3..6).await;
+    for node in 1..=3 {
+        succeeds(cluster.node(node).read_barrier(ReadMode::Linearizable)).await;
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn agreement_ends_the_doubt_about_all_members() {
+    let cluster = with_flaws(&[]).await;
+    cluster.all_have(3).await;
+    for node in 1..=3 {
+        cluster
+            .node(node)
+            .report_corruption(Flaw::Corrupt.check().unwrap_err());
+    }
+    assert_says(fails(cluster.node(1).snapshot()).await, "raftctl verify");
+
+    assert!(verify(&cluster).await.is_unanimous());
+    for node in 1..=3 {
+        succeeds(cluster.node(node).wait_for(|it| it.corrupt.is_empty())).await;
+        succeeds(cluster.node(node).snapshot()).await;
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_diverged_member_answers_no_read_and_no_command() {
+    let cluster = with_flaws(&[Flaw::Records(7)]).await;
+    lead(&cluster, 2).await;
+    verify(&cluster).await;
+    let diverged = cluster.node(1);
+    knows_that_first_has_diverged(diverged).await;
+
+    assert!(!diverged.is_fit_to_serve());
+    for mode in [ReadMode::Linearizable, ReadMode::Lease, ReadMode::Local] {
+        assert_matches!(
+            fails(diverged.read_barrier(mode)).await,
+            ReadError::Diverged
+        );
+    }
+    let forwarded = diverged.propose_with("line", ProposeOptions::new().forward());
+    assert_matches!(fails(forwarded).await, ProposeError::NotLeader { .. });
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_new_log_does_not_end_a_finding() {
+    let mut cluster = with_flaws(&[Flaw::Records(7)]).await;
+    lead(&cluster, 2).await;
+    verify(&cluster).await;
+    cluster.stop_node(1).await;
+    let mut events = cluster.node(2).events();
+
+    cluster.disks.insert(1, Disk::default());
+    cluster
+        .start_by(1, |it, book| it.builder(1, Flawed(book, Flaw::Records(7))))
+        .await;
+    happens(
+        &mut events,
+        |it| matches!(it, NodeEvent::Verified(found) if found.has_mismatch()),
+    )
+    .await;
+    knows_that_first_has_diverged(cluster.members[&1].replica().await).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_member_that_has_purged_its_finding_learns_it_before_it_serves_a_read() {
+    let mut cluster = with_flaws(&[Flaw::Records(7)]).await;
+    lead(&cluster, 2).await;
+    let found = verify(&cluster).await;
+    succeeds(cluster.node(2).set_config(Config::default())).await;
+    // No request to repeat the findings arrives.
+    cluster
+        .network
+        .lose_when(|it| it.to == id(2) && matches!(it.body, Body::Responses { .. }));
+    let write = async || {
+        cluster.write(2, 0..10).await;
+        succeeds(cluster.node(1).status()).await.raft.purged
+    };
+    until(write, |purged| *purged > found.index.plus(10)).await;
+
+    cluster.stop_node(1).await;
+    cluster.start_node(1).await;
+    let node = cluster.node(1);
+    assert_eq!(succeeds(node.status()).await.diverged, []);
+    known_leader(node).await;
+    assert_matches!(
+        fails(node.read_barrier(ReadMode::Linearizable)).await,
+        ReadError::Diverged
+    );
 }
 
 #[cluster_test(start_paused = true)]

@@ -76,6 +76,47 @@ async fn a_group_is_created_used_and_destroyed_by_name_at_any_host() {
 }
 
 #[tokio::test]
+async fn no_host_answers_from_a_diverged_replica() {
+    let cluster = Cluster::with_elections(4, "");
+    let hosts = [(); 4].map(|()| handle());
+    let mut applications = Vec::new();
+    for (id, groups) in (1..).zip(&hosts) {
+        applications.push(cluster.embed(id, service(groups)).await);
+    }
+    let group = hosts[0].get_or_create(NAME).await.unwrap();
+    group.execute(4200).await.unwrap();
+
+    let directory = hosts[0].directory().await.unwrap();
+    let voters = directory.group(group.id()).await.unwrap().unwrap().voters;
+    let voter = usize::try_from(voters[0]).unwrap();
+    let diverged = hosts[voter - 1].get(NAME).await.unwrap();
+    let file = diverged.read(Clone::clone).await.unwrap();
+    let node = diverged.node().await.unwrap();
+    let verify = format!("/raft/groups/{}/verify", group.id());
+    until(async || {
+        let content = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(&file, content.replace("4200", "104")).unwrap();
+        cluster
+            .send(voter, "POST", &verify)
+            .await
+            .1
+            .contains("diverged")
+    })
+    .await;
+    until(async || !node.is_fit_to_serve()).await;
+
+    for id in 1..=4 {
+        until(async || {
+            let (status, count) = cluster.send(id, "GET", PATH).await;
+            assert!(status != 200 || count == "4200", "host {id}: {count}");
+            status == 200
+        })
+        .await;
+    }
+    assert_eq!(diverged.execute(1).await.unwrap(), 4201);
+}
+
+#[tokio::test]
 async fn the_size_of_a_group_includes_the_files_in_its_directory() {
     const SIZE: u64 = 1 << 20;
     let cluster = Cluster::with_elections(1, "placement.replicas = 1");

@@ -9,8 +9,9 @@ use std::path::{Path, PathBuf};
 use axum::Router;
 use axum::routing::get;
 use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::DigestView;
 use raft_core::typed::{Batch, DurableError, Records};
-use raft_core::{DurableStateMachine, SnapshotView};
+use raft_core::{DurableStateMachine, SnapshotView, StateMachineError};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -69,6 +70,10 @@ struct Content {
 impl CounterFile {
     pub(super) fn open(replica: Opening<'_>) -> Result<(Self, PathBuf), DurableError> {
         let path = replica.directory()?.join("counter");
+        if fs::read(&path).is_ok_and(|bytes| bytes.is_empty()) {
+            return Err(StateMachineError::corrupt("the file is empty", [path]).into());
+        }
+
         let machine = Self {
             path: path.clone(),
             content: content_of(&path),
@@ -116,6 +121,16 @@ impl DurableStateMachine for CounterFile {
 
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
         Ok(SnapshotView::of_bytes(self.content.count.to_string()))
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, DurableError> {
+        Ok(SnapshotView::placeholder())
+    }
+
+    /// Reads the file, so that a test can change the state.
+    fn digest_view(&mut self) -> Result<Option<DigestView>, DurableError> {
+        let count = Self::count(&self.path).to_le_bytes();
+        Ok(Some(DigestView::new(move |hasher| hasher.add(&[&count]))))
     }
 
     fn restore(

@@ -29,6 +29,7 @@ impl<D: Driver> Groups<D> {
     /// Begins to start the stored replicas, and to repeat the deletions that a crash has interrupted.
     pub fn open(&mut self, catalog: Catalog) {
         self.agenda.may_repair = catalog.may_repair;
+        self.agenda.store_directory = catalog.directory;
         for (group, entry) in catalog.entries {
             match entry {
                 Entry::Replica(origin) => {

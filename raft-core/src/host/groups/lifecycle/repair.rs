@@ -1,4 +1,5 @@
-//! Replaces a replica whose data is corrupt: the host deletes it, and the group's leader creates it again.
+//! Replaces a replica whose data is corrupt: the host deletes it, and the group's leader creates it again. If only the state
+//! is corrupt, the host first tries to replace that alone (`node/startup/state_repair.rs`).
 //!
 //! The stopped replica answers `Unknown`, and the leader sends `Create`. That invitation proves nothing, because a leader
 //! outlasts its quorum for a while. So the host answers `Corrupt`, and the leader makes a linearizable read. The stopped replica
@@ -13,14 +14,48 @@ use crate::host::groups::driver::Driver;
 use crate::host::groups::slots::{Hosted, QuorumCheck};
 use crate::host::groups::state::Groups;
 use crate::host::link::notice::Notice;
+use crate::host::machines::GroupInfo;
+use crate::host::work::LifecycleStep;
 use crate::id::{FoundingId, GroupId, NodeId, RecoveryEpoch};
 use crate::node::ReadMode;
 use crate::node::requests::request::ReplicaKey;
-
-/// A disk that has corrupted a replica this often will probably do it again.
-const REPAIRS_MAX: usize = 3;
+use crate::node::startup::state_repair::{REPAIRS_MAX, StateRepair};
 
 impl<D: Driver> Groups<D> {
+    /// Lets a replica that its state has stopped start again, with the next step of the repair. Its new key ends every
+    /// other plan for it.
+    pub(super) fn repair_state(&mut self, key: ReplicaKey, repair: Option<StateRepair>) {
+        let slot = self
+            .slots
+            .get_mut(key)
+            .filter(|it| self.agenda.may_repair && it.tombstone.is_none());
+        let Some((slot, repair)) = slot.zip(repair) else {
+            return;
+        };
+        let corrupt = self.agenda.corrupt.entry(slot.info.id).or_default();
+        if corrupt.states_replaced >= REPAIRS_MAX {
+            return;
+        }
+
+        tracing::warn!(group = %slot.info.id, "{repair}");
+        corrupt.states_replaced += usize::from(repair.has_replacement);
+        corrupt.state_repair = Some(repair);
+        slot.restarts = true;
+    }
+
+    /// The first step of a replica's start.
+    pub(super) fn opening_step(&mut self, info: GroupInfo) -> LifecycleStep {
+        let corrupt = self.agenda.corrupt.get_mut(&info.id);
+        match corrupt.and_then(|it| it.state_repair.take()) {
+            Some(repair) => LifecycleStep::RepairMachine {
+                info,
+                repair: Box::new(repair),
+                stores: self.agenda.store_directory.clone(),
+            },
+            None => LifecycleStep::OpenMachine(info),
+        }
+    }
+
     /// Notes that corruption has stopped a replica, or kept it from starting.
     pub(super) fn note_corruption(&mut self, group: GroupId, key: ReplicaKey) {
         if self.agenda.may_repair {

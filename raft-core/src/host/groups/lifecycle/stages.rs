@@ -29,6 +29,7 @@ use crate::membership::Peer;
 use crate::node::replica::Replica;
 use crate::node::replica::peers::peers_of;
 use crate::node::requests::request::ReplicaKey;
+use crate::node::startup::state_repair::StateRepair;
 use crate::node::startup::stores::{Recovered, ReplicaSpec};
 use crate::node::workers::log_writer::LogWriter;
 use crate::node::{ReadPoint, StartError, StopReason};
@@ -103,7 +104,7 @@ impl<D: Driver> Groups<D> {
 
     pub(super) fn open_machine(&mut self, key: ReplicaKey) {
         if let Some(slot) = self.slots.get(key) {
-            let kind = LifecycleStep::OpenMachine(slot.info.clone());
+            let kind = self.opening_step(slot.info.clone());
             self.driver.run(LifecycleJob { key, kind });
         }
     }
@@ -306,6 +307,7 @@ impl<D: Driver> Groups<D> {
         let (group, problem) = (slot.info.id, error.to_string());
         if slot.is_stored || slot.tombstone.is_some() {
             tracing::error!(%group, %error, "a replica did not start");
+            self.repair_state(key, StateRepair::after_start(&error));
             // A machine that is ahead of the log has outlasted the loss of that log.
             if error.is_damage() || matches!(error, StartError::MachineAhead { .. }) {
                 self.note_corruption(group, key);
@@ -403,6 +405,7 @@ impl<D: Driver> Groups<D> {
         if *awaited == 0 {
             let (group, reason) = (slot.info.id, StopReason::clone(reason));
             slot.stage = Stage::Stopped(Box::new((reason.to_string(), Some(reason.clone()))));
+            self.repair_state(key, StateRepair::after_stop(&reason));
             if reason.is_damage() {
                 self.note_corruption(group, key);
             }

@@ -8,7 +8,7 @@
 
 mod seqlock;
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use self::seqlock::SeqLock;
 use crate::consensus::Raft;
@@ -45,7 +45,13 @@ pub(crate) const DELEGATED: u64 = u64::MAX;
 
 /// The [`ReadView`] has cache lines of its own, which readers never write.
 #[repr(align(128))]
-struct CacheLines(SeqLock<4>);
+struct CacheLines {
+    words: SeqLock<4>,
+    /// Whether the state has diverged or is missing.
+    is_withheld: AtomicBool,
+    /// Whether this is a host's follower with a slow state machine.
+    is_slow: AtomicBool,
+}
 
 /// A write takes nanoseconds, so a reader that meets one tries again before it asks the event loop.
 const ATTEMPTS: usize = 64;
@@ -81,7 +87,11 @@ impl ReadView {
 impl Published {
     pub(super) fn new() -> Self {
         Self {
-            view: CacheLines(SeqLock::new()),
+            view: CacheLines {
+                words: SeqLock::new(),
+                is_withheld: AtomicBool::new(false),
+                is_slow: AtomicBool::new(false),
+            },
             leader_heard: AtomicU64::new(0),
             restored: Watched::new(()),
             later_epoch: Watched::new(None),
@@ -90,7 +100,7 @@ impl Published {
 
     pub(super) fn set(&self, view: &ReadView) {
         let word = |time: Option<Timestamp>| time.map_or(0, |it| it.as_nanos().saturating_add(1));
-        self.view.0.write([
+        self.view.words.write([
             view.applied.index.get(),
             view.applied.time.as_micros(),
             word(view.lease_end),
@@ -98,9 +108,27 @@ impl Published {
         ]);
     }
 
+    /// Sends all reads to the event loop, which rejects them, or ends that.
+    pub(super) fn set_withheld(&self, is_withheld: bool) {
+        self.view.is_withheld.store(is_withheld, Ordering::Release);
+    }
+
+    #[inline]
+    pub(crate) fn set_slow(&self, is_slow: bool) {
+        // A write would take the cache line from the readers.
+        if self.view.is_slow.load(Ordering::Relaxed) != is_slow {
+            self.view.is_slow.store(is_slow, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether requests should be routed to this replica.
+    pub(crate) fn serves(&self) -> bool {
+        !self.view.is_withheld.load(Ordering::Relaxed) && !self.view.is_slow.load(Ordering::Relaxed)
+    }
+
     /// Permanently sends all reads to the event loop, which tells them why it has stopped.
     pub(super) fn close(&self) {
-        self.view.0.close();
+        self.view.words.close();
     }
 
     /// As [`ReadView::answer`].
@@ -111,7 +139,11 @@ impl Published {
         now: impl FnOnce() -> Timestamp,
     ) -> Option<ReadPoint> {
         let [index, time, lease_end, complete_as_of] =
-            (0..ATTEMPTS).find_map(|_| self.view.0.read())?;
+            (0..ATTEMPTS).find_map(|_| self.view.words.read())?;
+        if self.view.is_withheld.load(Ordering::Acquire) {
+            return None;
+        }
+
         let timestamp = |word: u64| word.checked_sub(1).map(Timestamp::from_nanos);
         let view = ReadView {
             applied: ReadPoint {

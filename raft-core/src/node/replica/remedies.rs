@@ -1,0 +1,296 @@
+//! Keeps a bad state from clients, and gets the leader's help for it. The log and the vote are never touched (rules 228 to 230).
+//!
+//! | the member's state | it serves | the leader | then |
+//! |---|---|---|---|
+//! | has failed a check | yes | takes a snapshot, which runs the same check | if that passes, the member stops for its repair |
+//! | is missing | no | sends a snapshot | the member restores it |
+//! | has a finding, and may be new | unless it has diverged | verifies the group | agreement ends the finding |
+//!
+//! A leader that has diverged or is corrupt hands over first. If no member is better, they all stay as they are.
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::Replica;
+use crate::consensus::{Findings, Integrity, RoleName};
+use crate::id::{LogIndex, NodeId};
+use crate::message::{Body, Message};
+use crate::node::error::{ReadError, SnapshotError, StopReason};
+use crate::node::verification::message::{DigestMessage, Need, RemedyMessage};
+use crate::node::verification::remedies::{Remedies, Work};
+use crate::node::verification::report::{Agreement, Verification};
+use crate::node::workers::jobs::Delivery;
+use crate::state_machine::StateMachineError;
+
+impl Replica {
+    /// The reason why this replica's state answers no client, if there is one.
+    #[inline]
+    pub(super) fn withheld_reason(&self) -> Option<ReadError> {
+        self.verifying.as_ref()?;
+        if self.raft.integrity() == Integrity::Missing {
+            return Some(ReadError::Repairing);
+        }
+        self.raft.has_diverged().then_some(ReadError::Diverged)
+    }
+
+    /// The reason why this replica gives no backups or snapshots, if there is one.
+    pub(super) fn snapshot_refusal(&self) -> Option<SnapshotError> {
+        if let Some((error, _)) = &self.verifying.as_ref()?.remedies.failed_check {
+            return Some(refusal_for(error));
+        }
+        Some(match self.withheld_reason()? {
+            ReadError::Diverged => SnapshotError::Diverged,
+            reason => SnapshotError::Failed(reason.to_string()),
+        })
+    }
+
+    /// Whether the state of a member is known to have failed a check, or to be missing.
+    #[inline]
+    pub(crate) fn is_corrupt(&self, node: NodeId) -> bool {
+        let Some(verifying) = &self.verifying else {
+            return false;
+        };
+        if node == self.identity.node {
+            return self.raft.integrity() != Integrity::Intact;
+        }
+        let request = verifying.remedies.requests.get(&node);
+        request.is_some_and(|it| it.need != Need::Verification)
+    }
+
+    /// Tells the readers after the findings or the integrity may have changed.
+    pub(super) fn review_reads(&mut self) {
+        let reason = self.withheld_reason();
+        self.published.set_withheld(reason.is_some());
+        if let Some(reason) = reason {
+            self.pending.proposals.fail_reads(&reason);
+        }
+    }
+
+    /// A query has found corruption.
+    pub fn report_corruption(&mut self, error: StateMachineError) {
+        let can_ask = self.raft.leadership().leader.is_some()
+            && self.raft.membership_in_force().1.members().len() > 1;
+        if can_ask && error.is_corruption() {
+            self.doubt_state(error);
+        } else {
+            self.stop_for(StopReason::StateMachine(Arc::new(error)));
+        }
+    }
+
+    /// The check of a snapshot has found corruption.
+    pub(super) fn on_check_failed(&mut self, error: StateMachineError) {
+        let refusal = refusal_for(&error);
+        self.doubt_state(error);
+        self.on_snapshot_ended(&Err(refusal));
+    }
+
+    fn doubt_state(&mut self, error: StateMachineError) {
+        if self.raft.integrity() != Integrity::Intact {
+            return;
+        }
+
+        tracing::error!(group = %self.identity.group, "{error}; the state stays until a different member shows an intact one");
+        self.snapshotting.refuse_all(&refusal_for(&error));
+        self.remedies().failed_check = Some((error, self.applied));
+        self.raft.set_in_doubt(true);
+    }
+
+    fn end_doubt(&mut self) {
+        if self.remedies().failed_check.take().is_some() {
+            self.raft.set_in_doubt(false);
+        }
+    }
+
+    /// A snapshot or a backup has replaced the state.
+    pub(super) fn note_new_state(&mut self) {
+        if self.verifying.is_some() {
+            self.remedies().is_compared = false;
+            self.end_doubt();
+            self.review_reads();
+        }
+    }
+
+    /// Takes the next step that is due. Returns whether there was one.
+    pub(super) fn continue_remedies(&mut self) -> bool {
+        let now = self.now;
+        let leads = self.leads();
+        self.remedies()
+            .requests
+            .retain(|_, it| leads && now < it.expires);
+        if let Some((member, result)) = self.remedies().take_check() {
+            if let Ok(snapshot) = result {
+                self.tell_remedy(member, RemedyMessage::CheckPassed(snapshot.id().index));
+            }
+            return true;
+        }
+
+        let Some(need) = self.need() else {
+            self.remedies().asks_at = None;
+            return false;
+        };
+        // The first request waits too, because `Compared` may be on its way.
+        let next = now + self.raft.config().election_timeout;
+        if now < *self.remedies().asks_at.get_or_insert(next) {
+            return false;
+        }
+
+        self.remedies().asks_at = Some(next);
+        if let Some(leader) = self.raft.leadership().leader {
+            self.tell_remedy(leader, RemedyMessage::Needs(need, self.applied));
+        }
+        true
+    }
+
+    fn need(&mut self) -> Option<Need> {
+        match self.raft.integrity() {
+            Integrity::Missing => Some(Need::Snapshot),
+            Integrity::InDoubt => Some(Need::Check),
+            Integrity::Intact if self.remedies().is_compared => None,
+            Integrity::Intact => self
+                .raft
+                .suspect(self.identity.node)
+                .map(|_| Need::Verification),
+        }
+    }
+
+    pub(super) fn on_remedy_message(&mut self, from: NodeId, message: RemedyMessage) {
+        match message {
+            RemedyMessage::Needs(need, applied) if self.leads() => self.help(from, need, applied),
+            RemedyMessage::Needs(..) => {} // The member asks the next leader.
+            RemedyMessage::CheckPassed(index) => {
+                // An earlier state may lack the command after which the check fails everywhere.
+                let failed = self.remedies().failed_check.take_if(|(_, at)| *at <= index);
+                if let Some((error, _)) = failed {
+                    self.stop_for(StopReason::StateMachine(Arc::new(error)));
+                }
+            }
+            RemedyMessage::Compared { agrees } => {
+                self.remedies().is_compared = true;
+                if agrees {
+                    self.end_doubt();
+                }
+            }
+            RemedyMessage::Findings(findings) => self.hear_findings(from, findings),
+        }
+    }
+
+    /// Serves the request of a member whose state machine is at `applied`, with backoff.
+    fn help(&mut self, member: NodeId, need: Need, applied: LogIndex) {
+        let is_able = match need {
+            Need::Check => self.snapshot_refusal().is_none(),
+            Need::Snapshot => {
+                self.snapshot_refusal().is_none()
+                    && self.applied >= applied
+                    && !self.raft.sends_snapshot_to(member)
+            }
+            Need::Verification => self.verifying().round.is_none(),
+        };
+        let now = self.now;
+        let timeout = self.raft.config().election_timeout;
+        let request = self.remedies().hear(member, need, now, timeout);
+        if !is_able || !request.begin_attempt(now) {
+            return;
+        }
+
+        match need {
+            Need::Check => {
+                let (reply, result) = oneshot::channel();
+                request.work = Some(Work::Checking(result));
+                self.snapshot(reply);
+            }
+            Need::Snapshot => {
+                request.work = Some(Work::Sending);
+                self.send_state(member, applied);
+            }
+            Need::Verification => self.verify_unattended(),
+        }
+    }
+
+    /// Sends a snapshot from which a log that begins after `base` can continue.
+    fn send_state(&mut self, member: NodeId, base: LogIndex) {
+        let delivery = Delivery {
+            to: self.peers.with(member, Clone::clone),
+            term: self.raft.leadership().term,
+            // A snapshot that is too old is no fault of this node. The member declines it, and asks again.
+            reaches: LogIndex::ZERO,
+        };
+        if self
+            .snapshotting
+            .newest()
+            .is_some_and(|it| it.id().index >= base)
+        {
+            self.deliver(delivery);
+        } else {
+            self.member_needs_state(delivery);
+        }
+    }
+
+    /// The sending of a snapshot has ended, whatever its outcome.
+    pub(super) fn note_delivery_end(&mut self, to: NodeId) {
+        if let Some(verifying) = &mut self.verifying
+            && let Some(request) = verifying.remedies.requests.get_mut(&to)
+        {
+            request.work.take_if(|it| matches!(it, Work::Sending));
+        }
+    }
+
+    /// Tells the members that were compared, so that they request no further verification.
+    pub(super) fn tell_compared(&mut self, verification: &Verification) {
+        for member in &verification.members {
+            if member.agreement != Agreement::Unknown {
+                let agrees = member.agreement == Agreement::Agrees;
+                self.tell_remedy(member.id, RemedyMessage::Compared { agrees });
+            }
+        }
+    }
+
+    /// On a leader: answers a read or a command from a diverged member with the findings, which that member may have lost with
+    /// its log. Returns whether it has done so.
+    #[cold]
+    pub(super) fn intercept_diverged(&mut self, message: &Message) -> bool {
+        let is_intercepted = matches!(message.body, Body::ReadIndex { .. } | Body::Propose { .. })
+            && self.leads()
+            && self
+                .raft
+                .suspect(message.from)
+                .is_some_and(|it| it.has_diverged);
+        if is_intercepted {
+            self.tell_findings(message.from);
+        }
+        is_intercepted
+    }
+
+    pub(super) fn tell_findings(&mut self, to: NodeId) {
+        if let Some(findings) = self.raft.findings() {
+            self.tell_remedy(to, RemedyMessage::Findings(findings));
+        }
+    }
+
+    fn hear_findings(&mut self, from: NodeId, findings: Findings) {
+        if self.raft.findings().is_some_and(|own| own.at > findings.at) {
+            return self.tell_findings(from);
+        }
+
+        self.on_findings(findings);
+        self.verifying().must_repeat = self.leads();
+    }
+
+    fn tell_remedy(&mut self, to: NodeId, message: RemedyMessage) {
+        self.tell_of_digest(to, DigestMessage::Remedy(message));
+    }
+
+    fn leads(&self) -> bool {
+        self.raft.leadership().role == RoleName::Leader
+    }
+
+    fn remedies(&mut self) -> &mut Remedies {
+        &mut self.verifying().remedies
+    }
+}
+
+fn refusal_for(failed_check: &StateMachineError) -> SnapshotError {
+    SnapshotError::Failed(format!(
+        "{failed_check}. Use a different member. If all have this fault, fix its cause, and run `raftctl verify`"
+    ))
+}

@@ -1,0 +1,102 @@
+//! The records of a member that needs help with its state, and of the leader that gives it. `replica/remedies.rs` acts on them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::message::Need;
+use crate::id::{LogIndex, NodeId};
+use crate::node::requests::pending_snapshots::SnapshotResult;
+use crate::state_machine::StateMachineError;
+use crate::time::Timestamp;
+
+#[derive(Debug, Default)]
+pub(crate) struct Remedies {
+    /// The check that this member's state has failed, with the applied index then.
+    pub(crate) failed_check: Option<(StateMachineError, LogIndex)>,
+    /// Whether a verification has compared this member's state since its start and its last restore.
+    pub(crate) is_compared: bool,
+    /// The time at which this member next tells its need. `None` if it has none.
+    pub(crate) asks_at: Option<Timestamp>,
+    /// On a leader: the current request of each member.
+    pub(crate) requests: BTreeMap<NodeId, HelpRequest>,
+}
+
+#[derive(Debug)]
+pub(crate) struct HelpRequest {
+    pub(crate) need: Need,
+    /// The time at which the request ends, unless the member repeats it.
+    pub(crate) expires: Timestamp,
+    pub(crate) work: Option<Work>,
+    retry_at: Timestamp,
+    pause: Duration,
+}
+
+/// An attempt of the leader that is in progress.
+#[derive(Debug)]
+pub(crate) enum Work {
+    Checking(oneshot::Receiver<SnapshotResult>),
+    Sending,
+}
+
+/// A request lasts for this many election timeouts.
+const REQUEST_TIMEOUTS: u32 = 4;
+/// Each attempt reads a whole state, so the pause between two doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+impl Remedies {
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        self.requests
+            .values()
+            .map(|it| it.expires)
+            .chain(self.asks_at)
+            .min()
+    }
+
+    /// Records or renews a member's request.
+    pub(crate) fn hear(
+        &mut self,
+        from: NodeId,
+        need: Need,
+        now: Timestamp,
+        election_timeout: Duration,
+    ) -> &mut HelpRequest {
+        self.requests
+            .retain(|id, it| *id != from || it.need == need);
+        let request = self.requests.entry(from).or_insert(HelpRequest {
+            need,
+            expires: now,
+            work: None,
+            retry_at: now,
+            pause: election_timeout,
+        });
+        request.expires = now + REQUEST_TIMEOUTS * election_timeout;
+        request
+    }
+
+    /// Ends one check that has a result. Returns the member that waits for it.
+    pub(crate) fn take_check(&mut self) -> Option<(NodeId, SnapshotResult)> {
+        self.requests.iter_mut().find_map(|(member, request)| {
+            let Some(Work::Checking(result)) = &mut request.work else {
+                return None;
+            };
+            let result = result.try_recv().ok()?;
+            request.work = None;
+            Some((*member, result))
+        })
+    }
+}
+
+impl HelpRequest {
+    /// Counts an attempt, if one is due. Returns whether it is.
+    pub(crate) fn begin_attempt(&mut self, now: Timestamp) -> bool {
+        if self.work.is_some() || now < self.retry_at {
+            return false;
+        }
+
+        self.pause = (2 * self.pause).min(PAUSE_MAX);
+        self.retry_at = now + self.pause;
+        true
+    }
+}
