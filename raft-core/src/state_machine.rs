@@ -62,6 +62,9 @@ pub trait StateMachine: Send + 'static {
     /// A frozen view of the state after the last applied command. Keep this cheap: another thread writes
     /// the view out while the machine applies further commands.
     ///
+    /// A leader that has only a [placeholder](SnapshotView::placeholder), and no room for a whole snapshot, takes two views of
+    /// one state for a member. They should write the same bytes.
+    ///
     /// # Errors
     /// [`StateMachineError`] stops the node. To continue without a snapshot, return [`SnapshotView::declined`].
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError>;

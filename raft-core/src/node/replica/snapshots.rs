@@ -99,9 +99,9 @@ impl Replica {
 
     /// As [`Self::deliver`], for a state that is in no snapshot.
     pub(super) fn deliver_unstored(&mut self, state: UnstoredState) {
-        match self.raft.has_diverged() {
-            true => self.fail_delivery(&state.delivery, &SnapshotError::Diverged),
-            false => self.output(Output::SendState(Box::new(state))),
+        match self.snapshot_refusal() {
+            Some(refusal) => self.fail_delivery(&state.delivery, &refusal),
+            None => self.output(Output::SendState(Box::new(state))),
         }
     }
 

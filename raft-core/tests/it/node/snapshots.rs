@@ -326,7 +326,9 @@ async fn the_snapshot_of_a_fork_stops_its_receiver_and_is_not_stored() {
     cluster.write_at_leader(100..130).await;
     succeeds(cluster.node(1).snapshot()).await;
 
-    cluster.start_node(2).await;
+    cluster
+        .start_by(2, |it, book| it.builder_that_joins(2, book))
+        .await;
     let receiver = cluster.node(2).clone();
     succeeds(cluster.node(1).change_membership(add_learner(2))).await;
     assert_matches!(soon(receiver.stopped()).await, StopReason::Fault(_));

@@ -166,6 +166,7 @@ async fn a_diverged_leader_hands_over_and_keeps_its_state_to_itself_until_it_is_
             .wait_for(|status| status.diverged.is_empty()),
     )
     .await;
+    succeeds(cluster.node(1).wait_for(|it| it.diverged.is_empty())).await;
     succeeds(cluster.node(1).snapshot()).await;
     assert!(verify(&cluster).await.is_unanimous());
 }
