@@ -58,6 +58,9 @@ impl Instance {
             let stopped = Failure::new(format!("node {}: {}", config.id, Failure::of(reason)));
             return Err(match StateRepair::after_stop(reason) {
                 Some(repair) => corrupt_state_or(config, repair, stopped),
+                None if matches!(reason, StopReason::StateMachine(_)) => {
+                    End::MachineFailed(stopped)
+                }
                 None => corrupt_stores_or(parts, config, reason.is_damage(), stopped),
             });
         }

@@ -3,6 +3,7 @@
 mod api;
 mod embedded;
 mod first_start;
+mod full_disk;
 mod guard;
 mod instance;
 mod known_addresses;

@@ -16,6 +16,10 @@ use crate::service::Parts;
 pub(super) enum End {
     /// The service ends too.
     Failed(Failure),
+    /// The state machine has failed without corruption. The service ends too, unless the disk is full.
+    MachineFailed(Failure),
+    /// The start has failed. The service ends too, unless it retries because of a full disk.
+    NotStarted(Failure),
     /// The stores are corrupt, and the node is to get its data from the others.
     CorruptStores(String),
     /// Only the state is corrupt or lost.
@@ -41,7 +45,9 @@ impl End {
         repairs: &mut StateRepairs,
     ) -> Result<(), Failure> {
         match self {
-            Self::Failed(failure) => Err(failure),
+            Self::Failed(failure) | Self::MachineFailed(failure) | Self::NotStarted(failure) => {
+                Err(failure)
+            }
             Self::CorruptStores(reason) => rebuild(config, &reason).await,
             Self::CorruptState(repair) => {
                 tracing::warn!("node {}: {repair}", config.id);
@@ -125,7 +131,7 @@ async fn rebuild(config: &ServiceConfig, reason: &str) -> Result<(), Failure> {
     rebuilt.map(drop).or_fail(cannot)
 }
 
-async fn await_closed(parts: &Parts, config: &ServiceConfig) {
+pub(super) async fn await_closed(parts: &Parts, config: &ServiceConfig) {
     if parts.stores.is_none() {
         // The next start reports any error.
         drop(when_closed(|| config.raft.open_stores()).await);

@@ -12,12 +12,14 @@ use raft_core::id::RecoveryEpoch;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::api::Api;
+use super::full_disk::Retries;
 use super::instance::Cause;
 use super::process::{Hangups, READY, STOPPING, notify};
 use super::reload::{Reload, Reloads};
-use super::repair::{End, StateRepairs};
+use super::repair::{End, StateRepairs, await_closed};
 use super::start::Start;
 use super::startup::{announce, credentials, prepare, warn_of};
 use crate::config::{Members, ServiceConfig, read_text};
@@ -120,12 +122,22 @@ impl<A: DeserializeOwned> Service<A> {
             handles: None,
             repairs: StateRepairs::default(),
         };
-        // A directory or a state is rebuilt only a few times, and each epoch is joined once, so this loop ends.
+        let mut retries = Retries::default();
+
+        // A directory or a state is rebuilt only a few times, and each epoch is joined once. Only a full disk is retried without end.
         loop {
             let served = self.serve_once(&file, &mut lasting, told_to_stop.as_mut());
             let Err(end) = Box::pin(served).await else {
                 return Ok(());
             };
+            if let Some(pause) = retries.pause_after(&end, &file.0) {
+                if timeout(pause, told_to_stop.as_mut()).await.is_ok() {
+                    return Ok(());
+                }
+                await_closed(&self.parts, &file.0).await;
+                continue;
+            }
+
             if let End::LaterEpoch(later) = end {
                 lasting.epoch = later;
             }
@@ -155,7 +167,10 @@ impl<A: DeserializeOwned> Service<A> {
             bad_state: lasting.repairs.awaited.take(),
             handles: &mut lasting.handles,
         };
-        let (instance, routes) = Box::pin(start.run(&self.open, settings)).await?;
+        let (instance, routes) = match Box::pin(start.run(&self.open, settings)).await {
+            Err(End::Failed(failure)) => return Err(End::NotStarted(failure)),
+            started => started?,
+        };
         announce(parts, config);
         let reload = Reload {
             read: &|| Ok(self.read(lasting.path)?.0),

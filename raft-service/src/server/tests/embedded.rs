@@ -79,6 +79,29 @@ async fn the_application_learns_of_a_failure_that_is_not_repaired() {
     assert!(failure.to_string().contains("page 7 is empty"), "{failure}");
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_node_whose_machine_fails_starts_again_only_on_a_full_disk() {
+    for (reserve, is_full) in [("1000000GiB", true), ("1MiB", false)] {
+        let cluster = Cluster::new(2, "");
+        cluster.edit(
+            1,
+            "raft.tuning = {",
+            &format!("raft.tuning = {{ disk_reserve = '{reserve}',"),
+        );
+        let group = Group::in_memory(Counter::default).with_timeout(DEADLINE);
+        let service = Service::one_group("test-counter", group.clone(), Router::new());
+        let _service = service.start(cluster.file(1)).await.unwrap();
+
+        let node = group.node().await.unwrap();
+        node.report_corruption(StateMachineError::new("no space left on device"));
+        node.stopped().await;
+        drop(node);
+
+        assert_eq!(group.node().await.is_ok(), is_full);
+    }
+}
+
 #[tokio::test]
 async fn a_handle_belongs_to_one_running_node() {
     let cluster = Cluster::new(2, "");

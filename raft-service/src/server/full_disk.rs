@@ -1,0 +1,49 @@
+//! Starts a lone node again whose state machine has failed on a full disk.
+//!
+//! A supervisor gives up after a few quick exits, and an embedded service has none. The node does not wait for room, because
+//! it may be able to purge its own log.
+
+use std::time::Duration;
+
+use raft_core::store::free_bytes;
+use tokio::time::Instant;
+
+use super::repair::End;
+use crate::config::ServiceConfig;
+
+/// The backoff between the starts.
+#[derive(Default)]
+pub(super) struct Retries {
+    /// The last pause, and its end.
+    last: Option<(Duration, Instant)>,
+}
+
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+/// A node that has run for longer than this begins with the shortest pause again.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+impl Retries {
+    /// The pause before the next start. `None` unless a full disk may have caused this end.
+    pub(super) fn pause_after(&mut self, end: &End, config: &ServiceConfig) -> Option<Duration> {
+        let last = self
+            .last
+            .take()
+            .filter(|(_, ended)| ended.elapsed() < PAUSE_MAX);
+        let failure = match end {
+            End::MachineFailed(failure) => failure,
+            End::NotStarted(failure) if last.is_some() => failure,
+            _ => return None,
+        };
+        let free = free_bytes(&config.raft.directory).ok()??;
+        if free > config.raft.tuning.disk_reserve {
+            return None;
+        }
+
+        let pause = last.map_or(PAUSE_MIN, |(pause, _)| PAUSE_MAX.min(2 * pause));
+        tracing::warn!(
+            "{failure}; the disk is nearly full, so free some space. The node starts again in {pause:?}"
+        );
+        self.last = Some((pause, Instant::now() + pause));
+        Some(pause)
+    }
+}
