@@ -12,7 +12,9 @@ use futures_util::future::join_all;
 use futures_util::stream::poll_fn;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use raft_core::id::NodeId;
-use raft_core::node::{BackupDescription, BackupRejection, ReadMode, RestoreError};
+use raft_core::node::{
+    BackupDescription, BackupRejection, ReadError, ReadMode, RestoreError, SnapshotError,
+};
 use raft_core::units::ByteSize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -37,7 +39,12 @@ pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
 
 /// Sends the state with every write that was answered before the request.
 pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
-    api.node.read_barrier(ReadMode::Linearizable).await?;
+    match api.node.read_barrier(ReadMode::Linearizable).await {
+        // A client would repeat the request after the error of a read.
+        Err(ReadError::Diverged) => return Err(SnapshotError::Diverged.into()),
+        barrier => barrier?,
+    };
+
     let source = Source::of(&api.node, api.replicas.host(), api.cluster_name.clone()).await?;
     let file = BackupStream::new(&source.header, source.hosted.as_ref(), source.state)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "refused", &error))?;
