@@ -18,8 +18,9 @@ impl Group {
         };
         node.forget_everything(false);
 
-        // An image without a replica begins a new incarnation, which has promised nothing.
-        if image.filing.identity.is_some() {
+        // An image without the group begins a new incarnation, which has promised nothing. With only the record of a
+        // creation, the host bootstraps the group a second time.
+        if image.filing.identity.is_some() || image.filing.record.is_some() {
             let forgotten = self.forgotten.entry(id).or_default();
             for (_, lost) in &node.former_disks {
                 forgotten.term = forgotten.term.max(lost.term());
