@@ -17,12 +17,12 @@ pub struct Lineage {
     /// The entry of the last committed membership.
     pub(crate) membership_at: LogId,
     /// `None` unless the replica is a recorded member, and has a host that can set it aside.
-    pub(crate) seat: Option<Seat>,
+    pub(crate) own_membership: Option<OwnMembership>,
 }
 
 /// A replica's place in its last committed membership.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub(crate) struct OwnMembership {
     pub(crate) node: NodeId,
     pub(crate) membership: Arc<Membership>,
     pub(crate) log_end: LogIndex,
@@ -65,14 +65,14 @@ impl Lineage {
             });
         }
 
-        self.seat
+        self.own_membership
             .as_ref()?
             .is_lost_in(snapshot)
             .then_some(Objection::LeftOut)
     }
 }
 
-impl Seat {
+impl OwnMembership {
     /// A fork that has added the replica again lists it as a learner, and lacks a quorum of the voters that it knows.
     fn is_lost_in(&self, snapshot: &SnapshotHeader) -> bool {
         let theirs = &snapshot.membership;
@@ -96,7 +96,7 @@ mod tests {
         let lineage = Lineage {
             committed: log_id(4, 10),
             membership_at: log_id(3, 6),
-            seat: None,
+            own_membership: None,
         };
         for (last_term, membership_at, continues) in [
             (4, log_id(3, 6), true),

@@ -11,7 +11,7 @@ use crate::consensus::state::timer::Timer;
 use crate::consensus::state::{Integrity, NodeState};
 use crate::entry::{Entries, Entry};
 use crate::id::{ChainLink, LogId, LogIndex, NodeId, Term};
-use crate::lineage::{Lineage, Objection, Seat};
+use crate::lineage::{Lineage, Objection, OwnMembership};
 use crate::message::{Acknowledged, Body, Round};
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
@@ -279,13 +279,13 @@ impl NodeState {
         };
 
         // A recovery needs the votes of its members, whatever earlier memberships say.
-        let has_seat = self.hosting.is_some()
+        let is_member = self.hosting.is_some()
             && membership.incarnation(self.id) == Some(self.incarnation)
             && membership_at.term >= self.epoch.first_term();
         Lineage {
             committed: self.log.id_at(committed).unwrap_or_default(),
             membership_at: *membership_at,
-            seat: has_seat.then(|| Seat {
+            own_membership: is_member.then(|| OwnMembership {
                 node: self.id,
                 membership: Arc::clone(membership),
                 log_end: self.log.last().id.index,

@@ -24,6 +24,7 @@ use crate::store::{StoreError, sync_directory};
 
 /// The preparation of a replica's next start.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct StateRepair {
     /// The fault of the state.
     pub fault: BadState,

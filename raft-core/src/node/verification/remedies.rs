@@ -7,7 +7,8 @@ use tokio::sync::oneshot;
 
 use super::message::Need;
 use crate::id::{LogIndex, NodeId};
-use crate::node::requests::pending_snapshots::SnapshotResult;
+use crate::node::error::SnapshotError;
+use crate::snapshot::SnapshotMeta;
 use crate::state_machine::StateMachineError;
 use crate::time::Timestamp;
 
@@ -36,7 +37,7 @@ pub(crate) struct HelpRequest {
 /// An attempt of the leader that is in progress.
 #[derive(Debug)]
 pub(crate) enum Work {
-    Checking(oneshot::Receiver<SnapshotResult>),
+    Checking(oneshot::Receiver<Result<SnapshotMeta, SnapshotError>>),
     Sending,
 }
 
@@ -76,7 +77,7 @@ impl Remedies {
     }
 
     /// Ends one check that has a result. Returns the member that waits for it.
-    pub(crate) fn take_check(&mut self) -> Option<(NodeId, SnapshotResult)> {
+    pub(crate) fn take_check(&mut self) -> Option<(NodeId, Result<SnapshotMeta, SnapshotError>)> {
         self.requests.iter_mut().find_map(|(member, request)| {
             let Some(Work::Checking(result)) = &mut request.work else {
                 return None;
