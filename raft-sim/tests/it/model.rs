@@ -19,7 +19,7 @@ fn search(set: impl FnOnce(&mut Bounds)) -> Report {
 
 #[test]
 fn a_crash_between_any_two_actions_breaks_nothing() {
-    let report = search(|bounds| bounds.depth = sampled(9, 12));
+    let report = search(|bounds| bounds.depth = sampled(10, 12));
     assert!(report.elections_most >= 2 && report.committed_most >= 2);
 }
 

@@ -95,6 +95,7 @@ fn troubles() -> Vec<String> {
     let differing = node(1, |it| {
         progress(it, 1).state = "diverged".into();
         progress(it, 2).state = "disputed".into();
+        progress(it, 3).state = "corrupt".into();
     });
     let silent = NodeView {
         id: 3,
@@ -108,7 +109,12 @@ fn troubles() -> Vec<String> {
         kind: "tls_reload_failed".into(),
         text: "revoked.pem is invalid".into(),
     });
+    let unheard = node(1, |it| progress(it, 2).last_contact = 9_000);
+    let foreign = node(2, |it| {
+        it.obstacle = Some("its disk is of a different cluster than that of node 1".into());
+    });
     let groups = [
+        vec![unheard, foreign],
         vec![rejects_files],
         vec![sick],
         vec![ahead],

@@ -121,7 +121,7 @@ async fn apply_and_snapshot(host: &Host, group: u64, command: &'static str) {
 }
 
 #[tokio::test]
-async fn a_corrupt_snapshot_file_costs_its_replica_once_the_group_has_a_leader() {
+async fn a_corrupt_snapshot_file_is_replaced_once_the_group_has_a_leader() {
     let directories = [(); 3].map(|()| raft_conformance::directory());
     let path = |id: u64| directories[usize::try_from(id).expect("it is small") - 1].path();
     let (network, mut hosts) = (Network::new(), Vec::new());
@@ -153,10 +153,12 @@ async fn a_corrupt_snapshot_file_costs_its_replica_once_the_group_has_a_leader()
 
     let network = Network::new();
     let third = start(3, path(3), &network).await;
-    let page = soon(third.groups(GroupQuery::default()))
-        .await
-        .expect("runs");
-    assert_eq!(page.groups[0].state, GroupState::Stopped);
+    // The replica starts again without its state, so that it can vote.
+    let state = async || {
+        let page = third.groups(GroupQuery::default()).await.expect("runs");
+        page.groups[0].state
+    };
+    soon(async { while state().await != GroupState::Leaderless {} }).await;
     assert!(third.node(GroupId::new(2)).is_some() && files[0].exists());
     let others = [
         start(1, path(1), &network).await,
@@ -166,7 +168,7 @@ async fn a_corrupt_snapshot_file_costs_its_replica_once_the_group_has_a_leader()
     assert_eq!(propose(&third, 1, "c").await, "abc");
     assert_eq!(propose(&third, 2, "b").await, "ab");
     let counters = soon(third.status()).await.expect("runs").counters;
-    assert_eq!(counters.groups_deleted, 1);
+    assert_eq!(counters.groups_deleted, 0, "the log and the vote stay");
     for host in others.into_iter().chain([third]) {
         soon(host.shutdown()).await.expect("an orderly end");
     }
