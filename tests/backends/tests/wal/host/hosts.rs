@@ -164,6 +164,17 @@ async fn a_corrupt_snapshot_file_is_replaced_once_the_group_has_a_leader() {
         start(1, path(1), &network).await,
         start(2, path(2), &network).await,
     ];
+
+    // It restarts with the leader's state, which ends its earlier handles.
+    let is_repaired = async || {
+        tokio::task::yield_now().await;
+        match third.node(GroupId::new(1)) {
+            Some(node) => node.read_barrier(ReadMode::Linearizable).await.is_ok(),
+            None => false,
+        }
+    };
+    soon(async { while !is_repaired().await {} }).await;
+
     apply_and_snapshot(&third, 1, "b").await;
     assert_eq!(propose(&third, 1, "c").await, "abc");
     assert_eq!(propose(&third, 2, "b").await, "ab");
