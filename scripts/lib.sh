@@ -94,9 +94,37 @@ need_rocksdb() {
   need_libclang
   # The wheel has no headers of its own; with a packaged libclang the flag does no harm.
   export BINDGEN_EXTRA_CLANG_ARGS="${BINDGEN_EXTRA_CLANG_ARGS:--I$(cc -print-file-name=include)}"
+
+  if [ -z "${ROCKSDB_COMPILE:-}" ] && { [ -n "${ROCKSDB_LIB_DIR:-}" ] || use_prebuilt_rocksdb; }; then
+    echo "RocksDB is linked from $ROCKSDB_LIB_DIR"
+    return
+  fi
+
   # With a compiler cache, the second profile and the next clone cost a minute.
   command -v ccache >/dev/null && export CXX="${CXX:-ccache c++}"
   echo "RocksDB is built from source, once, which takes long: see docs/backends.md"
+}
+
+# Selects conda-forge's build of the RocksDB version that the lock file bundles. Fails if there is none to be had.
+use_prebuilt_rocksdb() {
+  [ "$(uname)" = Linux ] && command -v micromamba >/dev/null || return 1
+
+  local version
+  version="$(sed -n '/^name = "librocksdb-sys"$/{n;s/.*+\(.*\)"/\1/p;}' Cargo.lock)"
+  local prefix="$tools_directory/conda/rocksdb-$version"
+
+  # The search path gets only RocksDB and its dependencies, because every program of the tests inherits it.
+  if [ ! -d "$prefix/link" ]; then
+    micromamba create -q -y -p "$prefix" --override-channels -c conda-forge "rocksdb=$version" || return 1
+    mkdir -p "$prefix/link.new"
+    ln -sf "$prefix"/lib/librocksdb.so* "$prefix/link.new"
+    ldd "$prefix/lib/librocksdb.so" | sed -n 's/.* => \(.*\) (0x.*/\1/p' | grep -F "$prefix/" |
+      xargs -d '\n' ln -sf -t "$prefix/link.new" || return 1
+    mv "$prefix/link.new" "$prefix/link"
+  fi
+
+  export ROCKSDB_LIB_DIR="$prefix/link"
+  export LD_LIBRARY_PATH="$prefix/link${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}"
 }
 
 need_libclang() {

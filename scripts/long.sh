@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages image diagnostics platforms versions rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
+steps=(advisories peers packages image diagnostics platforms rocksdb versions rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -17,6 +17,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   image        the Dockerfile's build command works on the files that Docker gets
   diagnostics  the compiler's errors name the traits of the manual
   platforms    the minimum Rust version, macOS and Windows
+  rocksdb      the store's tests with RocksDB compiled from source, as in a user's default build
   versions     the lone nodes and the hosts of each release are upgraded one at a time
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
   cluster      300 tenants under load: 3, 9 and 6 hosts; a zone, the directory and all machines are lost
@@ -68,6 +69,14 @@ run_tests() {
   need_rocksdb
   need_nextest
   cargo nextest run --profile long "${everything[@]}" "$@"
+}
+
+# Its own target directory keeps the compiled C++, which a build with a prebuilt RocksDB would replace.
+step_rocksdb() {
+  export ROCKSDB_COMPILE=1
+  export CARGO_TARGET_DIR="$CARGO_TARGET_DIR/rocksdb"
+  need_rocksdb
+  cargo test --locked --all-features -p raft-store-rocksdb -p raft-test-backends --lib --test rocksdb
 }
 
 step_versions() {
