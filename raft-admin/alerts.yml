@@ -1,4 +1,4 @@
-# Alerts of Prometheus for services on raft-core. `docs/metrics.md` says what to do about each.
+# Alerts of Prometheus for services on raft-core. `docs/reference/metrics.md` says what to do about each.
 groups:
   - name: raft
     rules:

@@ -102,7 +102,7 @@ need_rocksdb() {
 
   # With a compiler cache, the second profile and the next clone cost a minute.
   command -v ccache >/dev/null && export CXX="${CXX:-ccache c++}"
-  echo "RocksDB is built from source, once, which takes long: see docs/backends.md"
+  echo "RocksDB is built from source, once, which takes long: see docs/build/backends.md"
 }
 
 # Selects conda-forge's build of the RocksDB version that the lock file bundles. Fails if there is none to be had.

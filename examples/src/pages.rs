@@ -1,38 +1,38 @@
 //! Compiles and runs the Rust examples of the README and of the pages in `docs`.
 
-#[doc = include_str!("../../docs/around-the-log.md")]
+#[doc = include_str!("../../docs/build/subscriptions.md")]
 mod around_the_log {}
 
-#[doc = include_str!("../../docs/backends.md")]
+#[doc = include_str!("../../docs/build/backends.md")]
 mod backends {}
 
-#[doc = include_str!("../../docs/comparison.md")]
+#[doc = include_str!("../../docs/concepts/comparison.md")]
 mod comparison {}
 
-#[doc = include_str!("../../docs/getting-started.md")]
+#[doc = include_str!("../../docs/start/getting-started.md")]
 mod getting_started {}
 
-#[doc = include_str!("../../docs/handle.md")]
+#[doc = include_str!("../../docs/build/handle.md")]
 mod handle {}
 
-#[doc = include_str!("../../docs/many-groups.md")]
+#[doc = include_str!("../../docs/build/core-api.md")]
 mod many_groups {}
 
 #[doc = include_str!("../../README.md")]
 mod readme {}
 
-#[doc = include_str!("../../docs/simulation.md")]
+#[doc = include_str!("../../docs/build/testing.md")]
 mod simulation {}
 
-#[doc = include_str!("../../docs/snapshots.md")]
+#[doc = include_str!("../../docs/build/snapshots.md")]
 mod snapshots {}
 
 #[cfg(feature = "sqlite")]
-#[doc = include_str!("../../docs/sqlite.md")]
+#[doc = include_str!("../../docs/build/sqlite.md")]
 mod sqlite {}
 
-#[doc = include_str!("../../docs/state-machines.md")]
+#[doc = include_str!("../../docs/build/state-machines.md")]
 mod state_machines {}
 
-#[doc = include_str!("../../docs/upgrading.md")]
+#[doc = include_str!("../../docs/operate/upgrade.md")]
 mod upgrading {}

@@ -1,5 +1,5 @@
 //! A key-value state machine on RocksDB, whose snapshots are [checkpoints](raft_core::checkpoint).
-//! `docs/state-on-disk.md` explains it.
+//! `examples/state-on-disk.md` explains it.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -54,7 +54,7 @@ pub mod http;
 #[cfg(feature = "server")]
 mod join;
 #[cfg(feature = "server")]
-/// Metrics, alerts and the dashboard: see `docs/metrics.md` in the repository.
+/// Metrics, alerts and the dashboard: see `docs/reference/metrics.md` in the repository.
 pub mod monitoring {}
 /// How to operate a group: see `docs/operations.md` in the repository.
 pub mod operating {}

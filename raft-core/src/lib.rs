@@ -80,9 +80,9 @@
 //! | write a store or a transport | [`store`], [`transport`], [`wire`] |
 //! | run the protocol without threads or IO | [`consensus`] |
 //!
-//! The manual is the folder `docs` of the repository. Begin with `docs/getting-started.md`;
-//! `docs/architecture.md` follows a write through the code. The documentation search also knows the names that
-//! other Raft libraries use, such as `client_write` or `AddVoter`.
+//! The manual is the folder `docs` of the repository. Begin with `docs/start/getting-started.md`;
+//! `docs/internals/architecture.md` follows a write through the code. The documentation search also knows the names
+//! that other Raft libraries use, such as `client_write` or `AddVoter`.
 
 pub mod address;
 pub mod change;

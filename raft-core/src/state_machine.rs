@@ -245,7 +245,7 @@ type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineErro
 /// ([`ProposeError::TooNew`]) until every member knows it. Once a command of a version is in the log, the
 /// group needs that version: an older program stops and names the entry ([`StopReason::ProgramTooOld`]).
 ///
-/// `docs/upgrading.md` describes the rolling upgrade to a new version.
+/// `docs/operate/upgrade.md` describes the rolling upgrade to a new version.
 ///
 /// [`ProposeError::TooNew`]: crate::node::ProposeError::TooNew
 /// [`StopReason::ProgramTooOld`]: crate::node::StopReason::ProgramTooOld

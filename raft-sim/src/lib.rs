@@ -54,7 +54,7 @@ mod wal;
 mod workload;
 mod world;
 
-/// How to test a state machine in the simulator: see `docs/simulation.md` in the repository.
+/// How to test a state machine in the simulator: see `docs/build/testing.md` in the repository.
 pub mod simulate_your_own_machine {}
 
 pub use deprecated::*;
@@ -83,7 +83,7 @@ use workload::sessions::{self, SessionClients};
 /// equal states and equal responses on every replica. A snapshot can be restored at any index, and a
 /// restored machine then behaves like one that was never restored. Every response equals the one of a new
 /// machine that applies the committed log. The workload can check more. Operations are linearizable, and
-/// each is answered unless its node is down. See `docs/simulation.md` in the repository.
+/// each is answered unless its node is down. See `docs/build/testing.md` in the repository.
 ///
 /// # Errors
 /// The first [`Violation`], with the violated property, the observation, and the call that repeats the run.

@@ -60,7 +60,8 @@
 //! ```
 //!
 //! A service gets its handle from `group` or `groups`, and reads with `Query`; the default feature `service` has them. A bare
-//! host takes [`Databases`]. `docs/sqlite.md` describes the files, the state after a crash, imports and the limits.
+//! host takes [`Databases`]. `docs/build/sqlite.md` describes the files, the state after a crash, imports and the
+//! limits.
 
 mod check;
 mod command;

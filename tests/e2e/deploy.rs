@@ -144,7 +144,7 @@ fn number_after(text: &str, words: &str) -> u64 {
 
 #[test]
 fn kubernetes_waits_longer_for_a_probe_than_the_node_does() {
-    let manual = include_str!("../../docs/http-api.md");
+    let manual = include_str!("../../docs/reference/admin-api.md");
     let node_waits = number_after(manual, "A linearizable read succeeds within ");
     for probe in ["readinessProbe", "startupProbe", "livenessProbe"] {
         let line = KUBERNETES.lines().find(|line| line.contains(probe));

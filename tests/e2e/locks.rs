@@ -1,4 +1,5 @@
-//! The lock service runs as three processes, started by the commands of `docs/getting-started.md`, and loses its leader.
+//! The lock service runs as three processes, started by the commands of `docs/start/getting-started.md`, and loses its
+//! leader.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -12,7 +13,7 @@ use crate::common::{
     Killed, bash, free_address, http, mentions, repeat, run_page, succeeds, texts,
 };
 
-const GUIDE: &str = include_str!("../../docs/getting-started.md");
+const GUIDE: &str = include_str!("../../docs/start/getting-started.md");
 
 /// One process, which ends with the test.
 pub(crate) struct Server {

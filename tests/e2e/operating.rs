@@ -51,7 +51,7 @@ fn the_examples_of_requests_restore_and_recovery_run() {
     let operations = page("operations.md");
     let said = run_examples(&[
         section(&operations, "Bootstrap a cluster"),
-        &page("http-api.md"),
+        &page("reference/admin-api.md"),
         &page("backup-and-recovery.md"),
     ]);
     assert!(said.contains(r#"{"key":"country","value":"NL""#), "{said}");

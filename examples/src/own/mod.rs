@@ -1,4 +1,4 @@
-//! A small and complete store and transport, which `docs/backends.md` explains.
+//! A small and complete store and transport, which `docs/build/backends.md` explains.
 
 pub mod file_store;
 #[cfg(unix)]

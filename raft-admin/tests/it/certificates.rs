@@ -289,7 +289,7 @@ async fn the_ca_of_a_running_group_is_rotated_by_the_documented_steps() {
     nodes[0].campaign();
     replicates(&nodes).await;
 
-    let page = include_str!("../../../docs/certificates.md");
+    let page = include_str!("../../../docs/operate/certificates.md");
     let steps = page
         .split_once("## Rotate the CA")
         .unwrap()

@@ -174,7 +174,7 @@ async fn the_metrics_of_a_cluster_are_documented_and_include_those_of_the_alerts
     for line in metrics.lines().filter_map(|it| it.strip_prefix("# TYPE ")) {
         let row = format!("| `{} |", line.replace(' ', "` | "));
         assert!(
-            include_str!("../../../docs/metrics.md").contains(&row),
+            include_str!("../../../docs/reference/metrics.md").contains(&row),
             "{row}"
         );
     }

@@ -194,10 +194,10 @@ async fn the_metrics_of_a_host_do_not_grow_with_its_groups() {
     assert!(!of_many.contains("group="), "{of_many}");
     let leaders = format!("raft_host_replicas{{node=\"1\",state=\"leader\"}} {count}\n");
     assert!(of_many.contains(&leaders), "{of_many}");
-    let page = include_str!("../../../docs/metrics.md");
+    let page = include_str!("../../../docs/reference/metrics.md");
     for line in of_many.lines().filter_map(|it| it.strip_prefix("# TYPE ")) {
         let row = format!("| `{} |", line.replace(' ', "` | "));
-        assert!(page.contains(&row), "docs/metrics.md lacks {row}");
+        assert!(page.contains(&row), "docs/reference/metrics.md lacks {row}");
     }
     for (_, rest) in include_str!("../../alerts.yml")
         .lines()

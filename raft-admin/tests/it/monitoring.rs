@@ -18,7 +18,7 @@ use crate::group::{Group, route};
 
 const ALERTS: &str = include_str!("../../alerts.yml");
 const DASHBOARD: &str = include_str!("../../grafana/raft.json");
-const PAGE: &str = include_str!("../../../docs/metrics.md");
+const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
 /// The metrics of a leader of three nodes, which has done everything once.
 async fn metrics() -> String {
@@ -93,7 +93,7 @@ async fn every_metric_that_is_used_exists_and_measures() {
     let types = metrics.lines().filter_map(|it| it.strip_prefix("# TYPE "));
     for (name, kind) in types.map(|line| line.split_once(' ').unwrap()) {
         let row = format!("| `{name}` | {kind} |");
-        assert!(PAGE.contains(&row), "docs/metrics.md lacks {row}");
+        assert!(PAGE.contains(&row), "docs/reference/metrics.md lacks {row}");
     }
     for measured in ["log_sync", "commit", "apply", "round_trip", "snapshot"] {
         let count = value(&metrics, &format!("raft_{measured}_seconds_count"));

@@ -7,7 +7,7 @@
 //! - The machine's new state consists of the received files, without another copy.
 //!
 //! Everyone else sees a checkpoint as one stream of bytes: backups, stores, transports, and machines that wrap
-//! this one. `docs/large-state.md` has an example, the format of the stream, and the limits.
+//! this one. `docs/build/large-state.md` has an example, the format of the stream, and the limits.
 //!
 //! A database that exports its state to one file uses a [`ScratchDirectory`] instead.
 

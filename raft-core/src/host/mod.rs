@@ -38,7 +38,7 @@
 //! # }
 //! ```
 //!
-//! `docs/many-groups.md` is the guide, and `docs/internals/hosts.md` has the design.
+//! `docs/build/core-api.md` is the guide, and `docs/internals/hosts.md` has the design.
 //!
 //! # Source layout
 //!

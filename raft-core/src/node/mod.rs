@@ -4,7 +4,7 @@
 //! In the source, `startup/` reads a node's stores. `replica/` passes every input to the core and executes its effects.
 //! `requests/` has the callers that wait for an answer, `workers/` the work that may block, and `restore/` the restore of a
 //! backup. A node runs in a [host](crate::host), which has the event loop and the threads: [`Node::builder`] makes a host
-//! with one group. `docs/architecture.md` follows a write through them.
+//! with one group. `docs/internals/architecture.md` follows a write through them.
 //!
 //! # Shutdown
 //!

@@ -1,7 +1,7 @@
 //! The storage contracts, and the snapshot store on files.
 //!
-//! A new store is a crate that implements [`LogStore`] and [`StableStore`]. `docs/backends.md` has the steps. For many
-//! groups in one store, also implement [`HostStore`].
+//! A new store is a crate that implements [`LogStore`] and [`StableStore`]. `docs/build/backends.md` has the steps. For
+//! many groups in one store, also implement [`HostStore`].
 
 mod directory_per_group;
 pub(crate) mod error;

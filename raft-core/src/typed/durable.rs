@@ -29,7 +29,7 @@ use crate::state_machine::{
 /// their commands again.
 ///
 /// [`StateMachine`] has the rules for determinism. One thread at a time calls the machine, and every call may
-/// block. [`Durable::open`] prepares the machine for a node. `docs/state-on-disk.md` has a complete service.
+/// block. [`Durable::open`] prepares the machine for a node. `examples/state-on-disk.md` has a complete service.
 ///
 /// ```
 /// use std::io::Read;

@@ -1,4 +1,4 @@
-//! The configuration file of a service. `docs/configuration.md` in the repository lists its keys.
+//! The configuration file of a service. `docs/reference/configuration.md` in the repository lists its keys.
 
 mod first_release;
 mod paths;

@@ -11,7 +11,7 @@ use raft_core::codec;
 
 use crate::rng::Chance;
 
-/// The operations of the clients of a state machine `M`, and the checks of their results. See `docs/simulation.md`
+/// The operations of the clients of a state machine `M`, and the checks of their results. See `docs/build/testing.md`
 /// in the repository for an example.
 ///
 /// A workload is cloned for every run. Like the state machine, it must not use a clock or random numbers of

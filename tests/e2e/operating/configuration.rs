@@ -1,4 +1,4 @@
-//! `docs/configuration.md` has every key and no other, with its default and whether it reloads.
+//! `docs/reference/configuration.md` has every key and no other, with its default and whether it reloads.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -43,7 +43,7 @@ fn read(file: &str) -> Result<ServiceConfig, Failure> {
 
 /// The keys of `kv` on the page, without those of stores that this build lacks.
 fn documented() -> Vec<Key> {
-    let page = page("configuration.md");
+    let page = page("reference/configuration.md");
     let mut keys = Vec::new();
     for (title, text) in sections(&page).filter(|(title, _)| *title != FOUNDERS) {
         let table = quoted(title).map(|table| format!("{}.", table.trim_matches(['[', ']'])));
@@ -171,7 +171,10 @@ fn a_server_reloads_exactly_the_keys_that_the_page_says() {
 
 #[test]
 fn the_keys_that_replace_peers_and_join_are_read() {
-    let (page, file) = (page("configuration.md"), with(MINIMAL, "peers", None));
+    let (page, file) = (
+        page("reference/configuration.md"),
+        with(MINIMAL, "peers", None),
+    );
     let keys: Vec<_> = rows(section(&page, FOUNDERS))
         .flat_map(|row| quoted(row[0]))
         .collect();

@@ -108,7 +108,7 @@ async fn the_document_has_the_routes_and_permissions_of_a_host() {
         "only served, or only described: {differences:?}"
     );
 
-    let page = page("http-api.md");
+    let page = page("reference/admin-api.md");
     let documented = documented(section(&page, "The API of a host"));
     assert!(documented.len() > 10 && documented.is_subset(&described));
     let code = code("raft-admin");

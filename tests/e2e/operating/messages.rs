@@ -25,7 +25,10 @@ fn has(text: &str, quote: &str) -> bool {
 fn every_quoted_message_and_error_code_exists() {
     let code = code(".");
     let strings: Vec<&str> = code.lines().filter(|line| line.contains('"')).collect();
-    let (messages, api) = (page("troubleshooting.md"), page("http-api.md"));
+    let (messages, api) = (
+        page("operate/troubleshooting.md"),
+        page("reference/admin-api.md"),
+    );
     let codes = first_column(section(&api, "Errors")).into_iter();
     let mut quotes: Vec<String> = codes.map(|code| format!("\"{code}\"")).collect();
     quotes.extend(first_column(&messages).into_iter().map(str::to_owned));
@@ -36,7 +39,7 @@ fn every_quoted_message_and_error_code_exists() {
 /// A test in `raft-admin` checks the types of the metrics, and the alerts.
 #[test]
 fn the_names_of_the_metrics_match() {
-    let (page, code) = (page("metrics.md"), code("raft-admin"));
+    let (page, code) = (page("reference/metrics.md"), code("raft-admin"));
     let is_name = |text: &&str| text.chars().all(|it| it == '_' || it.is_ascii_lowercase());
     let strings = code.split('"').filter(|text| text.starts_with("raft_"));
     let names: BTreeSet<&str> = strings.filter(is_name).collect();
@@ -133,7 +136,7 @@ fn troubles() -> Vec<String> {
 
 #[test]
 fn the_page_has_every_trouble_of_status_and_no_other() {
-    let page = page("troubleshooting.md");
+    let page = page("operate/troubleshooting.md");
     let quotes = first_column(section(&page, "`raftctl status`"));
     let troubles = troubles();
     for trouble in &troubles {

@@ -1,6 +1,6 @@
 //! The OpenAPI document that a node serves has every route and no other, and every field of the responses.
 //!
-//! It is compared with `docs/http-api.md`, which [`super::routes`] holds to the code.
+//! It is compared with `docs/reference/admin-api.md`, which [`super::routes`] holds to the code.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ async fn the_openapi_document_matches_the_routes_and_their_responses() {
             }
         }
     }
-    let page = page("http-api.md");
+    let page = page("reference/admin-api.md");
     let routes = documented_for_kv(&page).into_iter();
     let routes = routes.map(|(method, path, permission)| format!("{method} {path} {permission}"));
     let routes = BTreeSet::from_iter(routes);

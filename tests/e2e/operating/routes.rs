@@ -1,4 +1,4 @@
-//! `docs/http-api.md` has every route and no other, with its methods and its permission.
+//! `docs/reference/admin-api.md` has every route and no other, with its methods and its permission.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ pub(super) fn documented_for_kv(page: &str) -> BTreeSet<(&str, &str, &str)> {
 /// An axum router cannot list its routes, so they are read from the sources.
 #[test]
 fn the_paths_match() {
-    let (page, code) = (page("http-api.md"), code("."));
+    let (page, code) = (page("reference/admin-api.md"), code("."));
     let routes = code.split(".route(").skip(1);
     let paths = routes.filter_map(|route| route.trim_start().strip_prefix('"')?.split_once('"'));
     let paths: BTreeSet<String> = paths.map(|(path, _)| path.replace('*', "")).collect();
@@ -57,7 +57,7 @@ async fn the_methods_and_permissions_of_kv_match() {
     .await;
     let config = cluster.config(1);
     let client = HttpClient::trusting(&config.raft.tls.unwrap().authorities, None).unwrap();
-    let page = page("http-api.md");
+    let page = page("reference/admin-api.md");
     let documented = documented_for_kv(&page);
     let url = |path: &str| cluster.url(1) + &path.replace(['{', '}'], "");
     assert_eq!(documented, served(&client, url, &documented).await);

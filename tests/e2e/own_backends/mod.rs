@@ -1,4 +1,4 @@
-//! The store and the transport of `docs/backends.md` pass the conformance suites, and
+//! The store and the transport of `docs/build/backends.md` pass the conformance suites, and
 //! run a cluster.
 
 mod cluster;

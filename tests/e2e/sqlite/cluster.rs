@@ -276,7 +276,7 @@ async fn a_node_whose_query_or_start_finds_a_corrupt_page_is_repaired() {
 
 #[tokio::test]
 async fn the_documented_commands_run_three_nodes() {
-    let page = include_str!("../../../docs/state-on-disk.md");
+    let page = include_str!("../../../examples/state-on-disk.md");
     let mut blocks = page
         .split("```sh\n")
         .map(|rest| rest.split("\n```").next().unwrap());

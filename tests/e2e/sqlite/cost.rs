@@ -1,4 +1,5 @@
-//! A benchmark: the CPU time of a point read and of a write, in three processes. `docs/state-on-disk.md` has the command.
+//! A benchmark: the CPU time of a point read and of a write, in three processes. `examples/state-on-disk.md` has the
+//! command.
 
 use std::fs;
 

@@ -11,7 +11,7 @@ use raft_test_support::sampled;
 use crate::common::{mentions, run_page, succeeds};
 
 pub(crate) const TENANTS: &str = env!("CARGO_BIN_EXE_tenants");
-const PAGE: &str = include_str!("../../../docs/tenants.md");
+const PAGE: &str = include_str!("../../../docs/start/tenants.md");
 
 fn blocks(language: &str) -> String {
     let fenced = PAGE.split("```").skip(1).step_by(2);

@@ -1,4 +1,4 @@
-//! `sqlite`: a replicated SQLite database that takes SQL over HTTP. `docs/state-on-disk.md` runs it.
+//! `sqlite`: a replicated SQLite database that takes SQL over HTTP. `examples/state-on-disk.md` runs it.
 //!
 //! | file | content |
 //! |---|---|

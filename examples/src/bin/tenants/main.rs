@@ -1,4 +1,4 @@
-//! `tenants`: a ledger with a replicated SQLite database for each tenant. `docs/tenants.md` walks through it.
+//! `tenants`: a ledger with a replicated SQLite database for each tenant. `docs/start/tenants.md` walks through it.
 //!
 //! The application is `ledger.rs` and `service.rs`. Without the demo, `main` would be `service().run().await`.
 
