@@ -72,12 +72,14 @@ impl AddressForm {
                 owners.entry(address).or_default().push(node);
             }
         }
+
         for (&node, member) in members {
             let address = member.address.as_str();
             let before = current.and_then(|current| current.members().get(&node));
             if before.is_some_and(|before| before.address == address) {
                 continue;
             }
+
             let error = |reason| AddressError {
                 node,
                 excerpt: address.chars().take(EXCERPT_CHARS).collect(),
@@ -92,6 +94,7 @@ impl AddressForm {
                 )));
             }
         }
+
         Ok(())
     }
 

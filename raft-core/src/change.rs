@@ -255,6 +255,7 @@ impl MembershipChange {
         if current.is_joint() {
             return Err(ChangeError::Joint);
         }
+
         match (self.kind, current.is_being_destroyed()) {
             (Kind::Revive, true) => return Ok(current.without_goal()),
             (_, true) => return Err(ChangeError::Destroyed),
@@ -263,6 +264,7 @@ impl MembershipChange {
             (Kind::Abort | Kind::Revive, false) => return Err(ChangeError::NothingToAbort),
             (Kind::Steps, false) => {}
         }
+
         if let Some(goal) = current.goal() {
             let moves =
                 |it: &Step| matches!(it, Step::SetAddress(id, _) if goal.members.contains_key(id));
@@ -271,6 +273,7 @@ impl MembershipChange {
             }
             return Ok(current.with_addresses_of(&self.goal(current)?.members));
         }
+
         if self.steps.is_empty() {
             return Err(ChangeError::Empty);
         }
@@ -305,12 +308,14 @@ impl Step {
             | Self::SetAddress(node, _)
             | Self::SetPriority(node, _) => *node,
         };
+
         let is_new = matches!(self, Self::AddVoter(..) | Self::AddLearner(..));
         match (members.contains_key(&node), is_new) {
             (true, true) => return Err(ChangeError::AlreadyMember(node)),
             (false, false) => return Err(ChangeError::UnknownNode(node)),
             (true, false) | (false, true) => {}
         }
+
         match self {
             Self::AddVoter(_, address)
             | Self::AddLearner(_, address)
@@ -340,6 +345,7 @@ impl Step {
                 voters.remove(&node);
             }
         }
+
         if matches!(self, Self::AddVoter(..) | Self::Promote(_)) {
             voters.insert(node);
         }

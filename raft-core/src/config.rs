@@ -229,6 +229,7 @@ impl Config {
 
     fn validate_times(&self) -> Result<(), ConfigError> {
         let fail = |text: String| Err(ConfigError(text));
+
         if self.heartbeat_interval < Duration::from_millis(1) {
             return fail("heartbeat_interval must be at least 1 ms".into());
         }
@@ -242,6 +243,7 @@ impl Config {
         if self.election_timeout > Duration::from_secs(600) {
             return fail("election_timeout must be at most 10 minutes".into());
         }
+
         if self.disk_stall_timeout < self.election_timeout {
             return fail(format!(
                 "disk_stall_timeout ({:?}) must be at least election_timeout ({:?})",
@@ -259,11 +261,13 @@ impl Config {
                 "spin_timeout must be at most 1 ms, because messages wait meanwhile".into(),
             );
         }
+
         if self.clock_drift_max_percent > 40 {
             return fail(
                 "clock_drift_max_percent must be at most 40: no lease would be left".into(),
             );
         }
+
         let intervals = [
             ("snapshot_interval", self.snapshot_interval),
             ("verify_interval", self.verify_interval),
@@ -286,6 +290,7 @@ impl Config {
                 "entry_bytes_max must be at most {ENTRY_BYTES_LIMIT}"
             ));
         }
+
         let at_least_one = [
             ("entry_bytes_max", self.entry_bytes_max),
             ("append_bytes_max", self.append_bytes_max),

@@ -125,6 +125,7 @@ impl Membership {
         let learners = learners
             .into_iter()
             .map(|(id, at)| (id.into(), at.into(), false));
+
         let mut unchecked = Unchecked::default();
         for (id, address, votes) in voters.chain(learners) {
             let member = Member::new(address);
@@ -398,6 +399,7 @@ impl Membership {
             record(&mut members, joining, incarnation);
             record(&mut goal.members, joining, incarnation);
         }
+
         let is_single = self.voters.symmetric_difference(&goal.voters).count() <= 1;
         if self.is_joint() || is_single {
             return Some(Self {
@@ -408,6 +410,7 @@ impl Membership {
                 founding: self.founding,
             });
         }
+
         Some(Self {
             voters: goal.voters.clone(),
             outgoing: self.voters.clone(),

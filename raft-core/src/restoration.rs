@@ -127,6 +127,7 @@ impl Restoration {
                 out.put_u64_le(above.get());
             }
         }
+
         out.freeze()
     }
 

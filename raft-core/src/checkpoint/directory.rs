@@ -351,6 +351,7 @@ impl Checkpoint {
         let mut stamps = stamps.collect::<io::Result<Vec<_>>>()?;
         stamps.sort();
         stamps.sort_by_key(|(_, name, ..)| !self.home.is_immutable(name));
+
         let recorded = self.home.recorded_digests()?;
         let listed = stamps.iter().map(|stamp @ (_, name, ..)| {
             let digest = self.home.digest(&files.join(name), stamp)?;
@@ -368,6 +369,7 @@ impl Checkpoint {
             let name = name.clone();
             Ok(Listed { name, digest })
         });
+
         Manifest::new(listed.collect::<io::Result<_>>()?)
     }
 
@@ -441,6 +443,7 @@ fn read_active(directory: &Path, states: &[String]) -> io::Result<String> {
         }
         Err(_) => String::new(),
     };
+
     match text.trim_end().split_once(' ') {
         Some((FORMAT, name)) if states.iter().any(|state| state == name) => {
             // A killed process may have left the rename undone on the disk.

@@ -55,8 +55,10 @@ impl Incoming {
     ) -> io::Result<Self> {
         let mut latest = home.receiver();
         *latest += 1;
+
         let directory = home.incoming();
         fs::create_dir_all(&directory).map_err(at(&directory))?;
+
         let wanted: BTreeSet<String> = manifest.files.iter().map(name_of).collect();
         for name in names(&directory)? {
             if !wanted.contains(&name) {
@@ -64,6 +66,7 @@ impl Incoming {
             }
         }
         fs::write(directory.join(INDEX), index.get().to_string()).map_err(at(&directory))?;
+
         let mut incoming = Self {
             home: home.clone(),
             number: *latest,
@@ -181,6 +184,7 @@ impl Arriving {
         );
         let is_whole = |held: &Digester| held.digest() == listed.digest;
         let mut held = Digester::of_file(&path).ok();
+
         if !held.as_ref().is_some_and(is_whole) && home.is_immutable(&listed.name) {
             // The link comes first, because the database may remove its file at any time.
             let (own, link) = (
@@ -196,6 +200,7 @@ impl Arriving {
             }
             remove_file(&link)?;
         }
+
         // Whether a beginning is right shows only at the end of the file.
         let held = match held.filter(|held| held.content.size < size || is_whole(held)) {
             Some(held) => held,
@@ -205,6 +210,7 @@ impl Arriving {
                 Digester::default()
             }
         };
+
         Ok(Self {
             listed: listed.clone(),
             path,

@@ -53,6 +53,7 @@ impl Manifest {
                      slash, backslash, colon or control character"
                 )));
             };
+
             list.put_u8(length);
             list.put_slice(name.as_bytes());
             list.put_u64_le(digest.content.size);
@@ -60,6 +61,7 @@ impl Manifest {
             list.put_u128_le(digest.hash);
             size = size.saturating_add(digest.content.size);
         }
+
         let length = u32::try_from(list.len()).ok();
         let Some(length) = length.filter(|_| list.len() <= FILES_BYTES_MAX && size < 1 << 62)
         else {
@@ -68,6 +70,7 @@ impl Manifest {
                 files.len()
             )));
         };
+
         let mut encoded = signature(size + (PREFIX_BYTES + list.len() + CHECK_BYTES) as u64);
         encoded.put_u32_le(length);
         encoded.put_slice(&list);
@@ -87,6 +90,7 @@ impl Manifest {
             prefix.get_u64_le(),
             prefix.get_u32_le() as usize,
         );
+
         if version != VERSION {
             let text = format!(
                 "the checkpoint has format {version}, and this build reads {VERSION}: upgrade this program"
@@ -96,12 +100,14 @@ impl Manifest {
         if length > FILES_BYTES_MAX {
             return Err(invalid(format!("its list claims {length} bytes")));
         }
+
         // The claimed length reserves no memory.
         let (mut rest, wanted) = (Vec::new(), length + CHECK_BYTES);
         if from.take(wanted as u64).read_to_end(&mut rest)? < wanted {
             return Err(ErrorKind::UnexpectedEof.into());
         }
         encoded.put_slice(&rest);
+
         // Encoding the list again verifies the names, the size of the stream and the CRC.
         match decode_files(rest.split_at(length).0).map(Self::new) {
             Some(Ok(manifest)) if manifest.encoded == encoded => Ok(manifest),

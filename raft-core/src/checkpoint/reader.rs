@@ -54,12 +54,14 @@ impl CheckpointReader {
         let Some((listed, end)) = self.files.get(next) else {
             return Ok(0);
         };
+
         let (path, expected) = (self.directory.join(&listed.name), listed.digest.content);
         let failed = |error: io::Error| match error.kind() {
             ErrorKind::NotFound => corrupt(&path, "the file is missing"),
             _ if is_unreadable(&error) => corrupt(&path, &error.to_string()),
             _ => at(&path)(error),
         };
+
         let left = end - self.offset;
         let (mut file, mut digest) = match self.open.take() {
             Some(open) => open,
@@ -71,11 +73,13 @@ impl CheckpointReader {
                 (file, before.content)
             }
         };
+
         let count = (&mut file).take(left).read(out).map_err(failed)?;
         digest.add(out.get(..count).unwrap_or_default());
         if count == 0 {
             return Err(corrupt(&path, "the file is truncated"));
         }
+
         if (count as u64) < left {
             self.open = Some((file, digest));
         } else if digest != expected {

@@ -41,6 +41,7 @@ impl Search {
 
     pub(crate) fn add(&mut self, bytes: &[u8]) -> Found<'_> {
         self.bytes.extend_from_slice(bytes);
+
         let begins = |at: &usize| {
             let rest = self.bytes.get(*at..).unwrap_or_default();
             begins_stream(rest, self.size.wrapping_sub(*at as u64))
@@ -53,6 +54,7 @@ impl Search {
                 false => Found::NotYet,
             };
         };
+
         self.searched = at;
         let (head, mut rest) = self.bytes.split_at(at);
         match Manifest::read(&mut rest) {

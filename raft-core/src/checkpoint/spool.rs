@@ -92,9 +92,11 @@ impl Spool {
             if start >= past {
                 break;
             }
+
             let (from, to) = (start.max(offset), past.min(*end));
             let place = |at: u64| usize::try_from(at - offset).unwrap_or(usize::MAX);
             let part = bytes.get(place(from)..place(to)).unwrap_or_default();
+
             let path = self.directory.join(&listed.name);
             let written = File::options()
                 .write(true)
@@ -109,6 +111,7 @@ impl Spool {
             })?;
             self.unsynced.insert(path);
         }
+
         self.unsynced_bytes += bytes.len() as u64;
         Ok(())
     }

@@ -58,6 +58,7 @@ impl Stub {
                 .read_to_end(&mut prefix);
             read.map_err(|error| store_error(meta, "read", error))
         });
+
         // After any other error a stub must not pass for a state, and its checkpoint must not pass for unused.
         match read {
             Ok(PREFIX_BYTES..) => {}
@@ -67,6 +68,7 @@ impl Stub {
         let Some(mut rest) = prefix.strip_prefix(&signature(meta.header.last)[..]) else {
             return Ok(None);
         };
+
         match (rest.get_u32_le(), rest.get_u64_le()) {
             (VERSION, 0) => Ok(Some(Self::Placeholder(None))),
             (VERSION, number) => Ok(Some(Self::Checkpoint(number))),

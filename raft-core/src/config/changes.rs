@@ -67,6 +67,7 @@ impl Config {
             catch_up_bytes,
             snapshots_retained,
         } = self;
+
         vec![
             free("heartbeat_interval", HumanDuration(*heartbeat_interval)),
             // The leases of other members rely on it.

@@ -22,6 +22,7 @@ impl Raft {
         let changes = self.state.config.changes_to(&config);
         let fixed = changes.iter().find(|change| change.needs_restart);
         assert!(fixed.is_none(), "{fixed:?} needs a restart");
+
         let former = std::mem::replace(&mut self.state.config, config.into());
         let state = &mut self.state;
         if former.election_timeout != state.config.election_timeout {
@@ -37,10 +38,12 @@ impl Raft {
                 }
             }
         }
+
         if let Role::Leader(_) = self.role {
             let next = state.now + state.config.heartbeat_interval;
             state.timers.bring_forward(Timer::Heartbeat, next);
         }
+
         state
             .log
             .set_cached_bytes_max(state.config.cached_bytes_max);

@@ -39,6 +39,7 @@ impl Mark {
 pub(super) fn check_step(before: &Mark, raft: &Raft) {
     let now = Mark::of(raft);
     let id = raft.state.id;
+
     assert!(
         now.hard_state.term >= before.hard_state.term,
         "node {id} went back from {} to {}",
@@ -55,6 +56,7 @@ pub(super) fn check_step(before: &Mark, raft: &Raft) {
             "node {id} changed its vote in a term"
         );
     }
+
     assert!(
         now.committed >= before.committed,
         "node {id} took its commit index back from {} to {}",
@@ -72,6 +74,7 @@ pub(super) fn check_step(before: &Mark, raft: &Raft) {
         "node {id} unpurged {}",
         before.base
     );
+
     if before.leads && now.leads && before.hard_state.term == now.hard_state.term {
         // Leader append-only (thesis §3.5): the former last entry is still there, or was purged.
         let kept = raft.state.log.link_at(before.last.id.index);
@@ -94,6 +97,7 @@ impl Raft {
         let state = &self.state;
         state.log.check();
         state.pending.check();
+
         let last = state.log.last().id;
         let committed = state.committed;
         assert!(
@@ -109,12 +113,14 @@ impl Raft {
             state.log.base().id.index <= committed,
             "purged what is not committed"
         );
+
         assert!(state.apply.applied <= state.apply.handed);
         assert!(
             state.apply.handed <= committed,
             "handed {} > committed {committed}",
             state.apply.handed
         );
+
         if let Some(snapshot) = state.compaction.snapshot {
             assert!(
                 snapshot.index <= committed,
@@ -125,6 +131,7 @@ impl Raft {
             state.memberships.current_at().index <= last.index,
             "membership beyond the log"
         );
+
         self.check_role(last);
     }
 

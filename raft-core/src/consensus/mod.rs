@@ -120,8 +120,10 @@ impl Raft {
         // a received snapshot covers.
         let hard_state = recovery.hard_state.at_least(log.last().id.term);
         log.set_durable(log.last().id.index);
+
         let mut timers = Timers::new(setup.seed);
         let first_request = timers.random_number();
+
         let mut state = NodeState {
             id: setup.id,
             incarnation: setup.incarnation,
@@ -164,6 +166,7 @@ impl Raft {
             failures: BTreeMap::new(),
             halted: false,
         };
+
         state.await_first_leader();
         state.begin_compaction();
         Self {

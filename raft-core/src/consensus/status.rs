@@ -158,6 +158,7 @@ impl Raft {
                 command_version: progress.command_version,
             }
         });
+
         RaftStatus {
             id: state.id,
             leadership: self.leadership(),

@@ -176,9 +176,11 @@ impl Raft {
         // For the first step after a start: the entries that were committed before it can be applied at once,
         // without a leader.
         self.state.pump_apply(out);
+
         if let Some(deadline) = self.state.timers.take_due(Timer::Election, now) {
             self.on_election_timeout(deadline, out);
         }
+
         if let Some(deadline) = self.state.timers.take_due(Timer::Heartbeat, now)
             && let Role::Leader(leader) = &mut self.role
             && let Some(reason) = leader.on_heartbeat_due(&mut self.state, deadline, out)
@@ -186,21 +188,26 @@ impl Raft {
             self.note_leader_lost(reason);
             self.become_follower(self.state.term(), None, out);
         }
+
         if self.state.timers.take_due(Timer::ReadQuorum, now).is_some()
             && let Role::Leader(leader) = &mut self.role
         {
             leader.on_read_quorum_late(&mut self.state, out);
         }
+
         if self.state.timers.take_due(Timer::Transfer, now).is_some() {
             self.on_transfer_timeout(out);
         }
+
         if self.state.timers.take_due(Timer::Reads, now).is_some() {
             let leader = self.leader();
             self.state.retry_reads(leader, out);
         }
+
         if self.state.timers.take_due(Timer::Forwards, now).is_some() {
             self.state.expire_forwards(out);
         }
+
         if self.state.timers.take_due(Timer::Snapshot, now).is_some() {
             self.state.on_snapshot_due(self.needed_after(), out);
         }
@@ -226,6 +233,7 @@ impl Raft {
         if !self.accept_term(&message, out) {
             return;
         }
+
         self.state.note_founding(from, message.founding);
         match message.body {
             // A pre-vote only asks about a term, so this node's term stays.
@@ -254,10 +262,12 @@ impl Raft {
                 self.observe_term(message.term, out);
             }
         }
+
         // Forwarded commands and their answers are valid in every later term.
         let Some(body) = self.on_forwarding(from, message.term, message.body, out) else {
             return;
         };
+
         if message.term < self.state.term() {
             return self.on_outdated(from, &body, out);
         }
@@ -304,6 +314,7 @@ impl Raft {
             | Body::MemberMoved { .. }
             | Body::Responses { .. } => return,
         };
+
         state.send(from, answer, out);
     }
 

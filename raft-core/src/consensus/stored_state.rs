@@ -87,6 +87,7 @@ impl Recovery {
                 snapshot: covered,
             });
         }
+
         let header = snapshot.as_ref().map(|meta| &meta.header);
         let time = header.map_or(ClusterTime::ZERO, |header| header.time);
         // The log may still have entries that the snapshot replaces, with older memberships. `replay` skips
@@ -94,6 +95,7 @@ impl Recovery {
         let base = header.map(|header| (header.membership_at, Arc::clone(&header.membership)));
         let mut log = LogView::new(purged, time, config.cached_bytes_max);
         log.set_base_version(header.map_or(0, |header| header.command_version));
+
         Ok(Self {
             hard_state,
             snapshot,
@@ -145,6 +147,7 @@ impl Recovery {
                 log: entry.link(),
             });
         }
+
         if let Payload::Membership { membership, .. } = entry.payload()
             && entry.index() > self.memberships.current_at().index
         {
@@ -155,6 +158,7 @@ impl Recovery {
         if let Some(VerificationEntry::Findings(findings)) = VerificationEntry::of(&entry) {
             findings.update(&mut self.findings);
         }
+
         let through = entry.index();
         // An entry can only tell that earlier ones are committed. A damaged claim must not count for later
         // ones.

@@ -51,10 +51,12 @@ impl Raft {
             "term {term} is behind {}",
             self.state.term()
         );
+
         if term > self.state.term() {
             // A new term has no vote yet. Within a term the vote stays (rule 11).
             self.state.set_hard_state(term, None);
         }
+
         let follower = Follower {
             leader,
             ..Follower::default()

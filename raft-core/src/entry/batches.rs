@@ -157,6 +157,7 @@ impl Batches {
         let Some(batch) = self.batches.get(at).filter(|_| is_here) else {
             return Entries::default();
         };
+
         let mut part = batch.entries.clone();
         part.advance(skipped);
         let is_newest = at + 1 == self.batches.len();
@@ -166,6 +167,7 @@ impl Batches {
         {
             return part; // Most calls want all that is new, so its entries need not be counted.
         }
+
         let later = self.batches.range(at + 1..);
         let entries = part.iter().chain(later.flat_map(|batch| &batch.entries));
         let mut bytes = 0;
@@ -175,6 +177,7 @@ impl Batches {
             fits && entry.index() < range.end
         });
         let count = fitting.count();
+
         if count > part.len() {
             return entries.take(count).cloned().collect();
         }

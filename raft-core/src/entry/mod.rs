@@ -210,6 +210,7 @@ impl Entry {
         } = proposal;
         let id = LogId::new(term, previous.id.index.next());
         let previous = previous.checksum;
+
         let mut entry = Self {
             id,
             command_version,
@@ -221,6 +222,7 @@ impl Entry {
             version: RECORD_VERSION,
             payload,
         };
+
         entry.check = crc32c::crc32c(entry.header().split_at(CHECK_AT).0);
         entry
     }
@@ -331,6 +333,7 @@ impl Entry {
             (PAYLOAD_CHECK_AT, &self.payload_check.to_le_bytes()),
             (CHECK_AT, &self.check.to_le_bytes()),
         ];
+
         for (at, bytes) in fields {
             #[expect(
                 clippy::indexing_slicing,
@@ -476,17 +479,20 @@ impl Fields {
     fn verified(header: &[u8; HEADER_BYTES]) -> Result<Self, RecordError> {
         let u32_at = |at: usize| u32::from_le_bytes(array_at(header, at));
         let u64_at = |at: usize| u64::from_le_bytes(array_at(header, at));
+
         let (checked, _) = header.split_at(CHECK_AT);
         let (found, expected) = (crc32c::crc32c(checked), u32_at(CHECK_AT));
         if found != expected {
             return Err(RecordError::Header { found, expected });
         }
+
         let [version, kind] = array_at(header, 0);
         let id = LogId::new(Term::new(u64_at(TERM_AT)), LogIndex::new(u64_at(INDEX_AT)));
         let is_known = version == RECORD_VERSION || first_format::chain_check(header).is_some();
         if !is_known || kind > KIND_RESTORATION {
             return Err(RecordError::Unknown { id, version, kind });
         }
+
         Ok(Self {
             version,
             kind,

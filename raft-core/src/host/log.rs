@@ -164,6 +164,7 @@ impl HostLog {
             Some(first) if self.store.is_some() => self.share.next(now, *first, count),
             Some(_) | None => usize::MAX,
         };
+
         for _ in 0..count {
             let Some(key) = self.waiting.pop_front() else {
                 break;
@@ -172,11 +173,13 @@ impl HostLog {
                 continue;
             };
             let Some(replica) = place else { continue };
+
             let room = if total < COMMIT_BYTES_MAX { share } else { 0 };
             let (taken, bytes) = replica.take(room);
             total += bytes;
             let done = replica.write(taken, self.store.is_some());
             reports.extend(done.map(|completion| Report::Completed(key, completion)));
+
             match (replica.writes.is_empty(), taken) {
                 (true, _) if replica.detaches => {
                     *place = None;
@@ -187,6 +190,7 @@ impl HostLog {
                 (false, _) => served.push(key),
             }
         }
+
         self.waiting.extend(served);
         total
     }

@@ -92,6 +92,7 @@ impl<H> NodeBuilder<H> {
             transport,
             session_meter: None,
         };
+
         Self {
             parts,
             runtime: None,
@@ -215,6 +216,7 @@ impl NodeParts {
     fn recover(self, executor: &Executor) -> Result<Launch, StartError> {
         let spec = &self.spec;
         check_initial_addresses(spec, &self.stores, self.transport.address_form())?;
+
         let configured = spec
             .initial_membership
             .as_ref()
@@ -233,6 +235,7 @@ impl NodeParts {
                 Ok(searched.leader)
             }))
         });
+
         let recovered = recover(
             spec,
             &self.config,
@@ -244,6 +247,7 @@ impl NodeParts {
             let transport = Arc::clone(&self.transport);
             executor.complete(async move { transport.stop() })?;
         }
+
         let contents = Contents::Lone {
             recovered: Box::new(recovered?),
             configured,

@@ -350,12 +350,14 @@ impl Switch {
         const CHUNK_BYTES: u32 = 256 << 10;
         let receiver = self.receiver(from, port, to)?;
         let inbox = receiver.inbox_of(family).ok_or_else(|| cut(from, to))?;
+
         let term = snapshot.term;
         let answer = inbox.receive_snapshot(from, term, snapshot.meta.clone());
         let mut incoming = match answer.map_err(io::Error::other)? {
             SnapshotReceiver::Wanted(incoming) => incoming,
             SnapshotReceiver::Unneeded => return Ok(()),
         };
+
         for part in snapshot.parts(incoming.kept(), CHUNK_BYTES)? {
             let part = part?;
             if self.receiver(from, port, to)?.port != receiver.port {
@@ -365,10 +367,12 @@ impl Switch {
                 incoming.discard();
                 return Ok(());
             }
+
             incoming.take(part.offset, &part.data)?;
             let confirmed = part.offset + part.data.len() as u64;
             sender.snapshot_progressed(to, term, confirmed);
         }
+
         incoming.finish()
     }
 

@@ -34,6 +34,7 @@ fn compare_snapshots(
     if to.snapshots.list()? != found.snapshots || !to.snapshots.damaged()?.is_empty() {
         return differs(&"the list of snapshots");
     }
+
     let mut progress = Progress::begin(Stage::CompareSnapshots, 0, found.snapshot_bytes(), watch);
     for meta in &found.snapshots {
         let (described, mut data) = to.snapshots.open(meta.id())?;
@@ -44,6 +45,7 @@ fn compare_snapshots(
             watch(progress);
             Ok(())
         })?;
+
         let size = progress.done - done;
         if described != *meta || (size, checksum) != (meta.size, meta.checksum) {
             return differs(meta);
@@ -61,6 +63,7 @@ fn compare_log(
     if to.log.bounds()? != found.bounds {
         return differs(&"the bounds of the log");
     }
+
     let (mut original, mut copy) = (from.log.reader()?, to.log.reader()?);
     let (mut range, mut last) = (found.bounds.range(), found.bounds.purged);
     let mut progress = Progress::begin(Stage::CompareLog, 0, found.entries(), watch);
@@ -68,6 +71,7 @@ fn compare_log(
         let expected = original.read(range.clone(), BATCH_BYTES)?;
         let end = range.start.plus(expected.len() as u64);
         let copied = read_all(copy.as_mut(), range.start, end)?;
+
         for (expected, copied) in expected.iter().zip(&copied) {
             if expected != copied || !copied.follows(last) {
                 return differs(&format!("entry {}", expected.id()));
@@ -77,10 +81,12 @@ fn compare_log(
         if expected.is_empty() || copied.len() != expected.len() {
             return differs(&format!("entry {}", range.start));
         }
+
         progress.done += copied.len() as u64;
         watch(progress);
         range.start = end;
     }
+
     match last == found.bounds.last {
         true => Ok(()),
         false => differs(&"the last entry"),

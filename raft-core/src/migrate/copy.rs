@@ -36,6 +36,7 @@ fn copy_snapshots(
         let what = stale.to_string();
         return Err(MigrateError::Stale { what });
     }
+
     let mut progress = Progress::begin(Stage::CopySnapshots, 0, found.snapshot_bytes(), watch);
     for meta in &found.snapshots {
         if there.contains(meta) {
@@ -43,6 +44,7 @@ fn copy_snapshots(
             watch(progress);
             continue;
         }
+
         let done = progress.done;
         copy_snapshot(from, to.snapshots.as_ref(), meta, &mut |bytes| {
             progress.done = done + bytes;
@@ -118,6 +120,7 @@ fn copy_log(
     let purged = found.bounds.purged.id.index;
     let done = last.distance_from(purged);
     let mut progress = Progress::begin(Stage::CopyLog, done, found.entries(), watch);
+
     let end = found.bounds.last.id.index;
     while last < end {
         let entries = reader.read(last.next()..end.next(), BATCH_BYTES)?;
@@ -126,9 +129,11 @@ fn copy_log(
             let what = format!("entry {}", last.next());
             return Err(StoreError::damaged("log", what, &detail).into());
         };
+
         to.log.append(&entries)?;
         // Each batch is synced by itself, because a store keeps unsynced entries in memory.
         to.log.sync()?;
+
         last = newest;
         progress.done = last.distance_from(purged);
         watch(progress);
@@ -156,6 +161,7 @@ fn go_on(
     if same == Some(held.last) {
         return Ok(at);
     }
+
     // The source has changed meanwhile, and these entries are no longer part of its log.
     to.log.truncate_suffix(held.range().start)?;
     if held.purged != wanted.purged {

@@ -94,6 +94,7 @@ pub fn migrate(
         snapshots: found.snapshots.len(),
         was_complete,
     };
+
     let departed = MigrationMarker::load(from.stable.as_ref())?;
     let arriving = MigrationMarker::load(to.stable.as_ref())?;
     let ticket = match stage(&found.identity, departed, arriving)? {
@@ -101,9 +102,11 @@ pub fn migrate(
         At::Begun(ticket) => ticket,
         At::Nothing => begin(to, &found.identity, places)?,
     };
+
     // A retired source is copied again too, in case the copy was damaged or lost.
     copy(from, to, &found, watch)?;
     compare(from, to, &found, watch)?;
+
     let departed = MigrationMarker::Departed {
         ticket,
         to: places.to.to_owned(),
@@ -112,6 +115,7 @@ pub fn migrate(
     found.identity.save(to.stable.as_mut())?;
     let from = places.from.to_owned();
     MigrationMarker::Arrived { ticket, from }.save(to.stable.as_mut())?;
+
     tracing::warn!(identity = %found.identity, to = places.to, "the node's data was moved");
     Ok(moved(false))
 }
@@ -133,6 +137,7 @@ fn stage(
 ) -> Result<At, MigrateError> {
     use MigrationMarker::{Arrived, Arriving, Departed};
     let occupied = |what: String| Err(MigrateError::Occupied { what });
+
     match (source, target) {
         (Some(Arriving { from, .. }), _) => Err(MigrateError::Unfinished { from }),
         (Some(Departed { ticket, .. }), Some(Arrived { ticket: copy, .. })) if ticket == copy => {

@@ -126,7 +126,9 @@ impl Node {
             Err(error) => Err(error),
         };
         let admitted: Vec<_> = commands.into_iter().map(admit).collect();
+
         let lost = self.send_proposals(Request::ProposeMany(batch, options.conditions));
+
         let mut results = Vec::with_capacity(admitted.len());
         for one in admitted {
             results.push(match one {

@@ -170,6 +170,7 @@ impl Cursor {
             }
             _ => {}
         }
+
         let command = match (&mut self.sessions, entry.payload()) {
             (Sessions::Replayed(_, replay), _) => {
                 replay.take(entry).map_err(SubscriptionError::Unreadable)?

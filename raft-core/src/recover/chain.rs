@@ -45,6 +45,7 @@ impl Candidates {
         let links = self.0.values().flatten().map(Entry::link).chain(ends);
         let last = links.filter(continues).max_by_key(|link| link.id);
         let last = last.unwrap_or(base);
+
         let (mut wanted, mut checksum, mut term_max) = (last.id.index, last.checksum, last.id.term);
         let mut entries = BTreeMap::new();
         let below_last = self.0.into_iter().filter(|(at, _)| *at <= last.id.index);
@@ -61,6 +62,7 @@ impl Candidates {
                 entries.insert(index, entry);
             }
         }
+
         Chain {
             place,
             bounds: LogBounds { purged: base, last },

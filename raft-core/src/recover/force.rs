@@ -60,6 +60,7 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
         term: plan.term(),
         vote: Some(identity.node),
     };
+
     // No earlier entry may look like one of the new epoch.
     check_epoch(now.identity.epoch, plan)?;
     check_epoch(earliest_epoch(&plan.found), plan)?;
@@ -76,9 +77,11 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
             found: summary(&now),
         });
     }
+
     if is_appended {
         return finish(stores);
     }
+
     if !is_fenced {
         if plan.membership.voters().len() > 1 && may_withhold_snapshot(stores, &now)? {
             return Err(RecoverError::WithinRestore(identity.node));
@@ -88,6 +91,7 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
     if !is_voted {
         hard_state.save(stores.stable.as_mut())?;
     }
+
     settle_repair(stores)?;
     remove_open_jump(stores.log.as_mut(), planned.last)?;
     if stores.log.bounds()?.last != planned.last {
@@ -95,8 +99,10 @@ pub fn force_membership(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), 
         stores.log.purge_prefix(planned.last)?;
         stores.log.sync()?;
     }
+
     stores.log.append(&[entry])?;
     finish(stores)?;
+
     tracing::warn!(%identity, membership = %plan.membership, epoch = %plan.epoch, "membership forced");
     Ok(())
 }
@@ -151,6 +157,7 @@ pub fn follow(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverErr
         ProtectiveStop::settle(stores.stable.as_mut())?;
         return Ok(());
     }
+
     if !plan.membership.contains(found.node) || found.node == planned.node {
         return Err(RecoverError::NotAVoter {
             node: found.node,
@@ -164,6 +171,7 @@ pub fn follow(stores: &mut Stores, plan: &RecoveryPlan) -> Result<(), RecoverErr
             planned: plan.found.last.id,
         });
     }
+
     let identity = Identity {
         epoch: plan.epoch,
         ..found
@@ -188,6 +196,7 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
         Err(error) => return Err(error),
         Ok(found) => return Err(RecoverError::NotEmpty(found.identity.node)),
     }
+
     let wanted = Identity {
         node,
         incarnation: Incarnation::new(entropy().max(1)),
@@ -197,6 +206,7 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
     let former = FormerIncarnations::load(stable)?;
     let claimed = Identity::load(stable)?;
     let known = claimed.or(former.as_ref().and_then(|former| former.identity));
+
     if let Some(known) = known {
         check_group(known, plan)?;
         check_epoch(known.epoch, plan)?;
@@ -207,6 +217,7 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
             });
         }
     }
+
     if former.is_some_and(|former| !former.stores_were_empty) && plan.membership.contains(node) {
         // A rebuilt node would abstain from the first election, which needs its vote.
         settle_repair(stores)?;
@@ -214,6 +225,7 @@ pub fn join(stores: &mut Stores, plan: &RecoveryPlan, node: NodeId) -> Result<()
     if known.is_some_and(|known| known.epoch == plan.epoch) {
         return Ok(());
     }
+
     let stable = stores.stable.as_mut();
     let identity = Identity {
         epoch: plan.epoch,

@@ -66,6 +66,7 @@ impl JoinedLog {
         let (Some(owner), Some(first)) = (owner, own.first()) else {
             return Err(RecoverError::NoIdentity);
         };
+
         let own_snapshots = first.snapshots.clone();
         let is_corrupt = first.is_corrupt;
         let (directory, own_purged) = (place(&first.directory), first.records.bounds.purged);
@@ -73,6 +74,7 @@ impl JoinedLog {
             .iter()
             .map(|it| it.snapshots.directory.clone())
             .collect();
+
         let mut all: Vec<Remains> = own.into_iter().chain(others).collect();
         let identity = latest_epoch(owner, &all)?;
         let is_current = |remains: &Remains| {
@@ -84,12 +86,14 @@ impl JoinedLog {
         let lost = lost.filter_map(|remains| Some(remains.records.identity?.node));
         let new_disks = lost.collect();
         all.retain(is_current);
+
         let snapshots = list_snapshots(&all)?;
         let mut ends: Vec<ChainLink> = snapshots.iter().map(|(it, _)| it.header.last).collect();
         let snapshot = first_usable(snapshots, &owned)?;
         let is_placeholder = snapshot.as_ref().map_or(Ok(false), is_placeholder)?;
         let base = snapshot.as_ref().map(|(meta, _)| meta.header.last);
         let base = base.unwrap_or(ChainLink::ORIGIN);
+
         let (mut candidates, mut term) = (Candidates::default(), Term::ZERO);
         let with_strays: Vec<PathBuf> = all.iter().filter_map(Remains::with_strays).collect();
         for remains in all {
@@ -99,6 +103,7 @@ impl JoinedLog {
         }
         let mut chain = candidates.chain(directory, base, ends);
         fill_gaps(&mut chain, &with_strays)?;
+
         Ok(Self {
             identity,
             term: term.max(chain.bounds.last.id.term),
@@ -190,6 +195,7 @@ impl JoinedLog {
             let detail = "the log was not joined for these stores: rebuild them if they are corrupt, and join again";
             return Err(StoreError::misuse("the joined log", detail).into());
         }
+
         let new = || Incarnation::new(entropy().max(1));
         let identity = Identity {
             incarnation: found.map_or_else(new, |found| found.incarnation),
@@ -199,6 +205,7 @@ impl JoinedLog {
         if HardState::load(stable)?.is_none_or(|own| own.term < self.term) {
             self.hard_state().save(stable)?;
         }
+
         if let Some((meta, from)) = &self.snapshot
             && from.directory != self.own_snapshots.directory
         {
@@ -346,6 +353,7 @@ impl fmt::Display for JoinedLog {
         for source in &self.sources {
             writeln!(f, "  {source}")?;
         }
+
         writeln!(f, "joined log")?;
         if let Some((meta, from)) = &self.snapshot {
             writeln!(
@@ -362,12 +370,14 @@ impl fmt::Display for JoinedLog {
                 "  missing          nothing that these directories know of"
             );
         }
+
         for gap in self.missing.iter().take(GAPS_SHOWN) {
             writeln!(f, "  MISSING          {}", name(gap))?;
         }
         if let more @ 1.. = self.missing.len().saturating_sub(GAPS_SHOWN) {
             writeln!(f, "  MISSING          {more} more ranges")?;
         }
+
         writeln!(
             f,
             "  the log ends before the first missing entry, so {} intact entries after it are lost too. The directory \

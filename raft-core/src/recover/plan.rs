@@ -82,10 +82,12 @@ fn plan_of(found: Found, membership: Option<Membership>) -> Result<RecoveryPlan,
     if membership.is_joint() || membership.goal().is_some() {
         return Err(RecoverError::Unsettled(membership.to_string()));
     }
+
     // Two halves of a group may be recovered independently, and must then refuse each other. So the
     // distance to the new epoch is random.
     let step = entropy() % EPOCH_STEP_MAX;
     let epoch = RecoveryEpoch::new(earliest_epoch(&found).get().saturating_add(step));
+
     // The first leader after a recovery records the incarnations of the voters again, as after a founding.
     // The founding stays the same, because the data still belong to it.
     let membership = membership.without_incarnations();
@@ -93,6 +95,7 @@ fn plan_of(found: Found, membership: Option<Membership>) -> Result<RecoveryPlan,
         Some(founding) => membership.founded(founding),
         None => membership,
     };
+
     let plan = RecoveryPlan {
         epoch,
         found,

@@ -59,6 +59,7 @@ impl RecoveryPlan {
         if self.lost.is_empty() {
             writeln!(f, "  none")?;
         }
+
         if self.lost_can_decide {
             writeln!(
                 f,
@@ -67,6 +68,7 @@ impl RecoveryPlan {
                  gets. No client may reach them while they have that data"
             )?;
         }
+
         if self.kept_can_decide {
             writeln!(
                 f,

@@ -76,6 +76,7 @@ impl Remains {
                 });
             }
         }
+
         let left = host.salvage(group)?;
         let former = match is_listed {
             true => left.record::<FormerIncarnations>()?,
@@ -89,6 +90,7 @@ impl Remains {
             entries: left.entries,
         };
         extend_end(&mut records, &directory)?;
+
         Ok(Self {
             snapshots: Snapshots::of_host(directory.clone(), left.snapshots),
             directory,

@@ -86,6 +86,7 @@ impl Strays {
         let mut before = before.map_or(chain.bounds.purged, Entry::link);
         let after = chain.entries.get(&gap.end);
         let mut wanted = after.map_or(chain.bounds.last.checksum, Entry::previous_checksum);
+
         while gap.start < gap.end
             && let Some(stray) = self.0.get(&(gap.end.previous(), wanted))
             && (stray.link.id.index > gap.start || stray.follows(before))
@@ -94,6 +95,7 @@ impl Strays {
             gap.end = stray.link.id.index;
             stray.add_to(chain);
         }
+
         let earlier = chain.entries.range(..gap.start).map(|(_, entry)| entry);
         if !is_distinct(chain.bounds.purged, earlier) {
             return;

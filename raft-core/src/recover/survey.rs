@@ -102,6 +102,7 @@ fn look(
         None => return Err(RecoverError::NoIdentity),
     };
     let hard_state = hard_state.unwrap_or_default();
+
     let base = base(snapshots, list, bounds.purged.id)?;
     let bounds = match &base {
         Some(base) => continued(bounds, reader, base.header.last)?,
@@ -109,6 +110,7 @@ fn look(
     };
     let header = base.as_ref().map(|base| &base.header);
     let bounds = before_open_jump(bounds, reader, base.as_ref().map(SnapshotMeta::id))?;
+
     let recovery = Recovery::new(&Config::default(), hard_state, base.clone(), bounds.purged)?;
     let mut scan = Scan {
         recovery,
@@ -119,6 +121,7 @@ fn look(
     };
     for_each_entry(reader, bounds.range(), |entry| scan.see(entry))?;
     check_last(&bounds, scan.recovery.last())?;
+
     let Some((membership_at, membership)) = scan.membership else {
         return Err(RecoverError::NoMembership(identity.node));
     };
@@ -208,6 +211,7 @@ impl Scan {
             }
             Payload::Blank | Payload::Restoration { .. } => {}
         }
+
         if entry.index() > self.committed {
             self.uncertain.push_back(uncertain);
         }
@@ -215,6 +219,7 @@ impl Scan {
         while self.committed < entry.committed() && self.uncertain.pop_front().is_some() {
             self.committed = self.committed.next();
         }
+
         self.time = entry.time();
         Ok(self.recovery.replay(entry)?)
     }

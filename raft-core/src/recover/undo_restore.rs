@@ -20,6 +20,7 @@ use crate::store::{MigrationMarker, ProtectiveStop, StableRecord as _, Stores};
 pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverError> {
     MigrationMarker::check(stores.stable.as_ref())?;
     let reject = |reason| Err(RecoverError::NotUndone { end, reason });
+
     let bounds = stores.log.bounds()?;
     let purged = bounds.purged.id.index;
     let snapshots = stores.snapshots.list()?;
@@ -28,6 +29,7 @@ pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverEr
     if !has_base || ends().any(|index| index > end) {
         return reject("this member has continued after it, so restore an earlier backup instead");
     }
+
     let is_in_log = bounds.range().contains(&end);
     let is_plausible = match is_in_log {
         true => ends_restore(stores, end)?,
@@ -36,12 +38,15 @@ pub fn undo_restore(stores: &mut Stores, end: LogIndex) -> Result<u64, RecoverEr
     if !is_plausible {
         return reject("that entry ends no restore, so give the index in the member's error");
     }
+
     let reason = format!("the restore of entry {end} was undone, which every member needs first");
     ProtectiveStop::new(reason).save(stores.stable.as_mut())?;
+
     // The snapshot goes first: without the entry, a start would discard the log in favour of it.
     for meta in snapshots.iter().filter(|meta| meta.id().index == end) {
         stores.snapshots.remove_snapshot(meta)?;
     }
+
     let jump = last_jump(bounds, stores.log.reader()?.as_mut())?;
     let first = match jump {
         Some(jump) if jump.landing().is_some_and(|it| it.id.index == end) => jump.index(),

@@ -75,6 +75,7 @@ impl Batch {
     ) -> Result<(), StateMachineError> {
         let now = committed.time;
         table.expire(now);
+
         let done = |is_done| Pending::Ready(if is_done { Reply::Done } else { Reply::Expired });
         let reply = match Request::decode(&committed.command) {
             Ok(Request::Open(limits)) => {
@@ -109,6 +110,7 @@ impl Batch {
                 )));
             }
         };
+
         self.replies.push(reply);
         Ok(())
     }
@@ -143,6 +145,7 @@ impl Batch {
                 .map(|kept| answer(kept).bytes())
                 .sum::<u64>()
         };
+
         let mut unsettled_bytes = 0;
         let reply = |pending| {
             let reply = match pending {
@@ -158,6 +161,7 @@ impl Batch {
             };
             reply.encode()
         };
+
         self.replies.into_iter().map(reply).collect()
     }
 
@@ -178,6 +182,7 @@ impl Batch {
         if let Some(answer) = &named.answer {
             return Pending::Ready(answer.clone().into());
         }
+
         let (key, response_bytes_max) = ((named.id, Sequence(1)), named.response_bytes_max);
         let pending = self.apply_once(key, response_bytes_max, committed, command);
         if let Pending::Response(of) = pending {

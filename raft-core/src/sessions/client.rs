@@ -199,6 +199,7 @@ pub(super) async fn ask<P: Proposer>(
     let mut is_raised = false;
     // The first attempt need not read the clock again.
     let mut at_first = Some(within);
+
     loop {
         let left = at_first.take();
         let left = left.unwrap_or_else(|| deadline.saturating_duration_since(Instant::now()));
@@ -227,6 +228,7 @@ pub(super) async fn ask<P: Proposer>(
             },
             Err(error) => error,
         };
+
         if cause.outcome() == Outcome::Unknown {
             outcome = Outcome::Unknown;
         }
@@ -234,6 +236,7 @@ pub(super) async fn ask<P: Proposer>(
         if is_over || Instant::now() + pause >= deadline {
             return Err(SessionError::Unanswered { outcome, cause });
         }
+
         tokio::time::sleep(pause).await;
         pause = (2 * pause).min(PAUSE_MAX);
     }

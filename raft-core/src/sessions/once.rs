@@ -82,6 +82,7 @@ pub async fn execute_named_with<P: Proposer>(
     within: Duration,
 ) -> Result<Bytes, SessionError> {
     limits.validate()?;
+
     let command = command.into();
     let request = |sessions_max| Request::Once {
         once: Once {
@@ -92,6 +93,7 @@ pub async fn execute_named_with<P: Proposer>(
         },
         command: command.clone(),
     };
+
     match ask(proposer, request, Some(Room::Named(limits)), within)
         .await?
         .1

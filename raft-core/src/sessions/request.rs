@@ -151,6 +151,7 @@ impl Request {
         {
             return command.clone();
         }
+
         let command_bytes = match self {
             Self::Execute { command, .. } | Self::Once { command, .. } | Self::Plain(command) => {
                 command.len()
@@ -160,6 +161,7 @@ impl Request {
         let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + command_bytes);
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&[VERSION, self.kind()]);
+
         match self {
             Self::Open(limits) => limits.encode_into(&mut bytes),
             Self::Execute { call, command } => {
@@ -246,6 +248,7 @@ impl Request {
             CLOSE => Self::Close(session(&mut fields)?),
             _ => return Some(Self::Plain(whole.slice_ref(fields))),
         };
+
         fields.is_empty().then_some(request)
     }
 

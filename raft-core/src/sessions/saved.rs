@@ -203,6 +203,7 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
              start it on this data"
         )));
     }
+
     let count = u32::from_le_bytes(array(&mut from)?);
     let mut table = Table::default();
     for _ in 0..count {
@@ -215,6 +216,7 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
         if read as u64 != u64::from(length) {
             return Err(damaged("the session table is truncated"));
         }
+
         let decoded = decode(&record.into());
         let (id, session) = decoded.ok_or_else(|| damaged("the session table is corrupt"))?;
         if !table.insert_saved(id, session) {
@@ -222,6 +224,7 @@ fn read_table(from: &mut dyn Read) -> Result<(Table, u64), StateMachineError> {
             return Err(damaged(&text));
         }
     }
+
     let (sum, bytes) = (from.digest.checksum, from.digest.size);
     let mut expected = [0; 4];
     from.inner.read_exact(&mut expected)?;
@@ -314,6 +317,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
     let limits = SessionLimits::take(&mut fields)?;
     let deadline = ClusterTime::from_micros(fields.try_get_u64_le().ok()?);
     let floor = Sequence(fields.try_get_u64_le().ok()?);
+
     let mut answers = BTreeMap::new();
     for _ in 0..fields.try_get_u32_le().ok()? {
         let sequence = Sequence(fields.try_get_u64_le().ok()?);
@@ -327,6 +331,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
         };
         answers.insert(sequence, answer);
     }
+
     if fields.is_empty() {
         let session = Session {
             limits,
@@ -336,6 +341,7 @@ fn decode(record: &Bytes) -> Option<(SessionId, Saved)> {
         };
         return Some((id, Saved::Session(session)));
     }
+
     let named = Named {
         id,
         name: fields.try_get_u128_le().ok()?,

@@ -130,6 +130,7 @@ impl Table {
         if once.until <= now {
             return Err(Reply::Expired);
         }
+
         let fingerprint = match once.compares_commands() {
             true => Fingerprint::of(command),
             false => Fingerprint::UNKNOWN,
@@ -142,6 +143,7 @@ impl Table {
             None if !self.has_room(once.sessions_max) => return Err(Reply::TooManySessions),
             None => {}
         }
+
         self.named.insert(Named {
             id,
             name: once.token,

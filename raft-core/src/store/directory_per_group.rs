@@ -55,6 +55,7 @@ impl DirectoryPerGroup {
         let root = directory.into();
         create_directory(&root)?;
         let lock = DirectoryLock::acquire(&root)?;
+
         let is_foreign = |name: &String| !["lock", "lost+found"].contains(&name.as_str());
         if !root.join(CATALOG).is_dir()
             && let Some(name) = names(&root)?.into_iter().find(is_foreign)
@@ -65,12 +66,14 @@ impl DirectoryPerGroup {
             );
             return Err(StoreError::misuse(root.display().to_string(), &detail));
         }
+
         for folder in [CATALOG, GROUPS].map(|name| root.join(name)) {
             create_directory(&folder)?;
             // A killed process may have left names that are not durable yet, and the host relies on them from now on.
             sync_directory(&folder)?;
         }
         sync_directory(&root)?;
+
         Ok(Self {
             root,
             open: Box::new(open),

@@ -150,6 +150,7 @@ impl<'a> Rebuild<'a> {
         let Some(marker) = self.marker()? else {
             return Ok(false);
         };
+
         if !marker.is_moved {
             if !self.move_something(&marker)? {
                 self.publish_marker(&Marker {
@@ -285,11 +286,13 @@ pub fn former_incarnations(
         read => read?,
     };
     let record = |key: StableKey| records.get(key.name());
+
     // The node runs on other stores, or not on these yet, so no incarnation is over.
     let relocation = record(StableKey::MigrationMarker);
     if let Some(Ok(relocation)) = relocation.map(|bytes| MigrationMarker::from_record(bytes)) {
         relocation.permit()?;
     }
+
     let identity = record(StableKey::Identity);
     let identity = identity.and_then(|bytes| StableRecord::from_record(bytes).ok());
     let before =

@@ -69,6 +69,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
     fn from_record(record: &[u8]) -> Result<Self, StoreError> {
         let name = Self::KEY.name();
         let damaged = |detail: &dyn ToString| StoreError::damaged(PLACE, name, &detail.to_string());
+
         let Some((checked, expected)) = record.split_last_chunk() else {
             return Err(damaged(&"the record is truncated"));
         };
@@ -77,6 +78,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
             let detail = format!("checksum {found:08x}, expected {expected:08x}");
             return Err(damaged(&detail));
         }
+
         let Some(([version, kind, zero @ ..], value)) = checked.split_first_chunk::<PREFIX_BYTES>()
         else {
             return Err(damaged(&"the record is truncated"));
@@ -86,6 +88,7 @@ pub trait StableRecord: Serialize + DeserializeOwned {
                 "a different record, {kind}, is stored here"
             )));
         }
+
         if (Self::KEY, *version, *zero) == (StableKey::FormerIncarnations, 1, [0; 2]) {
             let stores_were_empty = &[0];
             let grown = [value, stores_were_empty].concat();

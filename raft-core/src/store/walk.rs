@@ -59,6 +59,7 @@ pub(crate) fn continued(
     if held == Some(base) {
         return Ok(bounds);
     }
+
     if at == bounds.purged.id.index {
         let detail = format!("the snapshot there ends with {base}");
         let what = bounds.purged.to_string();

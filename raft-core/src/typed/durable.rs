@@ -247,6 +247,7 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
                 Ok(records)
             },
         };
+
         self.machine.apply(batch).map_err(StateMachineError::new)?;
         let responses = responses.ok_or_else(|| {
             StateMachineError::new(format!(
@@ -254,6 +255,7 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
                  and return its error"
             ))
         })?;
+
         self.applied = Some(through);
         Ok(responses)
     }

@@ -74,6 +74,7 @@ impl StoredKeys {
                 state: Some(value),
             });
         }
+
         let (found, expected) = (keys.len(), position.map_or(0, |(_, count)| count));
         if found as u64 != expected {
             return Err(StateMachineError::new(format!(

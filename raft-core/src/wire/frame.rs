@@ -176,6 +176,7 @@ impl Frame {
             return Ok(want(buffer, FRAME_HEADER_BYTES));
         };
         let header = Header::parse(bytes, limits)?;
+
         let control_end = FRAME_HEADER_BYTES + header.control_bytes;
         let Some(covered) = buffer.get(..control_end) else {
             return Ok(want(buffer, control_end));
@@ -187,6 +188,7 @@ impl Frame {
                 expected: header.check,
             });
         }
+
         let end = control_end + header.tail_bytes;
         if buffer.len() < end {
             return Ok(want(buffer, end));

@@ -227,6 +227,7 @@ impl Hello {
     fn check(&self, own: &Self) -> Result<(), Refusal> {
         let refuse = |reason, text: String| Err(Refusal::new(reason, &text));
         let (local, theirs) = (own.from, self.from);
+
         let newest = own.protocol_max.clamp(PROTOCOL_MAX, PROTOCOL_HOSTS);
         if self.protocol_min > newest || self.protocol_max < PROTOCOL_MIN {
             let text = format!(
@@ -235,6 +236,7 @@ impl Hello {
             );
             return refuse(RefusalReason::UnsupportedProtocol, text);
         }
+
         if theirs.cluster != local.cluster {
             let text = format!(
                 "node {} is of cluster {}, node {} of cluster {}",
@@ -242,6 +244,7 @@ impl Hello {
             );
             return refuse(RefusalReason::WrongCluster, text);
         }
+
         if theirs.group != local.group {
             let text = format!(
                 "node {} serves group {}, node {} group {}",
@@ -249,9 +252,11 @@ impl Hello {
             );
             return refuse(RefusalReason::WrongGroup, text);
         }
+
         if theirs.epoch != local.epoch {
             return refuse(RefusalReason::WrongEpoch, two_epochs(theirs, local));
         }
+
         if self.to != local.node {
             let text = format!("node {} was called, this is node {}", self.to, local.node);
             return refuse(RefusalReason::WrongNode, text);
@@ -382,6 +387,7 @@ impl OutBuffer {
         // An address that is too long is omitted as a whole.
         let length = u8::try_from(hello.address.len()).unwrap_or(0);
         let group = hello.from.group;
+
         // The frame's size is below every limit.
         let _ = self.put(FrameKind::Hello, group, &Tail::Nothing, |open| {
             codec::encode_into("hello", &control, open)?;
@@ -417,6 +423,7 @@ impl Frame {
         let (known, rest) = control
             .split_at_checked(HELLO_BYTES)
             .unwrap_or((control, &[]));
+
         let (address, appended) = match rest {
             [length, rest @ ..] => rest
                 .split_at_checked(usize::from(*length))
@@ -427,6 +434,7 @@ impl Frame {
         // Escaping can make an address too long. It is then omitted, as a sender would do.
         let address =
             Some(printable(address)).filter(|safe| safe.len() <= Hello::ADDRESS_BYTES_MAX);
+
         let control: HelloControl = codec::decode("hello", known)?;
         let lane = [Lane::Control, Lane::Bulk, Lane::Snapshot]
             .into_iter()
@@ -434,6 +442,7 @@ impl Frame {
             .ok_or(FrameError::Lane {
                 found: control.lane,
             })?;
+
         Ok(Hello {
             protocol_min: control.protocol_min,
             protocol_max: control.protocol_max,

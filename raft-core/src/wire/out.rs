@@ -81,6 +81,7 @@ impl OutBuffer {
             self.open.truncate(start);
             return sealed;
         }
+
         match tail {
             Tail::Nothing => {}
             Tail::Raw(bytes) => self.put_bytes(bytes, || bytes.clone()),

@@ -147,6 +147,7 @@ impl NodeState {
         if !is_unconfirmed {
             return;
         }
+
         let theirs = match entries.first() {
             Some(first) if first.index() == last.id.index => Some(first.link()),
             Some(first) if previous == last.id => Some(ChainLink {

@@ -37,12 +37,14 @@ impl Raft {
         let now = self.state.now;
         self.look_for_obstacle(out);
         self.state.look_for_removal(out);
+
         // After a long pause of this process, heartbeats of the leader may wait in the inbox. So the node
         // waits for another election timeout, and reads them first (rule 62).
         let overslept = now.since(deadline) >= self.state.config.election_timeout;
         if !overslept {
             self.note_silent_leader(out);
         }
+
         if overslept || !self.state.may_campaign() {
             if let (Role::Follower(follower), false) = (&mut self.role, overslept) {
                 follower.leader = None;
@@ -50,6 +52,7 @@ impl Raft {
             }
             return self.state.restart_election_timer();
         }
+
         if self.state.listen_first() || self.defer_to_preferred() {
             return;
         }

@@ -40,9 +40,11 @@ impl Raft {
         let Some(leader) = self.role.as_leader() else {
             return;
         };
+
         let state = &self.state;
         let membership = state.membership();
         let last = state.log.last().id.index.get();
+
         for (id, progress) in leader.peers.iter() {
             if progress.removed_at.is_some() {
                 continue;
@@ -52,6 +54,7 @@ impl Raft {
                 || state.now.since(progress.last_contact) >= Duration::from_millis(SILENT_MILLIS);
             let is_identified = progress.incarnation.is_some();
             let is_counted = is_identified && progress.incarnation == membership.incarnation(*id);
+
             let evidence = Evidence {
                 silent_millis: if is_silent { SILENT_MILLIS } else { 0 },
                 disk_is_full: leader.full_disks.contains(id),

@@ -42,10 +42,12 @@ impl Raft {
     /// Sets the contact with a member. The first call makes this the core of a host.
     pub fn set_contact(&mut self, now: Timestamp, peer: NodeId, contact: Contact) {
         self.note_time(now);
+
         let is_delegated = contact == Contact::Delegated;
         let down = &mut self.hosting().down;
         down.retain(|node| *node != peer);
         down.extend((contact == Contact::Down).then_some(peer));
+
         let state = &mut self.state;
         match &mut self.role {
             Role::Leader(leader) => {
@@ -72,6 +74,7 @@ impl Raft {
             // The member is not this node's leader.
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
         }
+
         self.note_time(now);
         self.settle_hosted();
     }

@@ -27,6 +27,7 @@ impl Follower {
         if commit.term == term || commit.covers(state.relied_on) {
             state.relied_on = commit;
         }
+
         let lacks_commit = commit.index > self.verified.max(state.committed);
         let differs = std::mem::take(&mut self.has_rejected_acknowledged)
             || (lacks_commit && commit.index <= acknowledged);
@@ -35,6 +36,7 @@ impl Follower {
             _ if differs && state.committed < acknowledged => state.committed,
             _ => return None,
         };
+
         let lost = LogId::new(term, acknowledged);
         if lost.covers(state.relied_on) {
             state.relied_on = lost;
@@ -42,6 +44,7 @@ impl Follower {
         if self.lost.replace(acknowledged) != Some(acknowledged) {
             out.push(Effect::LossFound { acknowledged, last });
         }
+
         // The disk may also have lost this node's vote, and the node must not vote again in this term. So it
         // records a vote for the leader. That is harmless, because the leader is elected already.
         if state.hard_state.vote.is_none() {

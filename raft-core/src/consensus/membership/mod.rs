@@ -58,6 +58,7 @@ impl Leader {
         if is_early || state.transfer.is_some() {
             return Err(ChangeRefusal::NotReady);
         }
+
         // The removal of dead nodes replaces a change that waits, perhaps for these very nodes.
         let is_dead = |node| self.peers.get(&node).is_some_and(|it| !state.has_heard(it));
         let may_replace = !state.membership().is_being_destroyed();
@@ -67,6 +68,7 @@ impl Leader {
         };
         let step = change.first_step(current, at);
         let step = step.map_err(ChangeRefusal::Invalid)?;
+
         // In two cases the first step only announces the goal, and `drive_change` takes the next step later:
         // if the leader removes itself, because it first transfers its leadership; and if the leader is so
         // new that voters may not have answered yet.
@@ -99,10 +101,12 @@ impl Leader {
         if state.membership().is_being_destroyed() {
             return; // It is the last step.
         }
+
         self.record_voters(state, out);
         if !self.is_step_committed(state) {
             return;
         }
+
         let membership = state.membership().clone();
         let Some(goal) = membership.goal() else {
             // This appends nothing, so an open jump does not delay it.
@@ -111,6 +115,7 @@ impl Leader {
         if !self.may_step(state) {
             return;
         }
+
         let is_overdue = state.now.since(self.change_waits_since)
             >= CHANGE_DEADLINE * state.config.election_timeout;
         if is_overdue && !membership.is_joint() && state.transfer.is_none() {
@@ -120,6 +125,7 @@ impl Leader {
         if !self.have_caught_up(state, &membership.joining()) {
             return;
         }
+
         // A leader that removes itself first transfers its leadership, so that the group does not wait for an
         // election.
         let leaves = !goal.voters.contains(&state.id);
@@ -128,6 +134,7 @@ impl Leader {
             self.has_tried_transfer = !hands_over;
             return;
         }
+
         if state.transfer.is_none()
             && let Some(step) = membership.next_step(|node| self.incarnation_of(state, node))
         {
@@ -148,6 +155,7 @@ impl Leader {
                 && recorded != step.incarnation(node)
         };
         let lost = self.peers.iter().filter(|(node, it)| is_lost(**node, it));
+
         let is_running = |voter: NodeId| {
             voter == state.id
                 || self.peers.get(&voter).is_some_and(|progress| {
@@ -164,6 +172,7 @@ impl Leader {
         if quorum::has_majority(step, is_running) {
             return Ok(());
         }
+
         let voters = step.voters().union(step.outgoing()).copied();
         let missing = voters.filter(|voter| !is_running(*voter)).collect();
         Err(ChangeRefusal::Invalid(ChangeError::NoQuorum { missing }))
@@ -257,6 +266,7 @@ impl Leader {
                 since: state.now,
                 rounds: 0,
             });
+
             if let Some(progress) = progress.filter(|_| round.rounds < CATCH_UP_ROUNDS_MAX) {
                 self.change_waits_since = self.change_waits_since.max(progress.last_progress);
             }
@@ -271,6 +281,7 @@ impl Leader {
                 };
             }
         }
+
         all
     }
 }

@@ -100,6 +100,7 @@ impl NodeState {
         if self.repair.is_none() {
             return; // Every step comes here.
         }
+
         let is_superseded = self.ended_incarnation_with_vote().is_some();
         let (at, membership) = (self.memberships.current_at().index, self.membership());
         let is_settled = at <= self.committed && at <= self.log.durable();
@@ -108,15 +109,18 @@ impl NodeState {
             true => membership.admits(self.id, self.incarnation),
             false => membership.contains(self.id),
         };
+
         let Some(repair) = self.repair.as_mut() else {
             return;
         };
         if is_superseded && repair.is_suspended {
             (repair.is_suspended, repair.is_announced) = (false, false);
         }
+
         if !is_counted || !is_settled {
             return;
         }
+
         // A node that is new to the group has repaired nothing.
         let is_news =
             !repair.is_suspended && (repair.is_announced || !repair.former.stores_were_empty);
@@ -128,6 +132,7 @@ impl NodeState {
         } else {
             return;
         }
+
         if is_news {
             out.push(Effect::Rebuilt);
         }

@@ -156,6 +156,7 @@ impl NodeState {
             out.push(Effect::ReadReady { reads, index });
             return None;
         }
+
         if self.reads.count + reads.len() > self.config.reads_max {
             out.push(Effect::ReadFailed {
                 reads,
@@ -163,6 +164,7 @@ impl NodeState {
             });
             return None;
         }
+
         self.reads.count += reads.len();
         Some(ReadBatch {
             reads,
@@ -236,6 +238,7 @@ impl NodeState {
     pub(super) fn retry_reads(&mut self, leader: Option<NodeId>, out: &mut Effects) {
         let patience = 2 * self.config.election_timeout;
         let now = self.now;
+
         let mut expired = Vec::new();
         self.reads.forwarded.retain(|_, batch| {
             let waits = now.since(batch.stage_since) < patience;
@@ -244,6 +247,7 @@ impl NodeState {
             }
             waits
         });
+
         // Confirmed reads wait only for this node's state machine, which may take longer.
         for queue in self.reads.confirmed.values_mut() {
             queue.retain_mut(|batch| {
@@ -255,9 +259,11 @@ impl NodeState {
             });
         }
         self.reads.confirmed.retain(|_, queue| !queue.is_empty());
+
         for (freshness, reads) in expired {
             self.fail_reads(reads, self.too_late(freshness), out);
         }
+
         self.ask_for_forwarded_reads(leader, out);
         if !self.reads.forwarded.is_empty() || !self.reads.confirmed.is_empty() {
             self.restart_reads_timer();
@@ -305,6 +311,7 @@ impl NodeState {
                 ready.extend(batch.reads);
             }
         }
+
         if !ready.is_empty() {
             self.reads.count -= ready.len();
             out.push(Effect::ReadReady {
@@ -380,6 +387,7 @@ impl Leader {
             }
             return state.answer_read(from, read, Some(state.committed), out);
         }
+
         if self.unconfirmed_reads.count() >= state.config.reads_max {
             return; // Overload. The follower asks again.
         }

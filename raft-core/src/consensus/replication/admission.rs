@@ -88,11 +88,13 @@ impl Leader {
         if let Some(voter) = self.full_voter(state, command) {
             return Some(Refusal::DiskFull(voter));
         }
+
         let bytes = command.len();
         let bytes_max = state.config.entry_bytes_max;
         if bytes > bytes_max {
             return Some(Refusal::TooLarge { bytes, bytes_max });
         }
+
         if let Some(successor) = state.successor() {
             return Some(Refusal::Transferring(successor));
         }
@@ -108,12 +110,14 @@ impl Leader {
         if let Some(reason) = self.too_new(state, command.command_version()) {
             return Some(reason);
         }
+
         // If nothing else waits, a proposal of any permitted size is accepted (rule 5).
         let waiting = self.unapplied_bytes + before;
         let share = state.hosting.as_ref().and_then(|it| it.unapplied_bytes_max);
         let is_over = |bytes_max| waiting + bytes > bytes_max;
         let is_full = waiting > 0
             && (is_over(state.config.unapplied_bytes_max) || share.is_some_and(is_over));
+
         // A command after a jump would be void.
         (is_full || state.jump.is_some()).then_some(Refusal::Overloaded)
     }

@@ -95,6 +95,7 @@ impl NodeState {
             if self.apply.lacks_state() {
                 return;
             }
+
             let room = self
                 .config
                 .applying_bytes_max
@@ -102,6 +103,7 @@ impl NodeState {
             if room == 0 && !self.apply.outstanding.is_empty() {
                 return; // Continues when the state machine reports progress.
             }
+
             let range = self.apply.handed.next()..through.next();
             let entries = self.log.cached(&range, room);
             if entries.is_empty() {

@@ -30,19 +30,23 @@ impl Raft {
                 .drop_invalid(InvalidMessage::Impossible { from, claim }, out);
             return None;
         }
+
         if !matches!(self.role, Role::Follower(_)) {
             self.become_follower(self.state.term(), Some(from), out);
         }
+
         self.state.removed = None;
         self.state.restart_election_timer();
         self.state.note_leader(from);
         self.state.resolve_transfer(from, out);
         self.state.report_obstacle(None, out);
+
         let Role::Follower(follower) = &mut self.role else {
             return None;
         };
         follower.leader = Some(from);
         follower.last_contact = Some(self.state.now);
+
         self.state.announce_repair(out);
         self.state.promise(from);
         Some((follower, &mut self.state))
@@ -65,6 +69,7 @@ impl Raft {
             let invalid = InvalidMessage::WrongAddressee { from };
             return self.state.drop_invalid(invalid, out);
         }
+
         let founding = meta.header.membership.founding();
         if self.state.drop_other_founding(from, founding, out) {
             return;
@@ -72,11 +77,13 @@ impl Raft {
         if !self.accept_backed_term(from, term, Some(meta.id().term), out) {
             return;
         }
+
         if !meta.is_possible_in(term) {
             let claim = "to send a snapshot of entries that no leader can have committed yet";
             let invalid_message = InvalidMessage::Impossible { from, claim };
             return self.state.drop_invalid(invalid_message, out);
         }
+
         if term > self.state.term() {
             self.note_leader_lost(LeadershipReason::HigherTerm(from));
         }
@@ -84,6 +91,7 @@ impl Raft {
         if term < self.state.term() {
             return; // The sender no longer leads. The present leader sends what this node needs.
         }
+
         if let Some((follower, state)) = self.follow(from, out) {
             follower.on_snapshot(state, from, meta, out);
         }
@@ -105,11 +113,13 @@ impl Follower {
         if !is_contiguous(previous, &entries, state.term()) {
             return state.drop_invalid(InvalidMessage::MalformedEntries { from }, out);
         }
+
         // Entries are compared below, together with their checksums.
         let is_probe = entries.is_empty() || state.began_differently(previous);
         if is_probe && let Some(fault) = state.conflict(previous) {
             return state.halt(fault, out);
         }
+
         // If the entries after ignored ones were rejected, the leader would repeat them all at once, again and again.
         let last = state.log.last().id.index;
         let follows_ignored =
@@ -118,12 +128,15 @@ impl Follower {
         if self.awaits_bootstrap {
             return; // As if the message were lost: the leader sends the entries again.
         }
+
         state.discard_conflicting_bootstrap_entry(previous, &entries, out);
+
         // The last entry that the message covers.
         let covered = entries.last().map_or(previous, Entry::id);
         // Entries that are committed here are also in the leader's log. So they need no comparison, which
         // would be impossible if they are purged (rule 36).
         let known = state.committed;
+
         // Every initial membership is entry 1.1, so only a checksum shows that two of them are equal.
         let is_doubtful = entries.is_empty()
             && previous.index == LogIndex::FIRST
@@ -144,6 +157,7 @@ impl Follower {
             };
             return state.send(from, body, out);
         }
+
         let before = entries.first().map(|first| ChainLink {
             id: previous,
             checksum: first.previous_checksum(),
@@ -155,6 +169,7 @@ impl Follower {
         if let Some(fault) = fault.or_else(in_overlap) {
             return state.halt(fault, out);
         }
+
         let is_new = |entry: &&Entry| {
             entry.index() > known && state.log.term_at(entry.index()) != Some(entry.term())
         };
@@ -167,8 +182,10 @@ impl Follower {
             entries.advance(entries.partition_point(|entry| entry.index() < first));
             state.append(entries, out);
         }
+
         self.verified = self.verified.max(covered.index);
         self.commit_verified(state, commit, out);
+
         // Not the last index of this log, which may have entries after `covered` that the leader does not
         // have (rule 34).
         let matched = covered.index.max(known);
@@ -195,16 +212,20 @@ impl Follower {
             return state.halt(fault, out);
         }
         state.commit_through(through.min(self.verified), out);
+
         let acknowledged = acknowledged.filter(|it| it.incarnation == state.incarnation);
         self.acknowledged = acknowledged.map_or(LogIndex::ZERO, |it| it.through);
         let lost_after = self.note_loss(state, from, commit.id, out);
         let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
+
         let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
         let may_lead = may_lead && !state.is_too_slow_to_replace(from);
         let may_lead = may_lead && state.apply.integrity == Integrity::Intact;
+
         if let Some(hosting) = &mut state.hosting {
             hosting.backlog_end.get_or_insert(through);
         }
+
         if round == Round::RELAYED && self.is_delegated {
             let has_news = lost_after.is_some()
                 || state.committed < through
@@ -214,6 +235,7 @@ impl Follower {
             self.is_delegated = !has_news;
             return;
         }
+
         let reply = Body::HeartbeatReply {
             round,
             verified: self.verified,
@@ -259,12 +281,14 @@ impl Follower {
             self.verified = last.id.index;
             state.install(meta.clone(), out);
         }
+
         if state.apply.lacks_state()
             && !state.apply.is_restoring()
             && last.id.index >= state.apply.applied
         {
             state.regain_state(meta, out);
         }
+
         let through = last.id.index.max(state.committed);
         state.send_when_durable(from, Body::SnapshotInstalled { through }, out);
     }

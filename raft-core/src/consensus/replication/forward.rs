@@ -133,6 +133,7 @@ impl Raft {
         {
             return; // This node cannot tell whether the commands were appended, so it must not refuse them.
         }
+
         match &mut self.role {
             Role::Leader(role) if role.term == term => {
                 role.take_forwarded(&mut self.state, from, forward, commands, out);
@@ -171,6 +172,7 @@ impl Leader {
             count += 1;
         }
         commands.truncate(count as usize);
+
         let first = state.log.last().id.index.next();
         let answer = Body::ProposeReply {
             forward,
@@ -180,6 +182,7 @@ impl Leader {
         };
         // Sent before the entries, so that the node usually knows its indexes before it applies them.
         state.send(from, answer, out);
+
         if count > 0 {
             out.push(Effect::TakenFrom {
                 node: from,
@@ -187,6 +190,7 @@ impl Leader {
                 indexes: first..first.plus(count.into()),
             });
         }
+
         self.append_commands(state, commands, bytes, out);
         self.add_commit_notice(from, state.log.last().id.index);
     }
@@ -205,20 +209,24 @@ impl NodeState {
             let is_full = headers + bytes + size > self.config.append_bytes_max
                 || commands.len() == COMMANDS_MAX
                 || size > bytes_max;
+
             if is_full && !commands.is_empty() {
                 let full = std::mem::take(&mut commands);
                 self.send_commands(leader, full, bytes, out);
                 bytes = 0;
             }
+
             if size > bytes_max {
                 let (count, bytes) = (1, size);
                 let reason = Refusal::TooLarge { bytes, bytes_max };
                 out.push(Effect::Refused { count, reason });
                 continue;
             }
+
             bytes += size;
             commands.push(proposal);
         }
+
         if !commands.is_empty() {
             self.send_commands(leader, commands, bytes, out);
         }
@@ -239,9 +247,11 @@ impl NodeState {
             let reason = Refusal::Overloaded;
             return out.push(Effect::Refused { count, reason });
         }
+
         let forward = forwards.next;
         forwards.next = ForwardId(forward.0.wrapping_add(1));
         forwards.waiting_bytes += bytes;
+
         // The message travels behind earlier ones on the same link.
         let travel = (forwards.waiting_bytes / SLOWEST_LINK_BYTES) as u64;
         let until = self.now + forward_timeout(&self.config) + Duration::from_secs(travel);
@@ -256,6 +266,7 @@ impl NodeState {
         };
         forwards.waiting.insert(forward, sent);
         self.timers.bring_forward(Timer::Forwards, sent.until);
+
         out.push(Effect::Forwarded { forward, count });
         let body = Body::Propose { forward, commands };
         self.send(to, body, out);

@@ -22,6 +22,7 @@ impl Leader {
         if !self.needs_round(state) {
             return;
         }
+
         // A lost disk gives up its vote only if the other voters have answered a round since (`check_quorum`).
         let awaits_vote = |(peer, it): (&NodeId, &Progress)| {
             state.membership().is_voter(*peer)
@@ -31,6 +32,7 @@ impl Leader {
         let asks_all = self.has_reads(state)
             || self.needs_full_round(state)
             || self.peers.iter().any(awaits_vote);
+
         let peers = self.peers.iter();
         let can_wait = peers.filter(|(peer, it)| !asks_all && self.can_wait(state, **peer, it));
         let can_wait: Vec<NodeId> = can_wait.map(|(peer, _)| *peer).collect();
@@ -40,6 +42,7 @@ impl Leader {
                 false => 0,
             };
         }
+
         if asks_all {
             self.start_full_round(state, out);
         } else if can_wait.len() < self.peers.iter().count() {
@@ -68,6 +71,7 @@ impl Leader {
         if needs_reply || state.committed < last || !self.delegated.contains(&peer) {
             return None;
         }
+
         let progress = self.peers.get_mut(&peer)?;
         let (round, end) = progress.informed?;
         // The peer's silence means that its last reply still holds, so there must be one for the current membership.
@@ -75,6 +79,7 @@ impl Leader {
         if !has_replied || end == last || progress.matched < last {
             return None;
         }
+
         progress.informed = Some((round, last));
         Some(heartbeat(state, Round::RELAYED, progress, last))
     }

@@ -32,6 +32,7 @@ impl Leader {
     ) -> Self {
         let next = state.log.last().id.index.next();
         let peers = state.peers().into_iter();
+
         // The membership has the incarnations of its voters, except in a new group. There the votes tell
         // them.
         let progress = |peer| {
@@ -39,6 +40,7 @@ impl Leader {
             let incarnation = recorded.or(voters.get(&peer).copied());
             Progress::new(next, state.now).of_incarnation(incarnation, Round::default())
         };
+
         Self {
             term: state.term(),
             first: next,
@@ -113,11 +115,13 @@ impl Leader {
             return;
         }
         Self::end_rest(state);
+
         // The end of a restoration has the time of the restored state.
         for time in commands.iter().filter_map(Proposal::not_before) {
             self.advance_time_to(state, time);
         }
         let time = self.cluster_time(state);
+
         // Each entry follows the one before it, and needs at least the same version of commands. The log
         // itself has none of them yet.
         let mut last = state.log.last();
@@ -128,9 +132,11 @@ impl Leader {
             entry
         };
         let entries: Entries = commands.into_iter().map(place).collect();
+
         self.disk_race.note_append(state.now, last.id.index);
         self.unapplied.push_back((last.id.index, bytes));
         self.unapplied_bytes += bytes;
+
         state.append(entries, out);
         self.replicate_to_all(state, out);
     }
@@ -177,6 +183,7 @@ impl Leader {
         let Some(progress) = self.peers.get_mut(&from) else {
             return;
         };
+
         if matched > state.log.last().id.index {
             if state.landing() != Some(matched) {
                 let claim = "to store entries that were never sent";
@@ -185,6 +192,7 @@ impl Leader {
             // The follower has landed first, so it lacks nothing of this log.
             matched = state.log.last().id.index;
         }
+
         progress.last_contact = state.now;
         if progress.accepted(matched) {
             progress.note_progress(state.now);
@@ -194,6 +202,7 @@ impl Leader {
             self.continue_transfer(state, out);
             self.send_commit_notices(state, out);
         }
+
         self.replicate_to(from, state, out);
     }
 
@@ -219,6 +228,7 @@ impl Leader {
             let stall = LeadershipReason::DiskStalled(state.disk_waits());
             return Some(stall); // rule 7
         }
+
         // After a pause of this process, replies of the followers may wait in the inbox. So the check of the
         // quorum is suspended for an election timeout. This happens again only if a quorum has answered
         // since, because a process that is always late must still notice that no node answers.
@@ -229,6 +239,7 @@ impl Leader {
         if state.now >= self.grace_until && self.has_lost_its_quorum(state) {
             return Some(LeadershipReason::QuorumLost);
         }
+
         let pause = self.heartbeat_pause(state) + state.overload_allowance() / 2;
         state.timers.set(Timer::Heartbeat, state.now + pause);
         self.start_regular_round(state, out);
@@ -240,14 +251,18 @@ impl Leader {
                 *awaiting_reply = false;
             }
         }
+
         self.forget_removed_peers(state);
         state.purge_unneeded(self.needed_after(state));
+
         self.replicate_to_all(state, out);
         self.repeat_transfer(state, out);
         self.drive_change(state, out);
+
         self.transfer_to_preferred(state, out);
         self.transfer_to_able(state, out);
         self.transfer_to_faster(state, out);
+
         self.confirm_reads(state, out);
         None
     }

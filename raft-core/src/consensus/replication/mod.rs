@@ -43,6 +43,7 @@ impl Leader {
         let Some(progress) = self.peers.get_mut(&to).filter(|_| !state.is_down(to)) else {
             return;
         };
+
         loop {
             match next_for(progress, state) {
                 Next::Nothing => return,
@@ -90,6 +91,7 @@ impl Leader {
             return;
         };
         progress.last_contact = state.now;
+
         let is_current = match &progress.state {
             // A follower that lacks an entry which it has acknowledged has lost data. Another probe would be
             // refused too. The next heartbeat finds the loss (`lost_entries`).
@@ -107,6 +109,7 @@ impl Leader {
         if !is_current {
             return; // The rejection is repeated or late (rule 38).
         }
+
         // No entry after the hint can match, and none of a later term than the hint's. So the search needs
         // one probe for each term, and not one for each entry.
         let latest = hint.index.min(previous.previous());
@@ -139,15 +142,18 @@ impl Leader {
         let Some(progress) = self.peers.get_mut(&from) else {
             return;
         };
+
         if verified > progress.verified.max(progress.matched) {
             progress.verified = verified;
             progress.note_progress(state.now);
         }
+
         let timeout = 2 * state.config.heartbeat_interval;
         if !progress.is_overdue(state.now, timeout, state.config.election_timeout) {
             return;
         }
         progress.asked_at = Some(state.now);
+
         // If even the last entry in flight is purged by now, the follower is asked for the last purged entry.
         // If it lacks that one, it needs a snapshot.
         let sent = progress.next.previous();
@@ -172,6 +178,7 @@ impl Leader {
             return;
         };
         progress.fetching = false;
+
         let is_next = entries
             .first()
             .is_some_and(|first| first.index() == progress.next);
@@ -186,6 +193,7 @@ impl Leader {
             Replication::Replicate(in_flight) => !is_full(in_flight, &state.config),
             Replication::Probe { .. } | Replication::Snapshot { .. } => false,
         };
+
         if is_next
             && is_ours
             && has_room
@@ -270,6 +278,7 @@ impl Leader {
 fn next_for(progress: &Progress, state: &NodeState) -> Next {
     let config = &state.config;
     let last = state.log.last().id.index;
+
     let (is_probe, without_entries) = match &progress.state {
         Replication::Snapshot { .. }
         | Replication::Probe {
@@ -289,6 +298,7 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
             (false, false)
         }
     };
+
     let Some(previous) = state.log.id_at(progress.next.previous()) else {
         // A snapshot is sent only to a follower that was heard recently.
         return if state.has_heard(progress) && progress.may_have_snapshot(state.now) {
@@ -297,6 +307,7 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
             Next::Nothing
         };
     };
+
     if without_entries {
         return Next::Append(previous, Entries::default());
     }
@@ -306,6 +317,7 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
             .cached(&(progress.next..last.next()), config.append_bytes_max);
         return Next::Append(previous, entries);
     }
+
     // The entries are only on disk. They are not read for a probe, because the follower may refuse it.
     if is_probe {
         Next::Append(previous, Entries::default())

@@ -131,14 +131,17 @@ impl NodeState {
             self.compaction.no_campaign_until = Timestamp::ZERO;
             self.compaction.snapshot_bytes = meta.size;
         }
+
         if newest.is_some_and(|newest| newest.index >= meta.id().index) {
             // The snapshot is not newer than the known one: another was received meanwhile, or nothing was
             // applied since. There may still be entries to purge that were kept for followers.
             return self.purge_unneeded(needed_after);
         }
+
         let end = meta.id().index;
         self.compaction.previous = self.compaction.snapshot.replace(meta.id());
         self.count_bytes_since_snapshot();
+
         let Config {
             trailing_entries,
             trailing_bytes,

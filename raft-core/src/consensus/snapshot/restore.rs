@@ -62,6 +62,7 @@ impl Gathering {
         // An entry of another term ends a restoration. Its leader has lost the leadership, and has already
         // told the caller that the restoration has failed.
         self.open.take_if(|open| open.begin.term != entry.term());
+
         let Some(part) = entry.payload().as_restoration() else {
             return Gathered::Other;
         };

@@ -231,10 +231,12 @@ impl LogView {
             Some(through),
             "purge of another entry"
         );
+
         let count = self.offset(through.id.index);
         self.checksums.drain(..count);
         self.bytes -= self.sizes.drain(..count).map(u64::from).sum::<u64>();
         self.newest.remove_through(through.id.index);
+
         let first = through.id.index.next();
         while self.terms.get(1).is_some_and(|(next, _)| *next <= first) {
             self.terms.pop_front();
@@ -243,11 +245,13 @@ impl LogView {
             Some(run) if first <= self.last.id.index => run.0 = run.0.max(first),
             Some(_) | None => self.terms.clear(),
         }
+
         while let Some((_, version)) =
             pop_front_if(&mut self.versions, |(raised, _)| *raised < first)
         {
             self.base_version = version;
         }
+
         self.base = through;
     }
 
@@ -346,6 +350,7 @@ impl LogView {
             self.durable,
             self.last
         );
+
         assert_eq!(
             self.terms.is_empty(),
             entries == 0,
@@ -364,6 +369,7 @@ impl LogView {
             .zip(self.terms.iter().skip(1))
             .all(|(a, b)| a < b && a.1 < b.1);
         assert!(rises, "terms rise: {:?}", self.terms);
+
         if let Some(newest) = self.newest.last() {
             assert_eq!(
                 newest.link(),

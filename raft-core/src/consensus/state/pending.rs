@@ -73,8 +73,10 @@ impl Hash for Pending {
             writes,
             deferred,
         } = self;
+
         let behind = |sequence: &Sequence| issued.0 - sequence.0;
         (behind(durable), draft, draft_log_end).hash(state);
+
         writes.len().hash(state);
         for Issued {
             sequence,
@@ -84,6 +86,7 @@ impl Hash for Pending {
         {
             (behind(sequence), at, log_end).hash(state);
         }
+
         deferred.len().hash(state);
         for (sequence, deferred) in deferred {
             (behind(sequence), deferred).hash(state);

@@ -226,6 +226,7 @@ impl Progress {
         let probed_after = self.next.previous();
         self.matched = self.matched.max(matched);
         self.next = self.next.max(self.matched.next());
+
         match &mut self.state {
             Replication::Replicate(in_flight) => in_flight.free_through(matched),
             // An older acknowledgement does not answer the probe.

@@ -77,11 +77,13 @@ impl Catalog {
     pub fn load(store: &mut dyn HostStore, owner: HostIdentity) -> Result<Self, StartError> {
         let (mut entries, mut adopted) = (Vec::new(), Vec::new());
         let mut lost = Vec::new();
+
         for (group, stored) in store.catalog()? {
             if stored == LOST_RECORD {
                 lost.push(group);
                 continue;
             }
+
             let record = match stored.is_empty() {
                 true => adopt(store, group, owner)?,
                 false => Record::decode(group, &stored)?,
@@ -92,11 +94,13 @@ impl Catalog {
                     expected: replica(owner.cluster, group, owner.node),
                 });
             }
+
             if stored.is_empty() {
                 adopted.push((group, record.entry.encode(group, owner)));
             }
             entries.push((group, record.entry));
         }
+
         for (group, record) in &adopted {
             store.put(*group, record)?;
         }
@@ -104,6 +108,7 @@ impl Catalog {
             store.commit()?;
             tracing::info!(groups = adopted.len(), "adopted the groups of lone nodes");
         }
+
         entries.sort_by_key(|(group, _)| *group);
         Ok(Self {
             entries,

@@ -37,6 +37,7 @@ impl<D: Driver> Groups<D> {
         if hosted.replica.raft().cached_bytes() > share {
             hosted.replica.raft_mut().clear_cache();
         }
+
         let (raft, own) = (hosted.replica.raft(), &hosted.replica.counters);
         let leadership = raft.leadership();
         let counted = Counted {
@@ -56,6 +57,7 @@ impl<D: Driver> Groups<D> {
                 own.snapshots_failed,
             ],
         };
+
         for peer_state in &mut hosted.peer_states {
             let bytes = raft.bytes_in_flight(peer_state.peer);
             let former = std::mem::replace(&mut peer_state.in_flight_bytes, bytes);
@@ -64,6 +66,7 @@ impl<D: Driver> Groups<D> {
                 *sum = *sum - former + bytes;
             }
         }
+
         let state = match (leadership.role, leadership.leader) {
             (RoleName::Leader, _) => GroupState::Leader,
             (_, Some(_)) => GroupState::Follower,
@@ -80,9 +83,11 @@ impl<D: Driver> Groups<D> {
         let former = std::mem::replace(&mut hosted.counted, now);
         let change =
             |sum: &mut usize, was: bool, is: bool| *sum = *sum - usize::from(was) + usize::from(is);
+
         if self.sums.writing == 0 {
             self.disk.progressed = self.now;
         }
+
         (self.sums.unapplied).change(former.unapplied_bytes, now.unapplied_bytes);
         self.sums
             .cached
@@ -94,12 +99,14 @@ impl<D: Driver> Groups<D> {
             former.hands_over,
             now.hands_over,
         );
+
         if hosted.is_internal {
             if former.judged != now.judged || former.leader != now.leader {
                 self.note_change(None);
             }
             return;
         }
+
         change(
             &mut self.slots.counts.behind,
             former.is_behind,
@@ -110,6 +117,7 @@ impl<D: Driver> Groups<D> {
             self.verdicts
                 .replace(hosted.group, former.judged, now.judged);
         }
+
         if former.leader != now.leader {
             self.note_change(Some(hosted.group));
             if let Some(leader) = former.leader
@@ -122,6 +130,7 @@ impl<D: Driver> Groups<D> {
                 *self.leaders.entry(leader).or_default() += 1;
             }
         }
+
         let totals = &mut self.counters;
         let totals = [
             &mut totals.proposals_accepted,

@@ -38,14 +38,17 @@ impl<D: Driver> Groups<D> {
         if !follows || raft.is_delegated(leader) || self.link_state(leader) != LinkState::Up {
             return;
         }
+
         // The entries before this heartbeat may have brought the first membership.
         self.update_peers(hosted);
         let Some(peer_state) = hosted.peer_state(leader) else {
             return;
         };
+
         self.end_delegation(group, peer_state);
         peer_state.delegation = Delegation::Follows(term);
         hosted.replica.set_contact(leader, Contact::Delegated);
+
         let notice = match self.is_of_first_revision(leader) {
             true => Notice::Follows(term),
             false => Notice::FollowsAs {
@@ -129,9 +132,11 @@ impl<D: Driver> Groups<D> {
         if !std::mem::take(&mut hosted.has_new_members) {
             return;
         }
+
         self.note_change(Some(hosted.group));
         let (at, membership) = hosted.replica.raft().membership_in_force();
         hosted.is_member = membership.contains(self.id());
+
         // A replica that catches up passes through memberships whose members and addresses may be long gone.
         let is_behind = at < hosted.since;
         let mut members = match is_behind {
@@ -140,6 +145,7 @@ impl<D: Driver> Groups<D> {
         };
         let has_caught_up = !is_behind && !std::mem::take(&mut hosted.introduced).is_empty();
         members.retain(|member| member.id != self.id());
+
         let has_left =
             |peer_state: &mut PeerState| members.iter().all(|member| member.id != peer_state.peer);
         for peer_state in hosted.peer_states.extract_if(.., has_left) {
@@ -147,6 +153,7 @@ impl<D: Driver> Groups<D> {
             self.neighbor(peer_state.peer).internal_groups -= usize::from(hosted.is_internal);
             self.remove_peer(hosted.group, peer_state);
         }
+
         hosted
             .peer_states
             .reserve_exact(members.len() - hosted.peer_states.len());
@@ -169,6 +176,7 @@ impl<D: Driver> Groups<D> {
                 self.introduce(hosted, id);
             }
         }
+
         // A new replica had no membership to compare the stated addresses with, so it has kept none.
         if has_caught_up && let Some(address) = &self.settings.stated_address {
             hosted.replica.state_address(self.id(), address);
@@ -233,14 +241,17 @@ impl<D: Driver> Groups<D> {
             hosted.disk_is_full = is_full;
             (hosted.replica).complete(Completion::DiskSpaceChanged { is_full, free });
         }
+
         if self.lone.is_some() {
             return;
         }
+
         let raft = hosted.replica.raft_mut();
         raft.set_host_state(self.disk.is_stalled, self.is_draining);
         if self.leaves_at.is_some() {
             raft.stop_campaigning();
         }
+
         let (leader, mut leader_lost_at) = (raft.leadership().leader, None);
         for at in 0..hosted.peer_states.len() {
             let Some(peer) = hosted.peer_states.get(at).map(|peer_state| peer_state.peer) else {
@@ -264,6 +275,7 @@ impl<D: Driver> Groups<D> {
                 leader_lost_at = leader_lost_at.or(is_lost.then_some(changed_at));
             }
         }
+
         if let Some(at) = leader_lost_at {
             self.campaign_first(hosted, at);
         }
@@ -279,9 +291,11 @@ impl<D: Driver> Groups<D> {
         if self.sweep_deadline().is_none() {
             return;
         }
+
         // New slots are on the way to those that are left.
         let slots = self.slots.capacity();
         self.sweep.left += slots - std::mem::replace(&mut self.sweep.slots, slots);
+
         for _ in 0..self.settings.slice.min(self.sweep.left) {
             self.sweep.left -= 1;
             self.sweep.next = (self.sweep.next + 1) % slots;
@@ -295,6 +309,7 @@ impl<D: Driver> Groups<D> {
                 self.sweep.leaders.push_back(key.index());
             }
         }
+
         self.pacing.rounds.expire(self.now);
         for _ in 0..self.settings.slice {
             let leaders = (self.pacing.rounds.has_room()).then_some(&mut self.sweep.leaders);

@@ -130,6 +130,7 @@ pub(super) fn decide(replica: &ReplicaFacts, evidence: &Evidence) -> Option<Dele
             replica.deletion(Cause::Discarded, Disposal::SetAside)
         }
     };
+
     if replica.is_empty() {
         deletion.disposal = Disposal::Erase;
     }
@@ -147,6 +148,7 @@ fn after_removal(
     if !is_news || !is_same_group || replica.leader == Some(replica.node) {
         return None;
     }
+
     let disposal = match (source, replica.contents) {
         (RemovalSource::OwnLog, _) | (_, Contents::Nothing) => Disposal::Erase,
         (_, Contents::Unread) => return None,
@@ -163,6 +165,7 @@ fn after_removal(
             }
         }
     };
+
     let tombstone = Tombstone {
         founding: removal.founding,
         epoch: removal.epoch,
@@ -215,6 +218,7 @@ fn after_destruction(
     {
         return None;
     }
+
     let membership = replica.membership.as_deref()?;
     if replica.founding.is_none() {
         return membership.contains(holder).then_some(Disposal::Erase);
@@ -222,6 +226,7 @@ fn after_destruction(
     if !tombstone.reaches(holder, replica.membership_at, membership) {
         return None;
     }
+
     let is_logged = matches!(tombstone.cause, Cause::DestroyedInLog { .. });
     let is_from_leader = is_logged && replica.leader == Some(holder);
     match replica.contents {

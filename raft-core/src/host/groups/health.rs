@@ -27,6 +27,7 @@ impl<D: Driver> Groups<D> {
         judged.is_known = true;
         judged.has_caught_up = hosted.counted.judged.has_caught_up
             || (leader.is_some() && raft.has_caught_up(hosted.since));
+
         let mut own = raft.own_evidence();
         own.disk_is_full = self.disk.is_full;
         own.disk_is_stalled = self.verdicts.disk_is_stalled;
@@ -34,12 +35,14 @@ impl<D: Driver> Groups<D> {
         // A replica that catches up passes through the memberships of its former incarnations.
         own.has_old_disk &= judged.has_caught_up;
         let needs_repair = own.is_repairing || own.lacks_vote;
+
         let is_slow = raft.has_slow_machine();
         judged.note(Finding::SlowMachine, is_slow);
         // A leader's clients have no better replica.
         let lags = (is_slow || raft.has_backlog()) && leader != Some(self.id());
         hosted.replica.published.set_slow(lags && is_slow);
         judged.note(Finding::Conflict, hosted.namesake().is_some());
+
         let Some(leader) = leader else {
             let is_empty = raft.membership_in_force().1.members().is_empty();
             let is_new = raft.bootstraps() && !own.is_repairing;
@@ -48,11 +51,13 @@ impl<D: Driver> Groups<D> {
             self.judge_election(hosted, &mut judged);
             return judged;
         };
+
         let catches_up = own.must_catch_up || (needs_repair && !own.has_old_disk);
         judged.note(Finding::Unready, own.fault().is_some() || lags);
         // A slow machine may hang, and must not keep the whole host out of service.
         judged.note(Finding::CatchingUp, catches_up || (lags && !is_slow));
         judged.note(Finding::OldDisk, own.has_old_disk);
+
         if leader == self.id() {
             // A dispute leaves the replicas ready, or it would take the whole group out of service.
             own.is_disputed = raft.is_disputed(leader);
@@ -83,9 +88,11 @@ impl<D: Driver> Groups<D> {
                 faulty.push((peer, evidence));
             }
         });
+
         let (at, membership) = raft.membership_in_force();
         let is_changing = membership.goal().is_some() || at.index > raft.term_and_commit().1;
         judged.note(Finding::Changing, is_changing);
+
         let tolerance = if faulty.is_empty() {
             // This is every turn of a healthy group, and only the sizes of the sets matter.
             let sizes = [membership.voters().len(), membership.outgoing().len()];
@@ -109,6 +116,7 @@ impl<D: Driver> Groups<D> {
             }
             spare_voters(voter_sets(membership), |id| evidence(id).fault().is_none())
         };
+
         let tolerance = tolerance.unwrap_or(0);
         judged.tolerance = Some(u8::try_from(tolerance).unwrap_or(u8::MAX));
         judged.note(Finding::NoTolerance, tolerance == 0);

@@ -20,6 +20,7 @@ impl<D: Driver> Groups<D> {
             self.visit(key, |_, hosted| hosted.replica.receive(inbound));
             return;
         }
+
         match inbound {
             Inbound::Envelope { epoch, message, .. } => {
                 self.received += 1;

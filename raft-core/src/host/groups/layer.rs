@@ -133,6 +133,7 @@ impl<D: Driver> Groups<D> {
     fn view(&self, slot: &Slot<D::Workers>) -> Option<ReplicaView> {
         let facts = self.facts_of(slot.key)?;
         let raft = slot.hosted().map(|hosted| hosted.replica.raft());
+
         let mut unreliable = BTreeSet::new();
         if let Some(raft) = raft {
             unreliable.extend(raft.members_behind());
@@ -142,6 +143,7 @@ impl<D: Driver> Groups<D> {
         }
         // Only these have the faults of whole hosts.
         unreliable.extend(self.verdicts.faults(slot.info.id).iter().map(|(id, _)| *id));
+
         Some(ReplicaView {
             info: slot.info.clone(),
             knows_label: !slot.has_lost_record(),

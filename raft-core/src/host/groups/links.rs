@@ -110,6 +110,7 @@ impl<D: Driver> Groups<D> {
         if self.opening > 0 || !may_link {
             return;
         }
+
         let now = self.now;
         let timeout = self.settings.config.election_timeout;
         let neighbor = self.neighbor(from);
@@ -117,6 +118,7 @@ impl<D: Driver> Groups<D> {
         let counts = neighbor.link.receive(now, &mut heartbeat);
         neighbor.last_heard = Some(now);
         neighbor.needs_link = heartbeat.is_needed;
+
         if counts {
             (neighbor.last_contact, neighbor.has_lone_nodes) = (Some(now), false);
             neighbor.is_draining = heartbeat.is_draining;
@@ -130,6 +132,7 @@ impl<D: Driver> Groups<D> {
                 self.pacing.campaigns.throttle();
             }
         }
+
         self.review_link(from);
         for (group, notice) in heartbeat.notices {
             self.links_busy_at = now;
@@ -241,6 +244,7 @@ impl<D: Driver> Groups<D> {
         if (former, generation) == now {
             return;
         }
+
         let (address, groups) = (&neighbor.peer.address, neighbor.groups);
         match link {
             LinkState::Down if groups > 0 => {
@@ -250,6 +254,7 @@ impl<D: Driver> Groups<D> {
             LinkState::Up => tracing::info!(%peer, address, "linked with a host"),
             LinkState::Lone => tracing::info!(%peer, address, "the peer is a lone node"),
         }
+
         if link != LinkState::Up {
             neighbor.meter.forget_peer();
             self.note_condition(peer, None);
@@ -257,6 +262,7 @@ impl<D: Driver> Groups<D> {
         self.counters.links_ended += u64::from(former == LinkState::Up && groups > 0);
         self.links_busy_at = self.now;
         self.next_heartbeat = (self.next_heartbeat).min(self.now + self.heartbeat_pause());
+
         let changed = (self.announce(), self.now);
         self.neighbor(peer).changed = changed;
         self.note_change(None);
@@ -270,6 +276,7 @@ impl<D: Driver> Groups<D> {
         if self.links_deadline().is_none_or(|due| self.now < due) {
             return;
         }
+
         self.extend_link_timeouts(received);
         let (now, config) = (self.now, &self.settings.config);
         let is_late = now.since(self.next_heartbeat) > config.heartbeat_interval;
@@ -277,6 +284,7 @@ impl<D: Driver> Groups<D> {
             self.next_heartbeat <= now,
             now.before(2 * config.election_timeout),
         );
+
         let mut ended = Vec::new();
         for (peer, neighbor) in &mut self.neighbors {
             if is_late {
@@ -291,6 +299,7 @@ impl<D: Driver> Groups<D> {
             ended.extend((neighbor.told.1 != neighbor.link.up_in()).then_some(*peer));
         }
         ended.into_iter().for_each(|peer| self.review_link(peer));
+
         if is_due {
             self.adapt_to_load();
             let count = self.neighbors.len();
@@ -325,6 +334,7 @@ impl<D: Driver> Groups<D> {
             let peers: Vec<Peer> = peers.filter(|it| !it.address.is_empty()).collect();
             self.driver.set_peers(&peers);
         }
+
         for neighbor in self.neighbors.values_mut().filter(|_| self.opening == 0) {
             while let Some(mut heartbeat) = neighbor.link.next_heartbeat() {
                 heartbeat.is_needed = neighbor.is_needed();
@@ -339,6 +349,7 @@ impl<D: Driver> Groups<D> {
                     self.verdicts
                         .condition(neighbor.shared_groups(), self.disk.is_full),
                 );
+
                 self.counters.host_heartbeats_sent += 1;
                 (self.driver).send(&neighbor.peer, Envelope::Host(heartbeat.encode()));
             }

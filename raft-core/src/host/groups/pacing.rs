@@ -104,6 +104,7 @@ impl<D: Driver> Groups<D> {
         if hosted.pace.round_permit.is_some() && !has_absent && !self.awaits_followers(hosted) {
             (self.pacing.rounds).give_back(hosted.key, &mut hosted.pace.round_permit, self.now);
         }
+
         let (raft, pace) = (hosted.replica.raft(), &mut hosted.pace);
         let (now, is_held) = (raft.leadership(), raft.is_election_held());
         if pace.is_founder && now.leader.is_some() && raft.term_and_commit().1 > INITIAL.index {
@@ -113,18 +114,21 @@ impl<D: Driver> Groups<D> {
         if now.leader.is_some() && !is_held {
             (pace.failures, pace.has_caller) = (0, false);
         }
+
         let campaigns = matches!(now.role, RoleName::PreCandidate | RoleName::Candidate);
         if !(campaigns || pace.is_founder || raft.hands_over()) {
             self.pacing
                 .campaigns
                 .give_back(hosted.key, &mut pace.permit, self.now);
         }
+
         let is_retried = pace.queued & bit(Queue::Retries) != 0;
         let again = self.now + INVITE_TIMEOUTS * self.settings.config.election_timeout;
         pace.invites_at = (has_absent && !is_retried).then(|| pace.invites_at.unwrap_or(again));
         if pace.invites_at.take_if(|at| *at <= self.now).is_some() {
             self.enqueue(hosted, Queue::Retries);
         }
+
         if is_held && let Some(queue) = self.election_queue(hosted) {
             self.enqueue(hosted, queue);
         }
@@ -138,6 +142,7 @@ impl<D: Driver> Groups<D> {
                 .iter()
                 .any(|peer_state| self.is_lone_node(peer_state.peer))
         };
+
         if pace.first_wait.is_some() {
             None
         } else if pace.has_caller

@@ -39,6 +39,7 @@ impl<D: Driver> Groups<D> {
             Queue::Handovers,
             Queue::Retries,
         ];
+
         HostStatus {
             identity: self.settings.identity,
             groups: self.counts(),
@@ -115,6 +116,7 @@ impl<D: Driver> Groups<D> {
         if self.summary_deadline().is_none_or(|due| self.now < due) {
             return;
         }
+
         let (former, _) = std::mem::replace(&mut self.logged, (self.counters, self.now));
         let now = &self.counters;
         let groups = self.counts();
@@ -129,6 +131,7 @@ impl<D: Driver> Groups<D> {
             stopped = groups.stopped,
             "groups have changed"
         );
+
         if now.groups_declined > former.groups_declined
             && let Some((group, reason)) = &self.agenda.declined
         {

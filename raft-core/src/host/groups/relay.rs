@@ -15,6 +15,7 @@ impl<D: Driver> Groups<D> {
             let Some(neighbor) = self.neighbors.get_mut(&peer) else {
                 continue;
             };
+
             // Half of the window stays free for the notices that have no other way.
             let has_room = neighbor.link.backlog() < self.settings.notices_max / 2;
             if has_room
@@ -36,6 +37,7 @@ impl<D: Driver> Groups<D> {
                     acknowledged,
                 }));
                 neighbor.link.notify_later(self.now, hosted.group, notice);
+
                 self.links_busy_at = self.now;
                 // Idle links have longer pauses.
                 let soon = self.now + self.settings.config.heartbeat_interval;
@@ -49,6 +51,7 @@ impl<D: Driver> Groups<D> {
         let Some(key) = self.slots.key_of(group) else {
             return;
         };
+
         let message = Message {
             group,
             from,
@@ -62,6 +65,7 @@ impl<D: Driver> Groups<D> {
                 acknowledged: relayed.acknowledged,
             },
         };
+
         self.visit(key, |groups, hosted| {
             let raft = hosted.replica.raft();
             if relayed.epoch == hosted.epoch

@@ -259,8 +259,10 @@ impl<W> Slots<W> {
         let key = self.next_key(place, info.id);
         self.slots
             .resize_with(self.slots.len().max(key.index() + 1), || None);
+
         self.counts.starting += 1;
         self.internal.extend(info.is_internal().then_some(info.id));
+
         let place = self.slots.get_mut(key.index()).expect("it was just made");
         place.insert(Slot {
             key,

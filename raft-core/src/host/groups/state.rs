@@ -232,6 +232,7 @@ impl<D: Driver> Groups<D> {
             settings.limits.campaigns_max,
             settings.config.election_timeout,
         );
+
         Self {
             driver,
             settings,

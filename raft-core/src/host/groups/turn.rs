@@ -82,9 +82,11 @@ impl<D: Driver> Groups<D> {
                 None => drop(self.visit(key, |_, _| ())),
             }
         }
+
         if self.touched.is_empty() {
             self.touched = touched;
         }
+
         if self.lone.is_none() {
             self.send_heartbeats();
             self.log_summary();
@@ -97,6 +99,7 @@ impl<D: Driver> Groups<D> {
         if !self.unsettled.is_empty() {
             return Some(Timestamp::ZERO);
         }
+
         let replicas = self.deadlines.first().map(|(at, _)| *at);
         let sweep = self.sweep_deadline();
         if self.lone.is_some() {
@@ -106,6 +109,7 @@ impl<D: Driver> Groups<D> {
                 false => due,
             };
         }
+
         let deadlines = [
             replicas,
             sweep,
@@ -233,6 +237,7 @@ impl<D: Driver> Groups<D> {
             },
             _ => {}
         }
+
         (self.driver).perform(&mut hosted.workers, &hosted.replica, output);
     }
 
@@ -243,17 +248,20 @@ impl<D: Driver> Groups<D> {
             self.hold_election(hosted);
             self.campaign_as_founder(hosted);
         }
+
         if !std::mem::replace(&mut hosted.has_begun, true) {
             // The core may have something to do already.
             hosted.replica.push_event(Event::TimePassed);
         }
         hosted.replica.flush();
         self.advance(hosted);
+
         if self.lone.is_none() && hosted.replica.raft().is_heartbeat_due() {
             self.relay_commit(hosted);
         }
         hosted.replica.wake();
         self.advance(hosted);
+
         while hosted.replica.stop_reason().is_none() {
             if !hosted.replica.settle() {
                 let Some((completion, now)) = self.driver.work(&mut hosted.workers) else {
@@ -265,6 +273,7 @@ impl<D: Driver> Groups<D> {
             }
             self.advance(hosted);
         }
+
         if self.lone.is_none() {
             self.count_unapplied(hosted);
         }
@@ -294,12 +303,14 @@ impl<D: Driver> Groups<D> {
         } else if hosted.founding.is_none() {
             self.review_identity(hosted);
         }
+
         hosted.replica.end_turn();
         self.advance(hosted);
         if let Some(lineage) = hosted.replica.take_lineage() {
             self.driver.set_lineage(&mut hosted.workers, lineage);
         }
         self.driver.end_turn(&mut hosted.workers, &hosted.replica);
+
         // A slow machine gives no input by which the verdict would notice it.
         let slow_at = hosted
             .replica
@@ -308,6 +319,7 @@ impl<D: Driver> Groups<D> {
             .filter(|_| self.lone.is_none());
         let due = [hosted.replica.deadline(), hosted.pace.invites_at, slow_at];
         self.set_deadline(hosted, due.into_iter().flatten().min());
+
         if self.lone.is_none() && hosted.due == hosted.replica.verification_scheduled() {
             hosted.replica.shrink();
         }

@@ -137,6 +137,7 @@ impl Link {
     pub(crate) fn receive(&mut self, now: Timestamp, heartbeat: &mut HostHeartbeat) -> bool {
         let mut notices = std::mem::take(&mut heartbeat.notices);
         self.owes_heartbeat |= heartbeat.wants_answer;
+
         if heartbeat.generation < self.generation.number {
             return false;
         }
@@ -150,12 +151,14 @@ impl Link {
             self.end();
             return false;
         }
+
         let (generation, expires) = (&mut self.generation, now + self.limits.election_timeout);
         generation.peer_boot = Some(heartbeat.boot);
         generation.expires.get_or_insert(expires);
         if heartbeat.hears.is_none() || heartbeat.round <= generation.peer_round {
             return false;
         }
+
         (generation.peer_round, generation.expires) = (heartbeat.round, Some(expires));
         (
             generation.is_up,
@@ -164,6 +167,7 @@ impl Link {
         ) = (true, false, false);
         generation.acknowledge(now, heartbeat.acknowledged);
         self.owes_heartbeat |= !notices.is_empty();
+
         // After a gap nothing is handled. The sender repeats its notices from the gap on.
         let repeated = generation.received.checked_sub(heartbeat.first);
         let repeated = repeated.and_then(|count| usize::try_from(count).ok());
@@ -241,6 +245,7 @@ impl Link {
             return None;
         }
         generation.unhurried = 0;
+
         let mut bytes = 0;
         let fits = |(_, notice): &&(GroupId, Notice)| {
             let is_first = bytes == 0;
@@ -249,9 +254,11 @@ impl Link {
         };
         let unsent = generation.waiting.range(generation.sent..end);
         let notices: Vec<_> = unsent.take_while(fits).cloned().collect();
+
         let first = generation.acknowledged + generation.sent as u64;
         generation.sent += notices.len();
         self.round += 1;
+
         Some(HostHeartbeat {
             boot: self.boot,
             generation: generation.number,

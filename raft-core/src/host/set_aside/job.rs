@@ -132,12 +132,14 @@ impl Save {
                 saver.copy_files(&directory, Path::new(""))?;
             }
         }
+
         if let Err(error) = saver.copy_later_state(self.has_started) {
             saver.copy_corrupt_state(error)?;
         }
         if saver.is_empty() {
             return Ok(None);
         }
+
         let (mut draft, contents) = saver.close();
         let description = Description {
             group: name.group,
@@ -150,6 +152,7 @@ impl Save {
         draft.write(DESCRIPTION, |out| {
             out.write_all(&encoded).map_err(write_failed)
         })?;
+
         let bytes = draft.finish()?;
         let directory = storage.path(name, Phase::Kept);
         Ok(Some(ReplicaCopy::of(
@@ -174,6 +177,7 @@ impl Fill {
         storage
             .check_disk(self.bytes, config.disk_reserve)
             .map_err(fill_failed)?;
+
         let mut stores = self.stores?;
         let mut copy = read::stores(source, &contents);
         if let Some(meta) = &contents.snapshot {
@@ -182,9 +186,11 @@ impl Fill {
             io::copy(&mut data, &mut sink).map_err(|error| store_error(meta, "copy", error))?;
             sink.finish()?;
         }
+
         for (key, record) in contents.stable_records() {
             stores.stable.set(key, &record)?;
         }
+
         if contents.purged != ChainLink::ORIGIN {
             stores.log.purge_prefix(contents.purged)?;
             stores.log.sync()?;
@@ -201,6 +207,7 @@ impl Fill {
             stores.log.sync()?;
             last = stores.log.bounds()?.last;
         }
+
         // Some systems do not rename a directory with open files.
         drop(copy);
         if let Some(loss) = contents.loss {

@@ -83,6 +83,7 @@ impl ReplicaCopy {
                 applied.index
             )
         });
+
         Self {
             group: description.group,
             number,
@@ -143,6 +144,7 @@ impl StoredCopies {
             .as_ref()
             .map_or(Ok(Vec::new()), |it| paths_in(&it.join(FOLDER)))?;
         let storage = Storage::new(directory);
+
         let mut copies = Vec::new();
         for path in paths {
             let Some((name, phase)) = name_of(&path) else {
@@ -158,6 +160,7 @@ impl StoredCopies {
                     continue;
                 }
             }
+
             let copy = ReplicaCopy::found(name, path.with_extension(""));
             let age = storage
                 .date()
@@ -166,6 +169,7 @@ impl StoredCopies {
             storage.count(copy.bytes);
             copies.push((copy, Duration::from_secs(age)));
         }
+
         Ok(Self { storage, copies })
     }
 }

@@ -96,6 +96,7 @@ impl LogReader for CopiedLog {
             },
         };
         cursor.next = range.start;
+
         let mut entries = Vec::new();
         let mut bytes = 0;
         while cursor.next < range.end {
@@ -113,6 +114,7 @@ impl LogReader for CopiedLog {
             cursor.next = cursor.next.next();
             entries.push(entry);
         }
+
         let cursor = self.cursor.insert(cursor);
         match entries.is_empty() {
             true => Err(cursor.corrupt(&"it was corrupt when the copy was made")),

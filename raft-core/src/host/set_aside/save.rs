@@ -81,6 +81,7 @@ impl<'a> Saver<'a> {
             .contents
             .unless_corrupt(FormerIncarnations::load(stores.stable.as_ref()))?;
         self.is_rebuilding = former.flatten().is_some_and(|it| it.is_rebuilding());
+
         let bounds = self
             .contents
             .unless_corrupt(stores.log.bounds())?
@@ -97,6 +98,7 @@ impl<'a> Saver<'a> {
         if bounds.last.id.index <= base.id.index {
             return Ok(());
         }
+
         self.contents.last = bounds.last;
         // An empty replica must be deletable on a full disk.
         if self.is_empty() {
@@ -197,6 +199,7 @@ impl<'a> Saver<'a> {
                 Err(error) => corruption = corruption.or(Some(error)),
             }
         }
+
         if bounds.purged != ChainLink::ORIGIN {
             let what = format!("entry {}", bounds.purged.id);
             let missing = StoreError::damaged("snapshots", what, &"no intact snapshot reaches it");
@@ -217,12 +220,14 @@ impl<'a> Saver<'a> {
         };
         let snapshots = NodeSnapshots::new(Arc::clone(&stores.snapshots), directory);
         let (whole, mut data) = snapshots.open(meta.id())?;
+
         let digest = self.draft.write(SNAPSHOT, |out| {
             let copied = io::copy(&mut data, out);
             copied
                 .map(drop)
                 .map_err(|error| store_error(meta, "copy", error))
         })?;
+
         match digest.is_all_of(&whole) {
             true => Ok(whole),
             false => Err(StoreError::damaged(
@@ -244,6 +249,7 @@ impl<'a> Saver<'a> {
             let detail = "the log does not lead from there to the machine's last applied entry";
             StoreError::damaged(MACHINE, placeholder.to_string(), &detail)
         };
+
         let end = stores
             .log
             .bounds()?
@@ -256,6 +262,7 @@ impl<'a> Saver<'a> {
             .last_applied()
             .filter(|it| it.index <= end)
             .ok_or_else(mismatch)?;
+
         let mut position = Position::after(&placeholder.header);
         let mut gathering = Gathering {
             open: spooled.map(|it| it.restore),
@@ -267,6 +274,7 @@ impl<'a> Saver<'a> {
             let _ = gathering.take(&entry);
             Ok::<_, StoreError>(())
         })?;
+
         let header = position
             .header()
             .filter(|it| it.last.id == applied)
@@ -275,6 +283,7 @@ impl<'a> Saver<'a> {
             let detail = "it has stopped within a restore, where it cannot take a snapshot";
             return Err(StoreError::misuse(MACHINE, detail));
         }
+
         machine.membership_changed(header.membership_at, &header.membership);
         let ContentDigest { size, checksum } = self.write_state(SNAPSHOT)?;
         Ok(SnapshotMeta {
@@ -356,6 +365,7 @@ fn copy_log(
     let mut next = first;
     // A failed read does not tell which of its entries are intact.
     let mut reads_singly = false;
+
     while next < end {
         let range = next..if reads_singly { next.next() } else { end };
         let entries = match reader.read(range, SCAN_BYTES) {
@@ -365,6 +375,7 @@ fn copy_log(
             }
             read => contents.unless_corrupt(read)?.unwrap_or_default(),
         };
+
         for entry in &entries {
             if entry.follows(contents.intact) {
                 contents.intact = entry.link();
@@ -379,6 +390,7 @@ fn copy_log(
         }
         next = entries.last().map_or(next, Entry::index).max(next).next();
     }
+
     if contents.intact != contents.last {
         let what = format!("entry {}", contents.intact.id.index.next());
         contents.note_loss(&StoreError::damaged(

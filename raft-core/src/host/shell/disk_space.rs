@@ -67,15 +67,18 @@ impl DiskSpace {
         if !matches!(measure(), Ok(Some(_))) {
             return Ok(None);
         }
+
         let free_bytes = Arc::new(AtomicU64::new(UNKNOWN));
         let (reserve, changes) = channel();
         let claims = Claims::default();
         let claimed = claims.clone();
         let measured = Arc::clone(&free_bytes);
+
         threads.start("disk", move |events| {
             let mut reserve_bytes = reserve_bytes;
             let mut was_full = false;
             let mut were_lacking = BTreeSet::new();
+
             loop {
                 if let Ok(Some(free)) = measure() {
                     // Without a reserve, nothing measures again.
@@ -108,6 +111,7 @@ impl DiskSpace {
                 }
             }
         })?;
+
         Ok(Some(Self {
             free_bytes,
             claims,

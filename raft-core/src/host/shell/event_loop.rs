@@ -45,10 +45,12 @@ impl EventLoop {
                 self.finish(&reason);
                 return reason;
             }
+
             // The transport's tasks share this thread, so their messages would wait.
             if answered > 0 && self.groups.messages_sent() == sent {
                 self.await_callers(answered);
             }
+
             let shell = &self.groups.driver;
             let due = [self.groups.deadline(), shell.callers.deadline()];
             let due = due.into_iter().flatten().min();
@@ -57,6 +59,7 @@ impl EventLoop {
             if !is_due {
                 self.sources.wake_at(&shell.clock, self.now, due);
             }
+
             if is_due || self.sources.have_more() {
                 // The transport's sockets share this thread and need their turn.
                 tokio::task::yield_now().await;

@@ -80,11 +80,13 @@ impl LeaderSearch {
         let mut ask_at = began;
         let mut addresses = BTreeMap::new();
         let mut leader = None;
+
         while leader.is_none() && began.elapsed() < wait {
             if ask_at <= Instant::now() {
                 self.ask_members(identity);
                 ask_at = Instant::now() + ASK_EVERY;
             }
+
             match timeout_at(ask_at, inbound.control.recv()).await {
                 Ok(Some(Inbound::Message(message, _))) if message.founding.is_some() => {
                     wait = MEMBER_WAIT + ELECTION_WAIT * self.config.election_timeout;
@@ -97,6 +99,7 @@ impl LeaderSearch {
                 Ok(_) | Err(_) => {}
             }
         }
+
         // A connection states its address only once.
         for (node, address) in addresses {
             inbox.address_stated(node, address);

@@ -75,6 +75,7 @@ fn run(
     // If the event loop has ended, the queue ends as well.
     let report = |done: &mut Vec<Report>| done.drain(..).for_each(|it| drop(reports.send(it)));
     let (mut done, mut next) = (Vec::new(), queue.blocking_recv());
+
     while let Some(jobs) = next {
         let more = std::iter::from_fn(|| queue.try_recv().ok()).flatten();
         jobs.into_iter().chain(more).for_each(|job| log.push(job));
@@ -82,6 +83,7 @@ fn run(
             let bytes = log.commit(|| clock.awake(), &mut done);
             written.iter_mut().for_each(|written| written.add(bytes));
         }
+
         next = match loan {
             _ if log.has_work() => {
                 if queue.is_closed() {

@@ -95,6 +95,7 @@ impl<W: Worker> Task for Mailbox<W> {
         let mut queue = lock(&self.queue);
         let (jobs, is_closed) = (std::mem::take(&mut queue.jobs), queue.is_closed);
         drop(queue);
+
         let mut place = lock(&self.worker);
         let mut has_failed = false;
         if let Some((worker, context)) = place.as_mut().filter(|_| !jobs.is_empty()) {
@@ -111,9 +112,11 @@ impl<W: Worker> Task for Mailbox<W> {
         } else {
             drop_guarded(|| drop(jobs));
         }
+
         let ended = place.take_if(|_| has_failed || is_closed);
         drop(place);
         drop_guarded(|| drop(ended));
+
         let mut queue = lock(&self.queue);
         queue.is_scheduled = !queue.jobs.is_empty() || queue.is_closed != is_closed;
         queue.is_scheduled

@@ -118,6 +118,7 @@ impl Shell {
         if changes.is_empty() {
             return Ok(changes);
         }
+
         let group = shared.identity.group;
         for change in &changes {
             // A reload changes all groups of a host.
@@ -129,12 +130,14 @@ impl Shell {
         shared
             .signals
             .publish(NodeEvent::SettingsChanged(changes.clone()));
+
         shared.gate.set_limits(&config);
         self.spin = Spin::new(config.spin_timeout);
         self.inbox.make_room_for(inbox_bytes_max(&config));
         if let Some(disk) = &self.disk {
             disk.set_reserve(config.disk_reserve);
         }
+
         *shared.config.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config.clone());
         replica.configure(config);
         Ok(changes)

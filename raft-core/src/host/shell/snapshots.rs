@@ -51,6 +51,7 @@ impl Worker for SnapshotWorker {
     fn perform(&mut self, jobs: Vec<SnapshotJob>, context: &Context) -> Result<(), StopReason> {
         let shared = &context.shared;
         let snapshots = &self.snapshots;
+
         for job in jobs {
             match job {
                 SnapshotJob::Write { frozen, free_min } => {

@@ -102,16 +102,19 @@ impl<Call> Sources<Call> {
             .poll(|it| (self.reports).poll_recv_many(it, &mut batch.reports, REPORTS_A_TURN));
         let bulk = (flags.bulk)
             .poll(|it| (inbox.bulk).poll_recv_many(it, &mut batch.bulk, MESSAGES_A_TURN));
+
         let requests = flags.requests.poll(|it| match batch.deserted {
             true => Poll::Pending,
             false => (self.requests).poll_recv_many(it, &mut batch.requests, REQUESTS_A_TURN),
         });
         batch.deserted |= requests == Some(0);
+
         let calls = flags.calls.poll(|it| match &mut self.calls {
             Some(calls) => calls.poll_recv_many(it, &mut batch.calls, MESSAGES_A_TURN),
             None => Poll::Pending,
         });
         self.calls.take_if(|_| calls == Some(0));
+
         let has_fired = flags.timer.poll(|it| self.timer.poll(it)).is_some();
         has_fired
             || control

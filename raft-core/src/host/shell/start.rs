@@ -225,6 +225,7 @@ async fn serve(
         Contents::Host { .. } => tracing::info_span!("raft", %node),
     };
     let (threads, reports) = Threads::new(node, span.clone());
+
     let assembled = span.in_scope(|| assemble(launch, loan, timer(), &threads, reports, entropy()));
     let (started, event_loop) = match assembled {
         Ok(assembled) => assembled,
@@ -237,12 +238,15 @@ async fn serve(
             return Ended { threads, outcome };
         }
     };
+
     let notifier = StopNotifier(Arc::clone(&started.common));
     // If the caller no longer waits, the last handle is dropped here, and the host shuts down.
     let _ = caller.send(Ok(started));
     let ended = tokio::spawn(event_loop.run().instrument(span)).await;
+
     transport.stop();
     notifier.0.close();
+
     let reason = ended.unwrap_or_else(|error| match error.try_into_panic() {
         Ok(panic) => StopReason::Panicked {
             place: "event loop",
@@ -272,6 +276,7 @@ fn assemble(
     let (common, transport) = (common(&launch), launch.transport);
     let (pools, disk) =
         start_threads(&launch.contents, &launch.config, threads).map_err(StartError::Thread)?;
+
     let (log, machines, session_meter, stored) = match launch.contents {
         Contents::Lone {
             recovered,
@@ -299,12 +304,14 @@ fn assemble(
             Stored::Host { catalog, copies },
         ),
     };
+
     let written = disk.as_ref().map(DiskSpace::written_bytes);
     let log = match pools.readers {
         Some(_) => Log::on_thread(log, clock.clone(), written, loan, threads)
             .map_err(StartError::Thread)?,
         None => Log::InPlace(log),
     };
+
     let now = clock.now();
     let shell = Shell {
         common: Arc::clone(&common),
@@ -325,6 +332,7 @@ fn assemble(
         internal: Vec::new(),
     };
     let mut groups = Groups::new(shell, common.settings.clone(), seed, now);
+
     let ((requests, requested), (calls, called)) =
         (mpsc::unbounded_channel(), mpsc::unbounded_channel());
     let lone = match stored {
@@ -347,6 +355,7 @@ fn assemble(
                 .map(|shared| Node { shared, requests })
         }
     };
+
     let sources = Sources::new(
         reception.inbound,
         reports,
@@ -446,6 +455,7 @@ fn start_threads(
             )
         }
     };
+
     let is_lone = matches!(contents, Contents::Lone { .. });
     let pool = |name, size| {
         let size = if is_lone { PoolSize::fixed(1) } else { size };

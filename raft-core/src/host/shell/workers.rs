@@ -116,6 +116,7 @@ impl Driver for Shell {
             is_internal: self.internal.contains(&identity.group),
             ..shared_of(key, replica, &parts, host, self.clock.clone())
         });
+
         let hosted_inbox = parts.gate.as_ref().map(|gate| {
             let snapshots = Arc::clone(gate) as _;
             self.inbox
@@ -125,6 +126,7 @@ impl Driver for Shell {
         self.common
             .replicas()
             .insert(identity.group, Arc::clone(&shared));
+
         let context = Arc::new(Context {
             shared: Arc::clone(&shared),
             reports: self.reports.clone(),
@@ -135,6 +137,7 @@ impl Driver for Shell {
             transport: Arc::clone(&self.transport),
             snapshots: parts.snapshots,
         };
+
         Workers {
             shared,
             inbox,
@@ -221,6 +224,7 @@ impl Driver for Shell {
                 .reader
                 .post(std::mem::take(&mut workers.reads), pool);
         }
+
         if workers.machine == Place::Pool
             && let Some(pool) = self
                 .pools
@@ -232,6 +236,7 @@ impl Driver for Shell {
                 .applier
                 .post(std::mem::take(&mut workers.jobs), pool);
         }
+
         // The transport rejects snapshots that are no longer useful.
         let (term, _) = replica.raft().term_and_commit();
         workers
@@ -394,6 +399,7 @@ impl Shell {
         if workers.machine != Place::EventLoop || workers.jobs.is_empty() {
             return None;
         }
+
         let count = workers
             .jobs
             .iter()
@@ -406,6 +412,7 @@ impl Shell {
                 .post(vec![workers.jobs.remove(0)], &mut self.pools.snapshots);
             return None;
         }
+
         let done = workers
             .applier
             .in_place(|it| it.perform(workers.jobs.drain(..count)))?;

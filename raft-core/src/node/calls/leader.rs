@@ -34,6 +34,7 @@ impl Node {
                 self.status_after(steps).await?;
                 continue;
             };
+
             let mut restored = self.shared.published.restored.subscribe();
             restored.mark_unchanged();
             let output = tokio::select! {
@@ -45,6 +46,7 @@ impl Node {
                 return Ok(output);
             }
         }
+
         Err(self.stopped().await)
     }
 

@@ -53,12 +53,14 @@ impl Node {
             ReadError::NotLeader { leader } => Refused(ChangeRefusal::NotLeader(leader)),
             _ => Refused(ChangeRefusal::NotReady),
         })?;
+
         let mut status = self.status_after(0).await.map_err(Stopped)?;
         loop {
             let (raft, at) = (&status.raft, status.raft.membership_at);
             if raft.leadership.role != RoleName::Leader {
                 return Err(Refused(ChangeRefusal::NotLeader(raft.leadership.leader)));
             }
+
             let remaining = match at.index <= raft.committed {
                 true => change.remaining(&raft.membership, at),
                 false => Remaining::Wait,

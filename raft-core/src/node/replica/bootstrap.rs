@@ -41,6 +41,7 @@ impl Replica {
         if !is_empty || is_recovered {
             return Err(FoundError::Exists);
         }
+
         let first = self.first_entry(membership);
         let first = first.map_err(FoundError::InvalidMembership)?;
         let core = self.core_with(first.clone());
@@ -49,12 +50,14 @@ impl Replica {
         self.pending
             .proposals
             .fail_reads(&ReadError::NotLeader { leader: None });
+
         let (at, membership) = (first.id(), self.raft.membership());
         self.execute(Effect::Persist(Write {
             append: [first].into(),
             ..Write::default()
         }));
         self.execute(Effect::MembershipChanged { at, membership });
+
         // The entry has replaced the address that the node stated at its start.
         self.state_own_address();
         self.execute(Effect::StatusChanged(self.raft.leadership()));

@@ -25,6 +25,7 @@ impl Replica {
     /// Executes one effect, or turns it into outputs. Never steps the core.
     pub fn execute(&mut self, effect: Effect) {
         self.pending.hear(&effect, self.now);
+
         match effect {
             Effect::Persist(write) => self.persist(write),
             Effect::Send(message) => self.send(message),
@@ -149,9 +150,11 @@ impl Replica {
             // While it caught up, an outdated address may have replaced its own, and no other member may be left to report it.
             self.state_own_address();
         }
+
         self.has_new_lineage = true;
         self.schedule_verification(self.raft.config().verify_interval);
         let before = self.leadership.replace(leadership);
+
         let Leadership {
             role,
             term,
@@ -172,6 +175,7 @@ impl Replica {
         } else {
             tracing::debug!(%node, role, term, %reason, "no leader yet");
         }
+
         self.publish(NodeEvent::LeadershipChanged(leadership));
     }
 

@@ -93,6 +93,7 @@ impl Replica {
                 self.publish(NodeEvent::PeerResumed(from));
             }
         }
+
         if let Body::Responses { responses } = &message.body
             && let Some(content) = DigestMessage::decode(responses)
         {
@@ -101,6 +102,7 @@ impl Replica {
         if self.verifying.is_some() && self.intercept_diverged(&message) {
             return;
         }
+
         if self.history_end.is_none() {
             self.history_end = match message.body {
                 Body::Append { commit, .. } => Some(commit),
@@ -201,11 +203,13 @@ impl Replica {
         if let Some(applied) = progress.verification.take() {
             self.on_verification_applied(*applied);
         }
+
         if let Some(through) = progress.through {
             // A caller that has its response may read at once.
             (self.applied, self.pending.time) = (through.index, progress.time);
             self.publish_reads();
         }
+
         if progress.open_restore.is_some() || self.restoring.is_some() {
             self.on_restore_progress(&mut progress);
         }
@@ -217,6 +221,7 @@ impl Replica {
         for (to, responses) in self.pending.owed.take_ready() {
             self.push_event(Event::Responded { to, responses });
         }
+
         if progress.restored > 0 {
             self.queues
                 .follow_ups
@@ -233,6 +238,7 @@ impl Replica {
                 .follow_ups
                 .push_back(FollowUp::Replaced(Box::new(replaced)));
         }
+
         for state in progress.unstored {
             self.deliver_unstored(state);
         }

@@ -176,6 +176,7 @@ impl Replica {
         peers.learn(&peers_of(&status.membership));
         let mut pending = PendingRequests::new(config, applied.index);
         pending.time = applied.time;
+
         let mut replica = Self {
             identity,
             raft,
@@ -215,6 +216,7 @@ impl Replica {
             is_hosted: false,
             seed,
         };
+
         let has_suspects = replica
             .raft
             .findings()
@@ -306,6 +308,7 @@ impl Replica {
             }
             _ => None,
         };
+
         self.counters.steps += 1;
         self.raft.step(self.now, event, effects);
         // Before the effects, because one of them may give up the lease, or tell a commit.
@@ -313,6 +316,7 @@ impl Replica {
         if self.is_hosted {
             self.publish_end_of_delegation();
         }
+
         if let Some(claim) = claims_to_lead {
             let now = self.raft.leadership();
             if (now.leader, now.term) == claim {

@@ -154,6 +154,7 @@ impl Replica {
             .copied()
             .filter(|id| self.is_corrupt(*id))
             .collect();
+
         Status {
             identity: self.identity,
             snapshot_age: snapshot.map(|newest| raft.time.since(newest.header.time)),

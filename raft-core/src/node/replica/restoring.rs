@@ -78,6 +78,7 @@ impl Replica {
         if self.advance_abort() {
             return true;
         }
+
         let Some(restoring) = &mut self.restoring else {
             return false;
         };
@@ -89,6 +90,7 @@ impl Replica {
                 .take_if(|it| !it.is_leading() && it.open.is_none() && it.trial.is_none());
             return false;
         };
+
         let busy = Busy {
             with_abort: restoring.abort.is_some(),
             with_snapshot: self.snapshotting.is_in_progress(),
@@ -117,6 +119,7 @@ impl Replica {
         let Some(abort) = &mut restoring.abort else {
             return false;
         };
+
         // A rejection comes in the step of the proposal.
         let is_accepted = |mut answer: Answer| !matches!(answer.try_recv(), Ok(Err(_)));
         if abort.answer.take().is_some_and(is_accepted)
@@ -128,6 +131,7 @@ impl Replica {
         if self.now < abort.due || !has_room(&self.raft, 0) {
             return false;
         }
+
         let begin = abort.begin.index;
         let (parts, answer) = Parts::one(&Restoration::Abort { begin });
         abort.answer = Some(answer);

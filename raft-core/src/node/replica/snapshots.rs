@@ -143,12 +143,14 @@ impl Replica {
     pub(super) fn on_snapshot_ended(&mut self, result: &SnapshotResult) {
         let ended = self.snapshotting.ended(result);
         self.latency.snapshot_ended(result.is_ok(), self.now);
+
         for delivery in ended.deliveries {
             match result {
                 Ok(_) => self.deliver(delivery),
                 Err(error) => self.fail_delivery(&delivery, error),
             }
         }
+
         match result {
             Ok(meta) => self.on_snapshot_taken(meta.clone()),
             Err(error) => {
@@ -161,6 +163,7 @@ impl Replica {
                 }
             }
         }
+
         if ended.again {
             self.begin_snapshot(Job::TakeSnapshot);
         }

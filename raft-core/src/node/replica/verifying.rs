@@ -64,6 +64,7 @@ impl Replica {
         let Some(verifying) = &mut self.verifying else {
             return false;
         };
+
         let round = verifying.round.as_mut();
         if let Some(action) = round.and_then(|it| it.next_action(&self.raft, self.now)) {
             match action {

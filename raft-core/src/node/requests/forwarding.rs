@@ -105,6 +105,7 @@ impl Forwarding {
                 self.answer(number, Err(ProposeError::refused(reason)));
                 continue;
             }
+
             let id = LogId::new(term, index);
             index = index.next();
             if let Some(response) = self.recent.get(&id).cloned() {
@@ -119,6 +120,7 @@ impl Forwarding {
                 self.placed.insert(id, number);
             }
         }
+
         self.forget_recent();
     }
 

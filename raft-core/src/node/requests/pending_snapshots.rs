@@ -113,17 +113,20 @@ impl Snapshotting {
             let _ = reply.send(Ok(newest.clone()));
             return false;
         }
+
         if self.is_delayed {
             // Fails if the caller has gone.
             let _ = reply.send(Err(SnapshotError::Restoring));
             return false;
         }
+
         if self.in_progress {
             // A snapshot that hangs would otherwise collect the callers that have given up.
             self.waiting_for_next.retain(|it| !it.reply.is_closed());
             self.waiting_for_next.push(Caller { reply, deadline });
             return false;
         }
+
         self.waiting.push(Caller { reply, deadline });
         self.in_progress = true;
         true

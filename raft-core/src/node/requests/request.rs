@@ -101,6 +101,7 @@ impl Request {
             let outcome = Outcome::NeverApplied;
             Err(ProposeError::Stopped { reason, outcome })
         };
+
         match self {
             Self::Propose(_, responder, _) => responder.answer(stopped()),
             Self::Restore(order) => order.answer(Err(RestoreError::Stopped {

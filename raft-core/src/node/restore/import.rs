@@ -31,8 +31,10 @@ impl BackupDescription {
             let text = format!("no log reaches index {last_index}: give the snapshot's last index");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
+
         let mut data = Digesting::new(data);
         io::copy(&mut data, &mut io::sink())?;
+
         // A restore keeps the group's own members and term, so these are placeholders.
         let membership = Membership::of_voters([(1, "imported")]).map_err(io::Error::other)?;
         let id = LogId::new(Term::ZERO, last_index);
@@ -43,6 +45,7 @@ impl BackupDescription {
             membership_at: id,
             command_version: 0,
         };
+
         Ok(Self {
             cluster: None,
             snapshot: SnapshotMeta {

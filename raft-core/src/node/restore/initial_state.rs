@@ -77,6 +77,7 @@ impl<'a> InitialState<'a> {
             membership: Arc::new(membership),
             membership_at: first.id,
         };
+
         let announced = &self.meta.snapshot;
         let mut sink = snapshots.import(&SnapshotMeta {
             header,
@@ -90,6 +91,7 @@ impl<'a> InitialState<'a> {
             Ok(piece)
         };
         let verified = take_all(announced, check, next, StartError::UnreadableState);
+
         // The search comes second, so that a rejected state leaves the transport unstarted.
         let leader = verified.and_then(|()| match self.find_leader {
             Some(find_leader) => find_leader(identity, Arc::clone(snapshots)),
@@ -107,6 +109,7 @@ impl<'a> InitialState<'a> {
                 return Err(error);
             }
         }
+
         let meta = sink.finish()?;
         log.purge_prefix(first)?;
         log.sync()?;

@@ -175,9 +175,11 @@ impl Node {
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
         self.check_backup(&backup).await?;
+
         let (source, demands) = mpsc::unbounded_channel();
         let (reply, answer) = oneshot::channel();
         let order = RestoreOrder::new(backup.snapshot.clone(), deadline, source, reply);
+
         let node = self.clone();
         let reader = BackupReader { node, backup, data };
         thread::Builder::new()
@@ -186,6 +188,7 @@ impl Node {
             .map_err(|error| {
                 RestoreError::Data(format!("failed to start a thread to read it: {error}"))
             })?;
+
         let mut call = Call { node: self, answer };
         self.send(Request::Restore(Box::new(order)));
         match (&mut call.answer).await {

@@ -49,6 +49,7 @@ impl Scan {
             let last = bounds.last.id;
             return Err(StartError::MachineAhead { machine, last });
         }
+
         // These entries are compared with the snapshot and with the machine, so they are always read.
         let compared = [Some(self.position.last.id), self.kept];
         let Range { mut start, end } = bounds.range();
@@ -63,6 +64,7 @@ impl Scan {
             self.recovery.skip(outline.skippable(&(unread..stop)));
             start = self.recovery.last().id.index.next();
         }
+
         Ok(check_last(bounds, self.recovery.last())?)
     }
 
@@ -94,6 +96,7 @@ pub(crate) fn lacks_nothing(
     if !(at.index..snapshot.index).contains(&kept.index) || snapshot.index > bounds.last.id.index {
         return Ok(false);
     }
+
     let mut is_in_log = at == kept;
     let mut unread = kept.index.max(at.index.next())..snapshot.index.next();
     while !unread.is_empty() {
@@ -110,11 +113,13 @@ pub(crate) fn lacks_nothing(
                 return Ok(false);
             }
         }
+
         if entries.is_empty() {
             return Ok(false); // The scan reports the missing entry.
         }
         unread.start = at.index.next();
     }
+
     Ok(at == snapshot)
 }
 

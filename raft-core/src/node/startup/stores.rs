@@ -338,6 +338,7 @@ fn claim(
         incarnation,
         epoch,
     };
+
     finish_new_incarnation(stable)?;
     // Rebuilt stores keep their owner.
     let before = former.and_then(|former| former.identity);
@@ -347,6 +348,7 @@ fn claim(
             expected: Box::new(expected(found.incarnation, found.epoch)),
         });
     }
+
     match (Identity::load(stable)?, contents) {
         (Some(found), _) if found == expected(found.incarnation, found.epoch) => Ok(found),
         (Some(found), _) => Err(StartError::WrongIdentity {
@@ -391,10 +393,12 @@ fn bootstrap(
         );
         return Ok(None);
     };
+
     if let Some(state) = initial_state {
         let check = machine.restore_check();
         return state.found(identity, membership, check.as_ref(), snapshots, log);
     }
+
     tracing::info!(node = %spec.node, %membership, "empty stores: bootstrapping with the initial membership");
     log.append(&[first_entry(membership)?])?;
     log.sync()?;
@@ -455,6 +459,7 @@ fn newest_usable(
             true => Err(machine_behind(&meta, kept)),
             false => open(snapshots, &meta, is_restored && has_other),
         };
+
         match opened {
             Ok(()) => return Ok(Some(meta)),
             Err(error) if error.is_damage() => {
@@ -464,6 +469,7 @@ fn newest_usable(
             Err(error) => return Err(error.into()),
         }
     }
+
     match damage {
         // Without the snapshot the log would not be the whole history.
         Some(error) if purged != LogId::ORIGIN => Err(error.into()),
@@ -533,6 +539,7 @@ fn join_later_epoch(spec: &ReplicaSpec, stores: &mut Stores) -> Result<(), Start
     if spec.epoch == RecoveryEpoch::default() {
         return Ok(());
     }
+
     let is_behind = |found: &Identity| {
         (found.cluster, found.group, found.node) == (spec.cluster, spec.group, spec.node)
             && found.epoch < spec.epoch
@@ -540,6 +547,7 @@ fn join_later_epoch(spec: &ReplicaSpec, stores: &mut Stores) -> Result<(), Start
     let Some(found) = Identity::load(stores.stable.as_ref())?.filter(is_behind) else {
         return Ok(());
     };
+
     let bounds = stores.log.bounds()?;
     let is_empty = bounds.last.id.index <= LogIndex::FIRST
         && bounds.purged.id.index == LogIndex::ZERO

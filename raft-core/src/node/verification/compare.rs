@@ -25,6 +25,7 @@ pub(super) fn compare(index: LogIndex, membership: &Membership, answers: &Answer
     let digests = || ids().filter_map(digest_of);
     let is_agreed = |digest: &Digest| has_majority(membership, |id| digest_of(id) == Some(*digest));
     let agreed = digests().find(is_agreed);
+
     let members = ids().map(|id| {
         let member = |agreement, detail: Option<&str>| VerifiedMember {
             id,
@@ -52,6 +53,7 @@ pub(super) fn compare(index: LogIndex, membership: &Membership, answers: &Answer
             (Answer::Digest(_), None) => member(Agreement::Unknown, Some(TOO_FEW)),
         }
     });
+
     Verification {
         index,
         members: members.collect(),
@@ -79,6 +81,7 @@ pub(super) fn findings(
             has_diverged,
         })
     });
+
     Findings {
         at: verification.index,
         suspects: suspects.collect(),

@@ -106,6 +106,7 @@ impl Round {
     pub(crate) fn next_action(&mut self, raft: &Raft, now: Timestamp) -> Option<Action> {
         let membership = raft.membership_in_force().1;
         let leads = raft.leadership().role == RoleName::Leader;
+
         self.stage = match &mut self.stage {
             Stage::Appending {
                 entry,
@@ -162,6 +163,7 @@ impl Round {
                 }
             }
         };
+
         self.due = now;
         self.next_action(raft, now)
     }

@@ -207,8 +207,10 @@ impl Applier {
                 }
             }
         }
+
         self.flush(&mut progress)?;
         progress.time = self.position.time;
+
         if let Some(restore) = self.gathering.open {
             progress.open_restore = Some(Box::new(OpenRestore {
                 restore,
@@ -231,6 +233,7 @@ impl Applier {
         let Some(request) = self.trial.take().filter(|it| it.begin == restore.begin) else {
             return Ok(None);
         };
+
         let check = self.restore_check()?;
         // Besides the snapshot: a new database, which may pass through the journal of the old one.
         let copies = match (self.has_directory, self.is_on_disk()?) {
@@ -238,6 +241,7 @@ impl Applier {
             (false, true) => 3,
             (false, false) => 1,
         };
+
         let last = self.position.last.id.index;
         let spooled = match &mut self.spooling {
             Some(spooling) => spooling.staged(&mut self.log, last.next()),
@@ -247,6 +251,7 @@ impl Applier {
             data: self.log.chunks(restore, last),
             switch_bytes: restore.expected.size.saturating_mul(copies),
         };
+
         Ok(Some(Box::new(Trial {
             request: *request,
             staged: spooled.map(|spooled| spooled.unwrap_or_else(in_log)),
@@ -314,6 +319,7 @@ impl Applier {
                 return Err(StopReason::Fault(Fault::OutOfOrder { next, applied }));
             }
             self.must_know(entry.command_version(), entry.id())?;
+
             match self.gathering.take(entry) {
                 Gathered::Other => self.take_one(entry, progress)?,
                 Gathered::Part => {
@@ -333,6 +339,7 @@ impl Applier {
                     self.replace(entry, &backup, progress)?;
                 }
             }
+
             self.drop_stale_spool();
             self.freeze_delayed(progress)?;
         }
@@ -346,14 +353,17 @@ impl Applier {
         else {
             return Ok(());
         };
+
         let begin = |snapshots| Box::new(Spooling::begin(snapshots, restore));
         let spools = self.spools.clone().filter(|_| !self.is_ahead());
         let Some(mut spooling) = self.spooling.take().or_else(|| spools.map(begin)) else {
             return Ok(());
         };
+
         if let Err(error) = spooling.add(&mut self.log, entry.index(), *offset, data) {
             tracing::debug!(%error, "a chunk of the backup stays in the log for now");
         }
+
         if data.is_empty() && self.is_delayed && !spooling.has_no_placeholders {
             if let Some(frozen) = spooling.frozen.take() {
                 self.is_delayed = false;
@@ -367,6 +377,7 @@ impl Applier {
                 spooling.frozen = view.map(|view| (header, view.within(spooled)));
             }
         }
+
         self.spooling = Some(spooling);
         Ok(())
     }
@@ -409,11 +420,13 @@ impl Applier {
             let text = format!("entry {} comes before every membership", end.id());
             failed(StateMachineError::new(text))
         })?;
+
         let log = &mut self.log;
         let snapshots = self.snapshots.as_ref();
         let spooling = self.spooling.as_mut();
         let spooled = spooling.map(|it| it.finish(log, &header, end.index()));
         let made = spooled.and_then(Result::transpose);
+
         match made.unwrap_or_else(|| make_snapshot(log, snapshots, &header, backup, end.index())) {
             Ok(meta) => {
                 self.spooling = None;

@@ -44,6 +44,7 @@ pub(crate) fn take_all<E: fmt::Display>(
             }
         }
     }
+
     // A check need not read to the end.
     while !next()?.is_empty() {}
     Ok(())
@@ -68,6 +69,7 @@ pub(crate) fn next_piece(
             return Err(format!("reading it panicked: {text}"));
         }
     }
+
     read.add(&piece);
     let is_wrong = match piece.is_empty() {
         true => !read.is_all_of(meta),

@@ -70,12 +70,14 @@ impl LogWriter {
         {
             ProtectiveStop::new(reason).save(self.stable.as_mut())?;
         }
+
         let touches_log = is_staged || batch.iter().any(touches_log);
         match last_hard_state(batch) {
             Some(hard_state) if touches_log => hard_state.save_with_log(self.stable.as_mut())?,
             Some(hard_state) => hard_state.save(self.stable.as_mut())?,
             None => {}
         }
+
         if touches_log {
             for write in batch {
                 self.change_log(write)?;
@@ -85,9 +87,11 @@ impl LogWriter {
                 false => self.log.sync()?,
             }
         }
+
         if batch.iter().any(|write| write.repaired) {
             self.note_repair(is_staged)?;
         }
+
         let through = batch
             .last()
             .map_or(Sequence::default(), |write| write.sequence);

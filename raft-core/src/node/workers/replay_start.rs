@@ -43,6 +43,7 @@ impl ReplayStart {
     fn start(&self, snapshots: &NodeSnapshots, stopping: &AtomicBool) -> Started {
         let unreadable = SubscriptionError::Unreadable;
         let failed = |error: StoreError| unreadable(error.to_string());
+
         let newest_first = snapshots.list().map_err(failed)?;
         let mut ids = newest_first.iter().map(SnapshotMeta::id);
         let mut gathering = Gathering::default();
@@ -66,6 +67,7 @@ impl ReplayStart {
                 return Err(SubscriptionError::Purged { next, first });
             }
         };
+
         let replay = (self.begin)(after, &mut UntilStop { data, stopping });
         Ok((after, gathering, replay.map_err(unreadable)?))
     }

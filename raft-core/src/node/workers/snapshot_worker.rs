@@ -138,6 +138,7 @@ impl<'a> SnapshotKeeper<'a> {
                 }
             };
         }
+
         let sink = self
             .snapshots
             .create(&header)
@@ -149,6 +150,7 @@ impl<'a> SnapshotKeeper<'a> {
         };
         let stopping = self.stopping;
         let mut out = Interruptible { sink, stopping };
+
         view.write(&mut out)?;
         out.flush()?;
         out.sink.sink.finish().map_err(StateMachineError::new)

@@ -113,17 +113,20 @@ fn read_head(file: &mut impl Read) -> Result<(SnapshotHeader, u32), Unreadable> 
             "it does not begin with the magic number".to_owned(),
         ));
     }
+
     let version = read_u32(file)?;
     let mut known = VERSION_MIN..=VERSION;
     let (encoded, expected) = match read_header_bytes(file) {
         Err(_) if !known.contains(&version) => return Err(Unreadable::Version(version)),
         read => read?,
     };
+
     let check = |version| checked_head(version, &encoded).1;
     if !known.contains(&version) && !known.any(|known| check(known) == expected) {
         return Err(Unreadable::Version(version));
     }
     check_equal(check(version), expected)?;
+
     let header = match version {
         VERSION_MIN => SnapshotHeader::decode_first_format(&encoded),
         _ => codec::decode("snapshot header", &encoded),
@@ -153,12 +156,14 @@ fn read_trailer(
     let Some(size) = length.checked_sub(data_at + TRAILER_BYTES) else {
         return Err(Unreadable::Damaged("the file is truncated".to_owned()));
     };
+
     file.seek(SeekFrom::Start(data_at + size))?;
     let mut written = [0; 8];
     file.read_exact(&mut written)?;
     let written = u64::from_le_bytes(written);
     let checksum = read_u32(file)?;
     let expected = read_u32(file)?;
+
     let mut found = crc32c::crc32c(&head_check.to_le_bytes());
     found = crc32c::crc32c_append(found, &written.to_le_bytes());
     found = crc32c::crc32c_append(found, &checksum.to_le_bytes());

@@ -33,6 +33,7 @@ impl Found {
         if !begins_with(marks, marks_head)? || !begins_with(data, head)? {
             return Ok(None);
         }
+
         let mut found = Self::default();
         let mut buffer = vec![0; BUFFER_BYTES];
         let (mut so_far, mut count) = (ContentDigest::NOTHING, 0);
@@ -42,6 +43,7 @@ impl Found {
                 return Ok(Some(found));
             };
             count += 1;
+
             while so_far.size < wanted.size {
                 let most = (wanted.size - so_far.size).min(BUFFER_BYTES as u64);
                 let part = buffer.get_mut(..usize::try_from(most).unwrap_or(BUFFER_BYTES));
@@ -51,6 +53,7 @@ impl Found {
                 }
                 so_far.add(part);
             }
+
             if so_far != wanted {
                 return Ok(Some(found));
             }

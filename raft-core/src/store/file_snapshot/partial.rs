@@ -68,6 +68,7 @@ impl Partial {
         let misuse = |error: codec::CodecError| StoreError::misuse(&place, &error);
         let (head, head_check) = format::head(&meta.header).map_err(misuse)?;
         let marks_head = marks_head(meta).map_err(misuse)?;
+
         let found = paths.found(&head, &marks_head);
         let found = found.map_err(StoreError::io(&place, "verify what has arrived"))?;
         for other in leftovers(files)? {
@@ -75,10 +76,12 @@ impl Partial {
                 Paths::of(files, other).remove()?;
             }
         }
+
         let kept = found.unwrap_or_default();
         let opened = paths.open_at(&head, &marks_head, kept);
         let (data, marks) = opened.map_err(StoreError::io(&place, "open"))?;
         sync_directory(&files.path)?;
+
         Ok(Self {
             meta: meta.clone(),
             kept: kept.kept,

@@ -36,6 +36,7 @@ impl ReceivingSink {
             }
             None => Partial::open(&directory.files, meta, number)?,
         };
+
         let kept = partial.kept;
         *slot = Some(partial);
         drop(slot);

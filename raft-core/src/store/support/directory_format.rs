@@ -31,6 +31,7 @@ pub(crate) fn check(directory: &Path, is_host: bool) -> Result<(), StoreError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         listed => listed.map_err(StoreError::io(&place, "list"))?,
     };
+
     for item in listed {
         let name = item.map_err(StoreError::io(&place, "list"))?.file_name();
         let other_directory =
@@ -43,6 +44,7 @@ pub(crate) fn check(directory: &Path, is_host: bool) -> Result<(), StoreError> {
             let from = other_directory()?;
             return Err(StoreError::Unfinished { from });
         }
+
         if let Some(found) = name.to_string_lossy().strip_prefix(PREFIX)
             && found != VERSION
             && !(is_host && found == HOST_VERSION)

@@ -88,6 +88,7 @@ impl SyncCounter {
             let detail = "the counter has overflowed";
             StoreError::damaged(&self.place, "the number of commits", &detail)
         })?;
+
         let written = write(commits);
         if written.as_ref().is_err_and(StoreError::is_disk_full) {
             // The next start then has room, and knows that the disk is full.
@@ -95,6 +96,7 @@ impl SyncCounter {
         }
         // A missing file explains a failed write, too.
         self.watched.check().and(written)?;
+
         self.commits = commits;
         self.last = mark.last.unwrap_or(self.last);
         let last = self.last;
@@ -102,6 +104,7 @@ impl SyncCounter {
         if mark.sync_floor {
             self.floor.sync()?;
         }
+
         self.failed = false;
         Ok(())
     }

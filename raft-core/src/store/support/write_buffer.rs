@@ -132,6 +132,7 @@ impl WriteBuffer {
         if index <= self.purged.id.index {
             return Ok(());
         }
+
         let held = if index > self.last.id.index {
             None
         } else if index <= self.kept {
@@ -146,6 +147,7 @@ impl WriteBuffer {
             self.kept = index;
             self.last = through;
         }
+
         self.kept = self.kept.max(index);
         self.purged = through;
         Ok(())

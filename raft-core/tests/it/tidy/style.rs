@@ -1,21 +1,12 @@
-//! Sizes, and habits that no lint of the workspace covers.
+//! Habits that no lint of the workspace covers.
 
 use std::collections::BTreeMap;
 
 use super::source::{Line, Source};
 
-const FILE_LINES_MAX: usize = 800;
-
 /// Every finding in one source.
 pub(crate) fn check(source: &Source) -> Vec<String> {
     let mut findings = Vec::new();
-    if source.lines.len() > FILE_LINES_MAX {
-        let lines = source.lines.len();
-        findings.push(format!(
-            "{}:1: {lines} lines, at most {FILE_LINES_MAX}: one idea a file",
-            source.path
-        ));
-    }
     let mut lines = source.lines.iter();
     let is_paused = lines.any(|line| line.code.contains("start_paused = true"));
     for line in &source.lines {

@@ -212,11 +212,13 @@ impl<D: Driver> Groups<D> {
         let Some((returning, held)) = returning.zip(self.copies.held.get(&number)) else {
             return;
         };
+
         tracing::info!(%group, copy = number, "brought back a replica");
         let info = GroupInfo::new(group, &held.copy.label);
         if let Err(error) = retired {
             tracing::warn!(%group, error, "the files of a copy stay until the host restarts");
         }
+
         // An incomplete copy may have data that the replica lacks.
         match held.copy.problem {
             Some(_) => self.copies.end_use(name),
@@ -224,6 +226,7 @@ impl<D: Driver> Groups<D> {
         }
         self.copies.erasures.remove(&group);
         self.slots.remove(key);
+
         if returning.origin.is_empty() {
             self.await_label(group);
             self.driver.publish(HostEvent::Failed {
@@ -236,6 +239,7 @@ impl<D: Driver> Groups<D> {
             let key = slot.key;
             self.start(key);
         }
+
         if let Some((key, tombstone)) = self.slots.key_of(group).zip(returning.deletion) {
             // The decision did not know the data that has come back.
             self.delete(key, tombstone, Disposal::SetAside);

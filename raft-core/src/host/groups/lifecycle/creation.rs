@@ -43,6 +43,7 @@ impl<D: Driver> Groups<D> {
                 "node {id} is a learner: create the group on a voter"
             )));
         }
+
         // A creation that has failed may be repeated.
         let blocks = |it: &Tombstone| it.cause != Cause::Discarded || it.founding.is_some();
         if self.slots.key_of(group).is_some() {
@@ -51,6 +52,7 @@ impl<D: Driver> Groups<D> {
             return Err(GroupError::Deleted(group));
         }
         self.check_room_for(&info.label)?;
+
         let origin = Origin {
             label: info.label.to_string(),
             epoch: RecoveryEpoch::default(),
@@ -62,6 +64,7 @@ impl<D: Driver> Groups<D> {
         let encoded = origin
             .encode()
             .map_err(|error| invalid(error.to_string()))?;
+
         let slot = self.slots.insert(info, encoded);
         slot.decoded_origin = Some(Box::new(origin));
         slot.is_founder = true;
@@ -211,6 +214,7 @@ impl<D: Driver> Groups<D> {
         let Some(origin) = Origin::decode(&encoded).filter(is_valid) else {
             return tracing::warn!(peer = %from, %group, "dropped an invalid notice from a host");
         };
+
         let destruction = self.destruction_notice(from, group, Some(&origin));
         if let Some(key) = self.slots.key_of(group) {
             self.learn_label(key, &origin);
@@ -220,6 +224,7 @@ impl<D: Driver> Groups<D> {
                 .or(present)
                 .map_or((), |notice| self.notify(from, group, notice));
         }
+
         if self
             .tombstones
             .get(&group)
@@ -230,6 +235,7 @@ impl<D: Driver> Groups<D> {
         if self.leaves_at.is_some() {
             return;
         }
+
         match self.check_room_for(&origin.label) {
             Ok(()) => {
                 let info = GroupInfo::new(group, &origin.label);

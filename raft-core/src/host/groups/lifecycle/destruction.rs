@@ -57,12 +57,14 @@ impl<D: Driver> Groups<D> {
         if !self.agenda.destroying.contains(&group) {
             return;
         }
+
         let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) else {
             // The replica was new, and its state machine has not opened.
             return self.fail_destruction(group, GroupError::Unknown(group));
         };
         let key = slot.key;
         let condemned = slot.tombstone.as_deref().map(|it| (*it, slot.disposal));
+
         let may_use_log = match slot.stage {
             _ if attempt >= ATTEMPTS_MAX || condemned.is_some() => false,
             Stage::Running(_) => {
@@ -71,6 +73,7 @@ impl<D: Driver> Groups<D> {
             Stage::Starting(_) => slot.is_stored,
             _ => slot.restarts,
         };
+
         if may_use_log {
             let pause = self.settings.config.election_timeout / 8 * 2_u32.pow(attempt);
             let task = Task::Destroy {
@@ -100,6 +103,7 @@ impl<D: Driver> Groups<D> {
         let raft = hosted.replica.raft();
         let has_quorum = raft.reaches_quorum() && !hosted.counted.judged.has(Finding::QuorumLost);
         let may_commit = has_quorum || attempt < UNREACHABLE_ATTEMPTS_MAX;
+
         match raft.leadership().leader {
             Some(leader) if leader == self.id() => {
                 request_change(hosted, MembershipChange::destroy());
@@ -214,12 +218,14 @@ impl<D: Driver> Groups<D> {
         let Some(slot) = self.slots.key_of(group).and_then(|key| self.slots.get(key)) else {
             return;
         };
+
         // A replica that is starting hears it again when it knows its own log.
         let is_starting = slot.is_stored && matches!(slot.stage, Stage::Starting(_));
         let is_known = slot
             .tombstone
             .as_ref()
             .is_some_and(|it| !tombstone.supersedes(it));
+
         if !is_starting
             && !is_known
             && !self.delete_on(

@@ -217,6 +217,7 @@ impl<D: Driver> Groups<D> {
         };
         let group = slot.info.id;
         let tombstone = slot.tombstone.as_deref().copied();
+
         match (&slot.stage, tombstone) {
             (Stage::Starting(_), _) => self.open_machine(key),
             (Stage::Copying, _) => self.on_returned(key, group),
@@ -271,6 +272,7 @@ impl<D: Driver> Groups<D> {
         else {
             return;
         };
+
         match done {
             Ok(()) if self.copies.returns.contains_key(&group) => self.borrow_stores(key, group),
             Ok(()) => self.record(

@@ -99,6 +99,7 @@ impl<D: Driver> Groups<D> {
         let raft = hosted.replica.raft();
         let (at, in_force) = raft.membership_in_force();
         let is_empty = hosted.has_no_data() && !raft.has_lost_its_log();
+
         // A lost record is replaced by that of any host which names this one, so it can describe a different bootstrap.
         let since = match is_foreign(hosted, origin.founding()) {
             true => at,
@@ -108,6 +109,7 @@ impl<D: Driver> Groups<D> {
             true => origin.membership,
             false => Some(raft.membership()),
         };
+
         ReplicaFacts {
             node: self.id(),
             founding: hosted.founding(),

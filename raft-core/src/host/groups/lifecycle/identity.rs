@@ -57,6 +57,7 @@ impl<D: Driver> Groups<D> {
             }
             return Some(message);
         }
+
         forget_foreign(hosted, from);
         let raft = hosted.replica.raft();
         let known = hosted.meetings.iter().find(|it| it.peer == from);
@@ -65,10 +66,12 @@ impl<D: Driver> Groups<D> {
             || (hosted.founding.is_some() && hosted.founding == message.founding);
         // An invitation with the bootstrap entry itself may be from a bootstrap that has failed.
         let is_final = hosted.since.index > INITIAL.index.next() || raft.has_lost_its_log();
+
         if !is_identified && hosted.founding.is_some() && is_final {
             meeting(hosted, from)?.outcome = Match::Different;
             return None;
         }
+
         let agrees = match outcome {
             Match::Unknown | Match::Foreign => is_identified,
             Match::Same(incarnation) => is_identified || incarnation == message.incarnation,
@@ -77,6 +80,7 @@ impl<D: Driver> Groups<D> {
         if agrees || self.is_of_first_revision(from) {
             return Some(message);
         }
+
         let held = &mut meeting(hosted, from)?.held;
         if held.len() == HELD_MAX {
             held.remove(0);
@@ -170,11 +174,13 @@ impl<D: Driver> Groups<D> {
         if self.learn_label(key, &theirs) {
             return;
         }
+
         let released = self.visit(key, |groups, hosted| {
             let own = groups.current_origin(hosted);
             let is_foreign = is_foreign(hosted, theirs.founding());
             let meeting = meeting(hosted, from)?;
             let held = std::mem::take(&mut meeting.held);
+
             if own.agrees_with(&theirs) {
                 meeting.outcome = match is_foreign {
                     true => Match::Foreign,
@@ -182,6 +188,7 @@ impl<D: Driver> Groups<D> {
                 };
                 return Some(held);
             }
+
             let former = std::mem::replace(&mut meeting.outcome, Match::Different);
             if !groups.give_way(hosted, from, &own, &theirs) && former != Match::Different {
                 tracing::warn!(
@@ -194,6 +201,7 @@ impl<D: Driver> Groups<D> {
             }
             None
         });
+
         for (epoch, message) in released.flatten().into_iter().flatten() {
             if message.incarnation == introduction.incarnation {
                 self.on_envelope(epoch, message);

@@ -30,6 +30,7 @@ impl<D: Driver> Groups<D> {
     pub fn open(&mut self, catalog: Catalog) {
         self.agenda.may_repair = catalog.may_repair;
         self.agenda.store_directory = catalog.directory;
+
         for (group, entry) in catalog.entries {
             match entry {
                 Entry::Replica(origin) => {
@@ -58,6 +59,7 @@ impl<D: Driver> Groups<D> {
         for group in catalog.lost {
             self.await_label(group);
         }
+
         self.opening = self.agenda.first_starts;
         self.agenda.opens_at = self.latest_opening();
     }

@@ -86,6 +86,7 @@ impl<D: Driver> Groups<D> {
         let Some(key) = self.slots.key_of(group) else {
             return;
         };
+
         self.visit(key, |_, hosted| {
             let raft = hosted.replica.raft();
             if raft.leadership().role != RoleName::Leader
@@ -93,6 +94,7 @@ impl<D: Driver> Groups<D> {
             {
                 return;
             }
+
             let (reply, outcome) = oneshot::channel();
             hosted.replica.read(ReadMode::Linearizable, reply.into());
             hosted.quorum_checks.retain(|check| check.peer != from);
@@ -112,6 +114,7 @@ impl<D: Driver> Groups<D> {
         if hosted.quorum_checks.is_empty() {
             return;
         }
+
         let raft = hosted.replica.raft();
         if raft.leadership().role != RoleName::Leader {
             return hosted.quorum_checks.clear();
@@ -120,6 +123,7 @@ impl<D: Driver> Groups<D> {
         if !raft.has_final_membership() {
             return;
         }
+
         for mut check in std::mem::take(&mut hosted.quorum_checks) {
             match check.outcome.try_recv() {
                 Ok(Ok(_)) => {

@@ -134,6 +134,7 @@ impl<D: Driver> Groups<D> {
         let Some((spec, slot)) = self.spec(key).zip(self.slots.get_mut(key)) else {
             return;
         };
+
         slot.stage = Stage::Starting(Some(machine));
         let is_new = !std::mem::replace(&mut slot.is_stored, true);
         self.counters.groups_created += u64::from(is_new && !slot.info.is_internal());
@@ -141,6 +142,7 @@ impl<D: Driver> Groups<D> {
         self.agenda
             .declined
             .take_if(|(group, _)| *group == spec.group);
+
         let opening = Opening {
             spec,
             incarnation: Incarnation::new(self.rng.next_u64().max(1)),
@@ -185,6 +187,7 @@ impl<D: Driver> Groups<D> {
         let Some(slot) = self.slots.get_mut(key) else {
             return;
         };
+
         let origin = slot.read_origin();
         if origin.founding().is_some() {
             slot.decoded_origin = None;
@@ -194,6 +197,7 @@ impl<D: Driver> Groups<D> {
         slot.started_at = self.now;
         let (is_founder, permit) = (slot.is_founder, slot.permit.take());
         let (identity, tombstone) = (recovered.identity, slot.tombstone.as_deref().copied());
+
         let setup = recovered.setup(&self.settings.config, self.rng.next_u64());
         let (index, time) = (recovered.applied, recovered.applier.position.time);
         let (recovery, newest) = (recovered.recovery, recovered.newest_snapshot);
@@ -220,6 +224,7 @@ impl<D: Driver> Groups<D> {
             self.settings.address_form,
             self.settings.stated_address.clone(),
         );
+
         let parts = Parts {
             identity,
             reader: recovered.reader,
@@ -233,6 +238,7 @@ impl<D: Driver> Groups<D> {
             key,
             LogWriter::new(recovered.log, recovered.stable),
         ));
+
         let pace = Pace {
             is_founder: (is_founder || origin.may_bootstrap_alone) && replica.raft().bootstraps(),
             permit,
@@ -269,6 +275,7 @@ impl<D: Driver> Groups<D> {
         };
         self.slots
             .set_stage(key, Stage::Running(Some(Box::new(hosted))));
+
         self.visit(key, |groups, hosted| groups.begin(hosted, tombstone));
         self.driver.publish(HostEvent::Started(identity.group));
         self.end_start(key);
@@ -304,6 +311,7 @@ impl<D: Driver> Groups<D> {
         self.pacing
             .campaigns
             .give_back(key, &mut slot.permit, self.now);
+
         let (group, problem) = (slot.info.id, error.to_string());
         if slot.is_stored || slot.tombstone.is_some() {
             tracing::error!(%group, %error, "a replica did not start");
@@ -322,6 +330,7 @@ impl<D: Driver> Groups<D> {
             self.slots.remove(key);
             self.withdraw_record(group);
         }
+
         self.note_change(Some(group));
         let source = Arc::new(error);
         let error = GroupError::NotStarted { group, source };
@@ -334,9 +343,11 @@ impl<D: Driver> Groups<D> {
         let Some(mut hosted) = self.slots.take(key) else {
             return;
         };
+
         let reason = hosted.replica.stop_reason().cloned();
         let reason = reason.unwrap_or(StopReason::Shutdown);
         hosted.replica.finish(&reason);
+
         self.set_deadline(&mut hosted, None);
         self.recount(&mut hosted, Counted::default());
         self.pacing
@@ -345,6 +356,7 @@ impl<D: Driver> Groups<D> {
         self.pacing
             .rounds
             .give_back(key, &mut hosted.pace.round_permit, self.now);
+
         let facts = ReplicaFacts {
             leader: None,
             ..self.facts(&hosted)
@@ -352,6 +364,7 @@ impl<D: Driver> Groups<D> {
         if let Some(slot) = self.slots.get_mut(key) {
             slot.facts = Some(Box::new(facts));
         }
+
         for peer_state in std::mem::take(&mut hosted.peer_states) {
             if let Some(notice) = self.destruction_notice(peer_state.peer, hosted.group, None) {
                 self.notify(peer_state.peer, hosted.group, notice);
@@ -359,6 +372,7 @@ impl<D: Driver> Groups<D> {
             self.neighbor(peer_state.peer).internal_groups -= usize::from(hosted.is_internal);
             self.remove_peer(hosted.group, peer_state);
         }
+
         self.driver.log(LogJob::Detach(key));
         self.driver.release(hosted.workers);
         if self.lone.is_some() {

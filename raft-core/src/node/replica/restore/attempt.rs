@@ -190,6 +190,7 @@ impl Attempt {
             self.begin = None;
             return Ok(Step::Done(Restored { id }));
         }
+
         // So a restore never replaces a command that was proposed after its call has ended.
         if self.order.reply.is_closed() {
             return Err(RestoreError::Cancelled);
@@ -200,6 +201,7 @@ impl Attempt {
         if self.end().is_none() && !raft.leadership().leads_in(self.term) {
             return Err(RestoreError::LeadershipLost { end: None });
         }
+
         self.collect_answers(raft, now)?;
         // A transfer may fail, and then ends nothing. Before the begin, the core rejects the restore.
         if busy.with_abort
@@ -322,9 +324,11 @@ impl Attempt {
             }
             (Voters::Stuck(_), Placeholders::Probed) => self.placeholders = Placeholders::Unused,
         }
+
         if !has_room(raft, 0) {
             return Ok(Step::Wait);
         }
+
         self.begin = Some(self.next_entry(raft));
         self.phase = Phase::Applying;
         Ok(self.propose(Parts::one(&Restoration::Begin {

@@ -79,6 +79,7 @@ impl Gap {
         if rest == 0 {
             return Ok(Crossing::Done);
         }
+
         if rest > PADDED_MAX {
             let Some(members) = self.awaited(raft) else {
                 return Ok(Crossing::Jump);
@@ -88,6 +89,7 @@ impl Gap {
                 self.questions = self.questions.saturating_add(1);
                 return Ok(Crossing::Ask(members));
             }
+
             if self.questions * config.heartbeat_interval
                 <= SILENT_TIMEOUTS * config.election_timeout
             {
@@ -105,6 +107,7 @@ impl Gap {
                 tracing::warn!(%reached, target = %self.target, ?members, "the restore fills the log up to the backup's index, because members have not confirmed that they can skip to it; upgrade them if they run an earlier release, or else check their load and their network");
             }
         }
+
         match now < self.pads_at {
             true => Ok(Crossing::Wait),
             false => Ok(Crossing::Pad(rest)),
