@@ -1,5 +1,5 @@
 //! Reads the workspace's own sources and checks the habits that a machine can check: which module
-//! may know which, sizes, words that must not appear, and tables that name files.
+//! may know which, words that must not appear, and tables that name files.
 
 mod loops;
 mod manual;

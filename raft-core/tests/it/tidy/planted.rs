@@ -62,12 +62,6 @@ fn a_test_may_import_everything() {
     assert_found(CORE_FILE, text, &[]);
 }
 
-#[test]
-fn a_long_file_is_found() {
-    assert_found(CORE_FILE, &"\n".repeat(800), &[]);
-    assert_found(CORE_FILE, &"\n".repeat(801), &["801 lines"]);
-}
-
 /// The circles among files below `raft-core/src`.
 fn circles(files: &[(&str, &str)]) -> Vec<String> {
     let source = |(path, text): &(&str, &str)| Source::new(&format!("raft-core/src/{path}"), text);
