@@ -105,6 +105,7 @@ pub async fn await_placement(
                 .filter(|host| host.state == state)
                 .count()
         };
+
         if report.state == DirectoryState::Ready
             && count(HostState::Active) == hosts
             && count(HostState::Leaving) == 0
@@ -114,6 +115,7 @@ pub async fn await_placement(
         {
             return Ok(report);
         }
+
         if report.moves < moves {
             progressed = Instant::now();
         }

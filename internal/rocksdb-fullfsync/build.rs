@@ -9,6 +9,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     if env::var("CARGO_CFG_TARGET_OS")? != "macos" {
         return Ok(());
     }
+
     let is_forced = env::var("ROCKSDB_COMPILE")
         .is_ok_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
     if env::var_os("ROCKSDB_LIB_DIR").is_some() && !is_forced {
@@ -17,6 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         );
         return Ok(());
     }
+
     let source = Path::new(&env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?).join("rocksdb");
     let standard = env::var("ROCKSDB_CXX_STD").unwrap_or_else(|_| "c++20".to_owned());
     let mut build = cc::Build::new();
@@ -35,6 +37,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .file(source.join("env/io_posix.cc"))
         .link_lib_modifier("+whole-archive")
         .try_compile("rocksdb_fullfsync")?;
+
     Ok(())
 }
 

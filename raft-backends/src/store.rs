@@ -178,6 +178,7 @@ impl StoreConfig {
             #[cfg(not(all(feature = "redb", feature = "wal", feature = "rocksdb")))]
             (other, _) => return Err(NotCompiled::new(other.as_str()).into()),
         };
+
         opened.map_err(|source| OpenError::of(directory, source))
     }
 

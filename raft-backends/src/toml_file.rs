@@ -191,6 +191,7 @@ impl<'a> TomlDocument<'a> {
         if let Some(name) = meant(&message) {
             message = format!("{message}; did you mean `{name}`?");
         }
+
         // The document as a whole has an empty span at its start.
         let Some(span) = error.span().filter(|span| span.end > 0) else {
             return Problem::Text {
@@ -202,6 +203,7 @@ impl<'a> TomlDocument<'a> {
             let (source, message) = (source.to_owned(), without_found(&message));
             return Problem::Override { source, message };
         }
+
         let (number, line) = line_at(self.text, span.start);
         let lowercase = line.to_lowercase();
         let is_secret = SECRETS.iter().any(|word| lowercase.contains(word));
@@ -213,6 +215,7 @@ impl<'a> TomlDocument<'a> {
         {
             message += "; leave out the quotes";
         }
+
         // The value of a misspelt key may be a secret.
         let shown = match is_secret || is_unknown {
             true => without_value(line),

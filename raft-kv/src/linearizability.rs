@@ -86,6 +86,7 @@ impl Register {
                 _ => brief.push((stretch, *value)),
             }
         }
+
         held.sort_by_key(|(stretch, _)| stretch.first_end);
         let neighbours = held.iter().zip(held.iter().skip(1));
         for ((earlier, value), (later, other)) in neighbours {
@@ -94,6 +95,7 @@ impl Register {
                 violations.push(Violation::Contradiction { held, other });
             }
         }
+
         for (stretch, other) in brief {
             let before = held.partition_point(|(held, _)| held.first_end < stretch.last_beginning);
             let around = before.checked_sub(1).and_then(|at| held.get(at));
@@ -104,6 +106,7 @@ impl Register {
                 violations.push(Violation::Contradiction { held, other });
             }
         }
+
         violations
     }
 

@@ -108,6 +108,7 @@ fn on_disk<M: StateMachine>(
         let trial = Trial::new(seed, move || open(&root.empty()), workload.clone());
         Box::new(trial.on(directories, Box::new(move |directory| reopen(directory))))
     }));
+
     run.cluster
         .add_fault(Rc::new(DirectoryFaults::new(plan.seed)));
     if restores_backups {
@@ -115,6 +116,7 @@ fn on_disk<M: StateMachine>(
         Rc::clone(&restorer).begin(&mut run.cluster);
         run.cluster.add_fault(restorer);
     }
+
     if hosting.has_hosts() {
         return run.shown_by(|_| {
             "raft_sim::replay_durable_groups(&plan, &hosting, open, workload)".to_owned()

@@ -25,6 +25,7 @@ pub(crate) fn add_all(sql: &Connection, hasher: &mut StateHasher<'_>) -> Result<
             ));
         }
     }
+
     let mut encoded = Vec::new();
     for (number, query) in (0_u64..).zip(queries) {
         let mut statement = sql.prepare(&query)?;

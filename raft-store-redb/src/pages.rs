@@ -112,6 +112,7 @@ impl Pages {
             if !pointer.is_verified && !doubted.insert(pointer.page) {
                 continue;
             }
+
             let Some((offset, length)) = self.locate(pointer.page) else {
                 continue;
             };
@@ -122,6 +123,7 @@ impl Pages {
                 count,
                 pointer,
             };
+
             match page.bytes.first() {
                 Some(&LEAF) => page.pairs().for_each(&mut see),
                 Some(&BRANCH) => waiting.extend(page.children().rev()),

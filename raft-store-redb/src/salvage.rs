@@ -27,6 +27,7 @@ pub(crate) fn salvage(path: &Path) -> Result<SalvagedDatabase, StoreError> {
             found.current.insert(name);
         }
     })?;
+
     let mut leaves: BTreeMap<GroupId, Vec<Pointer>> = BTreeMap::new();
     pages.walk(
         pages.table(ENTRIES.name(), Some(ENTRY_KEY_BYTES))?,
@@ -39,6 +40,7 @@ pub(crate) fn salvage(path: &Path) -> Result<SalvagedDatabase, StoreError> {
             }
         },
     )?;
+
     found.entries = Box::new(move |key| {
         let mut entries = Vec::new();
         for leaf in leaves.get(&key).into_iter().flatten() {

@@ -84,6 +84,7 @@ impl Database {
     ) -> Result<Self, StoreError> {
         let place = path.display().to_string();
         verified::verify(path)?;
+
         let (rocks, commits, bounds) = guarded(&place, "open", || {
             let rocks = open_families(path, &config.options(), config)?;
             let transaction = ReadTransaction::new(&rocks, &place)?;
@@ -97,12 +98,14 @@ impl Database {
             drop(transaction);
             Ok((rocks, commits, bounds))
         })?;
+
         let last = bounds.last;
         let commits = SyncCounter::open(
             &place,
             watermark(commits, &lock)?,
             WatermarkRecord { commits, last },
         )?;
+
         Ok(Self {
             place,
             layout,

@@ -55,6 +55,7 @@ fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> St
     use rocksdb::ErrorKind as Kind;
     let text: &str = error.as_ref();
     let says = |words: &str| text.contains(words);
+
     match error.kind() {
         Kind::IOError if says("lock hold by current process") || says("While lock file") => {
             StoreError::InUse {

@@ -256,6 +256,7 @@ pub(crate) fn read_range(
     // the iterator was opened, it has found all entries.
     let purged = self::bounds(&transaction.latest(), place, key)?;
     purged.check_not_purged(start)?;
+
     let mut read = StoredRange::new(place, bounds, range, bytes_max)?;
     stored.seek(entry_key(key, start));
     while read.wants_more()? {
@@ -269,6 +270,7 @@ pub(crate) fn read_range(
         }
         stored.next();
     }
+
     Ok(read.into_entries())
 }
 

@@ -38,6 +38,7 @@ pub fn open_group_read_only(
     let directory = directory.as_ref();
     let lock = DirectoryLock::share(directory)?;
     let paths = Paths::new::<Segments>(directory);
+
     let found = replay(&paths.main)?;
     check(&paths.main, &found.state)?;
     paths.check_watermark(mark_of(&found))?;
@@ -55,10 +56,12 @@ pub fn open_group_read_only(
             ),
         });
     }
+
     let log = found.state.of(group, |group| group.log.clone());
     let records = by_key(found.state.of(group, |group| group.stable.clone()));
     let snapshots = Arc::new(ReadOnlySnapshots::open(snapshots_of(directory, group))?);
     let bounds = log.bounds;
+
     let reader = ReadOnlyLog {
         directory: paths.main,
         log,

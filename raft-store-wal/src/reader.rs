@@ -156,6 +156,7 @@ impl SpanReader {
                 }
             }
         };
+
         let file = &mut segment.file;
         let read = file
             .seek(SeekFrom::Start(offset))
@@ -167,6 +168,7 @@ impl SpanReader {
             return Err(StoreError::damaged(place, frame, &"the file is truncated"));
         }
         read.map_err(StoreError::reading(&place))?;
+
         let head = segment.head;
         self.file = Some(segment);
         Ok(head)

@@ -81,10 +81,12 @@ impl Wal {
         check(&directory, &found.state)?;
         let mark = mark_of(&found);
         watermark.mark().check(&place, mark)?;
+
         // The watermark counts the commits that were found, so they must be durable first.
         let (head, end, check) = (found.head, found.end, found.check);
         let writer = Writer::open(&directory, Tail { head, end, check }, config)?;
         found.state.groups().for_each(|(_, group)| group.publish());
+
         let groups = found.state.groups();
         let index_bytes: usize = groups
             .map(|(_, group)| group.log.index.memory_bytes())
@@ -95,6 +97,7 @@ impl Wal {
             index_bytes,
             "verified the write-ahead log"
         );
+
         let mut commits = SyncCounter::open(&place, watermark, mark)?;
         commits.watch(&writer.newest_path())?;
         let committer = Committer { commits, writer };
@@ -201,6 +204,7 @@ impl Wal {
             last: of_first.filter_map(Draft::last).next(),
             sync_floor: false,
         };
+
         let segment = writer.newest_segment();
         commits.commit(operation, mark, |number| {
             let written = writer.write(number, &mut drafts, &self.state())?;
@@ -210,6 +214,7 @@ impl Wal {
                 log.bounds = frame.part.bounds.unwrap_or(log.bounds);
                 log.locate(frame.part.first, frame.place);
             }
+
             for draft in drafts {
                 state.of(draft.group, GroupState::publish);
                 if draft.removes {
@@ -220,6 +225,7 @@ impl Wal {
             }
             Ok(())
         })?;
+
         match writer.newest_segment() == segment {
             true => Ok(()),
             false => commits.watch(&writer.newest_path()),
@@ -257,6 +263,7 @@ impl Wal {
             idle.map(|(id, group)| (id, group.log.clone())).collect()
         };
         idle.sort_by_key(|(_, log)| log.index.first_segment());
+
         let mut may_outgrow = self.is_wasteful(&committer.writer);
         let mut drafts = Vec::new();
         let mut bytes = 0;
@@ -270,11 +277,13 @@ impl Wal {
                 }
                 continue;
             }
+
             let make_room = || committer.writer.make_room(bytes + group_bytes, may_outgrow);
             if !committer.commits.tidy("enlarge a segment", make_room)? {
                 continue;
             }
             bytes += group_bytes;
+
             let mut spans = SpanReader::new(group);
             let all = bounds.range();
             let read = reader::read_range(&self.directory, &mut spans, &log, all, usize::MAX);
@@ -282,11 +291,13 @@ impl Wal {
             let Ok(entries) = read else {
                 continue;
             };
+
             let entries: Vec<&Entry> = entries.iter().collect();
             let mut draft = Draft::new(group);
             draft.set_log(&self.place, bounds, &entries)?;
             drafts.push(draft);
         }
+
         match drafts.is_empty() {
             true => Ok(()),
             false => self.write(committer, "rewrite idle groups", drafts),

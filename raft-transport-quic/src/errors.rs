@@ -45,6 +45,7 @@ pub(crate) fn explain(error: &ConnectionError) -> io::Error {
         | ConnectionError::LocallyClosed
         | ConnectionError::CidsExhausted => {}
     }
+
     let kind = io::Error::from(error.clone()).kind();
     io::Error::new(kind, text)
 }

@@ -107,6 +107,7 @@ impl TransportConfig {
     /// A sentence that names the field, its value and what to set.
     pub fn validate(&self) -> Result<(), String> {
         self.check_that_nothing_is_zero()?;
+
         let is_address = |text: &str| {
             let port = text.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
             let is_printable = !text.contains(char::is_control);
@@ -118,6 +119,7 @@ impl TransportConfig {
                 self.advertise
             ));
         }
+
         if self.backoff_max < self.backoff_min {
             return Err(format!(
                 "backoff_max ({}) must be at least backoff_min ({})",
@@ -131,6 +133,7 @@ impl TransportConfig {
                 self.idle_timeout, self.keepalive
             ));
         }
+
         if u32::try_from(self.frame_max.0).is_err() {
             return Err(format!("frame_max ({}) must be below 4GiB", self.frame_max));
         }

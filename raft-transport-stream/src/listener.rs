@@ -120,6 +120,7 @@ impl IncomingStreams {
                 return self.log(&from, None, &error);
             }
         };
+
         let mut link = Connection::new(context, stream);
         let progress = link.progress.clone();
         let hello = match self.greet(&mut link).await {
@@ -130,12 +131,14 @@ impl IncomingStreams {
                 return link.conclude(&error).await;
             }
         };
+
         context.counters.accepted.add(1);
         self.note_call(&link, &hello);
         tracing::debug!(
             node = %context.local.node, peer = %hello.from.node, %from, lane = ?hello.lane,
             "accepted"
         );
+
         let (idle, due) = (
             progress.idle(context.config.idle_timeout.0),
             link.renewals.clone().due(),
@@ -162,6 +165,7 @@ impl IncomingStreams {
                 () = due => Err(LinkError::Refused(renewed())),
             }
         };
+
         let ended = tokio::select! {
             biased;
             ended = served => ended,
@@ -219,6 +223,7 @@ impl IncomingStreams {
     ) -> Result<Option<Frame>, LinkError> {
         let due = link.renewals.clone().due();
         tokio::pin!(due);
+
         let config = &self.context.config;
         let tail_bytes_max = match hello.lane {
             Lane::Bulk => config.frame_bytes_max(),
@@ -227,12 +232,14 @@ impl IncomingStreams {
             _ => 0,
         };
         link.set_limits(FrameLimits::of_tail(tail_bytes_max));
+
         if hello.lane == Lane::Snapshot {
             return tokio::select! {
                 received = snapshot::receive(&self.context, link, hello.from.node) => received,
                 () = &mut due => Err(LinkError::Refused(renewed())),
             };
         }
+
         let contact = self
             .context
             .contacts
@@ -249,6 +256,7 @@ impl IncomingStreams {
                 contact.heard().note(frame.kind());
             }
             self.take(link, hello, &frame).await?;
+
             let mut backlog = 0_usize;
             while link.joins_hosts
                 && let Some(frame) = link.buffered_frame()?
@@ -262,6 +270,7 @@ impl IncomingStreams {
                 unconstrained(self.take(link, hello, &frame)).await?;
                 backlog += 1;
             }
+
             // The dialer's request for a keepalive may be far behind, and it would replace a connection that works.
             if backlog >= BACKLOG_FRAMES
                 && hello.lane == Lane::Control
@@ -312,6 +321,7 @@ impl IncomingStreams {
             FrameKind::Refusal => return Err(LinkError::RefusedByPeer(frame.refusal()?)),
             kind => return Err(LinkError::unexpected(kind)),
         };
+
         delivered.map_err(|_| LinkError::Stopped)?;
         self.context.counters.messages_received.add(1);
         Ok(())

@@ -105,6 +105,7 @@ impl StreamTransport {
         if !matches!(*state, State::New) {
             return Err(misuse("a transport can be started only once".into()));
         }
+
         let tasks = Tasks::new(runtime);
         if let Err(error) = self.streams.start(local, &tasks) {
             // Frees the port, even if the caller keeps a clone of the transport.
@@ -113,6 +114,7 @@ impl StreamTransport {
             *state = State::Stopped(Some(tasks));
             return Err(error);
         }
+
         let context = Arc::new(Context {
             epoch_warnings: EpochWarnings::default(),
             config: self.config.clone(),
@@ -128,6 +130,7 @@ impl StreamTransport {
         });
         let callers = Arc::new(IncomingStreams::new(Arc::clone(&context)));
         context.tasks.spawn(callers.run());
+
         *state = State::Running(Running {
             context,
             queues: BTreeMap::new(),
@@ -310,6 +313,7 @@ impl Running {
             routes,
             knows_members,
         } = self;
+
         if context.is_host {
             return routes.with_queue(context, (to, group), lane, put);
         }
@@ -317,6 +321,7 @@ impl Running {
             // Otherwise a copy that dials first would pass for the member, and the member be rejected.
             context.contacts.of(to.id).set_recorded(&to.address);
         }
+
         let address = context.address_of(to)?;
         let queue = queues.entry((to.id, lane)).or_insert_with(|| {
             let config = &context.config;

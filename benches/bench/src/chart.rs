@@ -39,6 +39,7 @@ fn draw(svg: &mut String, ticks: &[u64], series: &Series) -> Result<(), Box<dyn 
     // A logarithmic scale has no zero.
     let Spread { min, max, .. } = Spread::of(ends.map(|end| end.max(VALUE_MIN)));
     let range = min / 2.0..max * 2.0;
+
     // Left to itself, plotters labels only powers of ten, of which a narrow range has none.
     let factors: &[f64] = if max / min < 100.0 {
         &[1.0, 2.0, 3.0, 5.0]
@@ -48,6 +49,7 @@ fn draw(svg: &mut String, ticks: &[u64], series: &Series) -> Result<(), Box<dyn 
     let labels = (-2..12).flat_map(|power| factors.iter().map(move |it| it * 10_f64.powi(power)));
     let labels = labels.filter(|label| range.contains(label)).collect();
     let vertical = LogCoord::from(range.log_scale()).with_key_points(labels);
+
     let area = SVGBackend::with_string(svg, (560, 280)).into_drawing_area();
     let mut chart = ChartBuilder::on(&area)
         .margin_top(12)
@@ -68,6 +70,7 @@ fn draw(svg: &mut String, ticks: &[u64], series: &Series) -> Result<(), Box<dyn 
         .x_label_formatter(&|at| ticks.get(*at).copied().map(thousands).unwrap_or_default())
         .y_label_formatter(&|value| short(*value))
         .draw()?;
+
     for (points, colour) in series.values().zip(COLOURS.iter().cycle()) {
         let at = |tick, value: f64| (ticks.partition_point(|it| it < tick), value.max(VALUE_MIN));
         let medians: Vec<_> = points.iter().map(|(x, y)| at(x, y.median)).collect();
@@ -80,6 +83,7 @@ fn draw(svg: &mut String, ticks: &[u64], series: &Series) -> Result<(), Box<dyn 
         )?;
         chart.draw_series([PathElement::new(medians, colour.stroke_width(2))])?;
     }
+
     Ok(area.present()?)
 }
 

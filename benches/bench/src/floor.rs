@@ -60,6 +60,7 @@ pub(super) async fn measure_floor(subject: &Subject, time: Duration) -> Result<M
 fn start(nodes: u16, requests: mpsc::UnboundedReceiver<Request>) -> io::Result<Vec<RuntimeThread>> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let leader = RuntimeThread::start("floor-leader")?;
+
     let (mut threads, mut followers) = (Vec::new(), Vec::new());
     for _ in 1..nodes {
         let thread = RuntimeThread::start("floor-follower")?;
@@ -73,6 +74,7 @@ fn start(nodes: u16, requests: mpsc::UnboundedReceiver<Request>) -> io::Result<V
         thread.handle().spawn(follow(to_leader, Ring::create()?));
         threads.push(thread);
     }
+
     // A whole batch of answers costs one wake-up of the callers' thread, as it does with a node.
     let (answers, mut answered) = mpsc::unbounded_channel::<Vec<Request>>();
     tokio::spawn(async move {
@@ -83,6 +85,7 @@ fn start(nodes: u16, requests: mpsc::UnboundedReceiver<Request>) -> io::Result<V
             }
         }
     });
+
     let ring = Ring::create()?;
     leader
         .handle()

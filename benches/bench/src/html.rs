@@ -18,6 +18,7 @@ pub(super) fn page(report: &Report) -> String {
         advantages = advantages(report),
         overview = overview(report),
     );
+
     body.push_str(&facts(report));
     for (title, lines) in report.groups() {
         let _ = write!(
@@ -28,12 +29,14 @@ pub(super) fn page(report: &Report) -> String {
             table = table(report, &lines),
         );
     }
+
     let _ = write!(
         body,
         "<section><h2>How to read this</h2><p>{}</p><p>Not measured: {}</p></section>",
         escape(COLUMNS).replace('`', ""),
         escape(NOT_MEASURED)
     );
+
     format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width\"><title>raft-core, measured</title>\
@@ -56,6 +59,7 @@ fn about(report: &Report) -> String {
         ),
         false => "This system does not report how many cores other programs used.".to_owned(),
     };
+
     let mut text = format!(
         "<p class=\"about\">{machine}. Load average {before} before, {after} after. {noise} Medians of runs of \
          {seconds} s; the vertical bars span the minimum to the maximum.<br><code>{command}</code></p>",
@@ -65,6 +69,7 @@ fn about(report: &Report) -> String {
         seconds = report.seconds_a_run,
         command = escape(&report.command),
     );
+
     let mut warn = |warning: &str| {
         let _ = write!(text, "<p class=\"warning\">{}</p>", escape(warning));
     };

@@ -24,10 +24,12 @@ pub(super) async fn idle(
         0 => (Duration::ZERO, options.time()),
         _ => (until_rest, options.time().max(PERIOD_MIN)),
     };
+
     let cluster = Cluster::start(shape).await?;
     let leader = cluster.leader().await?;
     let written = leader.propose("the last write").await;
     written.or_fail(|| "the write before the pause".into())?;
+
     let (mut shares, mut switches) = (Vec::new(), Vec::new());
     sleep(until_rest).await;
     for _ in 0..options.runs {
@@ -39,7 +41,9 @@ pub(super) async fn idle(
         shares.push(used.cpu.as_secs_f64() / seconds / 3.0 * 100.0);
         switches.push(used.switches as f64 / seconds / 3.0);
     }
+
     cluster.stop().await?;
+
     let about = "a group without work, for each node";
     let what = "share of one core";
     report.add_fact(about, setting, (what, "%"), shares);

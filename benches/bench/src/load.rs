@@ -118,6 +118,7 @@ pub(crate) async fn measure_during<T>(
         last_failure: Mutex::default(),
         latency: Mutex::new(latency.map_err(|error| error.to_string())?),
     });
+
     let mut callers = JoinSet::new();
     match load {
         Load::Callers(count) => {
@@ -130,12 +131,14 @@ pub(crate) async fn measure_during<T>(
             callers.spawn(call_at_rate(Arc::clone(&shared), bursts));
         }
     }
+
     sleep(warm_up).await;
     let counts = shared.operation.counts().await?;
     // With many threads it takes long to read the usage.
     let (usage, started) = (Usage::now(), Instant::now());
     shared.phase.store(MEASURING, Ordering::Relaxed);
     let done = work.await;
+
     // A machine may pause for the whole of a short measurement. That is a slow run, not a failed one.
     let give_up = Instant::now() + FIRST_CALL_WITHIN;
     while lock(&shared.latency).is_empty() && Instant::now() < give_up {
@@ -144,12 +147,14 @@ pub(crate) async fn measure_during<T>(
             None => sleep(RETRY_PAUSE).await,
         }
     }
+
     shared.phase.store(DONE, Ordering::Relaxed);
     let (took, usage) = (started.elapsed(), Usage::now().since(usage));
     let counts = shared.operation.counts().await?.since(counts);
     while let Some(caller) = callers.join_next().await {
         caller.map_err(|error| error.to_string())??;
     }
+
     let measured = shared.measured(took, usage.with(counts.other_processes), counts);
     if measured.calls == 0 {
         let last = lock(&shared.last_failure);

@@ -43,6 +43,7 @@ impl Peers {
         // `target/release/bench` gives `target/peers`, wherever the target directory is.
         let target = this.ancestors().nth(2).unwrap_or(Path::new("target"));
         let target = target.join("peers");
+
         let mut peers = Self::default();
         if subjects.iter().any(suits_rust) {
             let (profile, folder) = match cfg!(debug_assertions) {
@@ -54,6 +55,7 @@ impl Peers {
             compile(cargo.arg("--target-dir").arg(&target), &sources)?;
             peers.rust = Some(target.join(folder).join("raft-bench-peers"));
         }
+
         if subjects.iter().any(suits_go) {
             if Command::new("go").arg("version").output().is_err() {
                 complain(format_args!(
@@ -72,6 +74,7 @@ impl Peers {
             compile(go.arg(&program), &sources.join("go"))?;
             peers.go = Some(program);
         }
+
         Ok(peers)
     }
 
@@ -142,6 +145,7 @@ pub(super) fn figures_of<T: DeserializeOwned>(
     let program = PathBuf::from(command.get_program());
     let cannot = || format!("cannot run {}", program.display());
     let mut child = command.stdout(Stdio::piped()).spawn().or_fail(cannot)?;
+
     // The Go program counts only its own costs, and says when to sample those of the whole machine.
     let (mut begin, mut machine, mut json) = (Usage::default(), None, String::new());
     let output = child.stdout.take().map(BufReader::new);
@@ -155,10 +159,12 @@ pub(super) fn figures_of<T: DeserializeOwned>(
             _ => json = line,
         }
     }
+
     let status = child.wait().or_fail(cannot)?;
     if !status.success() {
         return Err(Failure::new(format!("{library} failed: {status}")));
     }
+
     let figures = serde_json::from_str::<T>(&json);
     let mut figures = figures.or_fail(|| format!("cannot parse the figures of {library}"))?;
     if let Some(machine) = machine {

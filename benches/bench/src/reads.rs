@@ -36,6 +36,7 @@ pub(super) async fn reads(
     let written = leader.propose("a write").await;
     let written = written.or_fail(|| "the first write".into())?.id.index;
     let follower = cluster.follower(&leader)?;
+
     let at_leader = [
         ("linearizable", ReadMode::Linearizable),
         ("lease", ReadMode::Lease),
@@ -50,12 +51,14 @@ pub(super) async fn reads(
         [] => &READERS,
         readers => readers,
     };
+
     let without_messages = at_leader
         .iter()
         .filter(|(_, mode)| !matches!(mode, ReadMode::Linearizable | ReadMode::Timed { .. }));
     for &(name, mode) in without_messages {
         read_on_threads(&leader, (name, mode), setting, options, report).await?;
     }
+
     let places = [
         (leader, "leader", at_leader.as_slice()),
         (follower, "follower", at_follower),
@@ -84,6 +87,7 @@ pub(super) async fn reads(
             }
         }
     }
+
     cluster.stop().await
 }
 

@@ -325,6 +325,7 @@ impl Report {
                 cells.insert(writers, format!("{} ({})", short(rate), short(p99)));
             }
         }
+
         for ((calls, nodes, payload), rows) in tables {
             let caller = if calls == "writes" {
                 "writer"
@@ -332,6 +333,7 @@ impl Report {
                 "client"
             };
             let columns: BTreeSet<&u16> = rows.values().flat_map(BTreeMap::keys).collect();
+
             writeln!(
                 f,
                 "\nThe {calls} of {payload} bytes per second on {nodes} nodes (p99 latency in ms):\n"
@@ -342,6 +344,7 @@ impl Report {
                 write!(f, " {} {caller}{plural} |", thousands((**writers).into()))?;
             }
             writeln!(f, "\n|---|---|{}", "--:|".repeat(columns.len()))?;
+
             for ((setting, kind, library), cells) in &rows {
                 let comma = if kind.is_empty() { "" } else { ", " };
                 write!(f, "| `{setting}`{comma}{kind} | {library} |")?;

@@ -53,6 +53,7 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
         ([], writers) => writers.iter().copied().map(Load::Callers).collect(),
         (rates, _) => rates.iter().copied().map(Load::Rate).collect(),
     };
+
     let mut subjects = Vec::new();
     for setting in options.settings(can_use) {
         for &nodes in &options.nodes {
@@ -62,9 +63,11 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
             }
         }
     }
+
     if !options.work.contains(&Work::All) {
         return subjects;
     }
+
     let varied = options.settings(|setting| VARIED.contains(&setting) && can_use(setting));
     let payloads = [16, 4096, 65_536];
     for setting in varied {
@@ -107,6 +110,7 @@ pub(super) async fn measure_writes(
     if row == Row::State {
         shape.state_bytes = rows.state_mib() << 20;
     }
+
     let (cluster, processes) = match subject.processes && subject.nodes > 1 {
         true => start_processes(shape).await?,
         false => (Cluster::start(shape).await?, Vec::new()),
@@ -116,12 +120,14 @@ pub(super) async fn measure_writes(
         processes: Mutex::new(processes),
         ..Write::at_leader(&cluster, subject.payload).await?
     };
+
     if row == Row::State {
         take_first_snapshots(&write).await?;
     }
     if (options.aged || row == Row::Aged) && subject.setting.is_durable() {
         age(&write.leader, subject.payload).await?;
     }
+
     let measured = measure(write, subject.load, options.time()).await;
     cluster.stop().await?;
     measured.map_err(Failure::new)

@@ -48,6 +48,7 @@ fn main() -> ExitCode {
         restore_from,
         command,
     } = Arguments::parse();
+
     match command {
         Some(Command::Groups(options)) => return run_groups(&options),
         Some(Command::Placement(options)) => return run_placement(&options),
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         Some(Command::Compare(options)) => return run_compare(&options),
         None => {}
     }
+
     if let Some(index) = restore_from {
         return run_restore(&options, index);
     }

@@ -37,6 +37,7 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
         let (mut replies, mut snapshots) = (Vec::new(), Vec::new());
         let mut states = vec![tested.state(&mut machine)];
         let mut digests = vec![digest(&mut machine)];
+
         for position in 1..=ENTRIES {
             let entry = script.entries(position - 1..position);
             replies.extend(machine.apply(entry).expect("apply"));
@@ -47,11 +48,13 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
                 snapshots.push(written(machine.snapshot().expect("snapshot")));
             }
         }
+
         let changes = states.get(ENTRIES / 4) != states.last();
         assert!(
             changes,
             "the commands do not change the state, so nothing can be tested"
         );
+
         Self {
             tested,
             script,

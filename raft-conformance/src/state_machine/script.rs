@@ -43,6 +43,7 @@ impl Script {
                 };
                 Request::Execute { call, command }
             };
+
             let once = Once {
                 token: start as u128,
                 until: time(start + ROUND + 3), // It expires in the next round.
@@ -54,6 +55,7 @@ impl Script {
                 execute(1, first_command.clone()),
                 Request::Once { once, command },
             );
+
             let round: [Request; ROUND] = [
                 Request::Open(SessionLimits {
                     response_bytes_max: RESPONSE_BYTES_MAX,
@@ -72,6 +74,7 @@ impl Script {
             let round = (start..).zip(round);
             entries.extend(round.map(|(at, request)| committed(at, request.encode())));
         }
+
         Self(entries)
     }
 

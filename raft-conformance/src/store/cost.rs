@@ -161,6 +161,7 @@ impl Load {
             kept_bytes,
             bytes,
         } = self;
+
         let program = env::current_exe().expect("this program");
         let output = Command::new(program)
             .args([child, "--exact", "--ignored", "--nocapture"])
@@ -172,6 +173,7 @@ impl Load {
             .output()
             .expect("the child is started");
         assert!(output.status.success(), "{output:?}");
+
         let text = String::from_utf8(output.stdout).expect("text");
         let said = text.lines().find_map(|line| line.strip_prefix(MARK));
         let [written, appended, taken] = numbers_of(said.expect("the child says what it did"));
@@ -179,6 +181,7 @@ impl Load {
             written_per_hundred: written * 100 / appended,
             memory: taken,
         };
+
         let told = writeln!(
             io::stderr(),
             "{commit_entries} entries of {entry_bytes} bytes a commit, {kept_bytes} bytes kept, {memory} of \

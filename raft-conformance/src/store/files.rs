@@ -246,6 +246,7 @@ pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
         else {
             continue;
         };
+
         let text = &noticed.error;
         assert!(!place.is_empty(), "{damaged}: no place in `{text}`");
         assert!(!what.is_empty(), "{damaged}: no record in `{text}`");
@@ -259,6 +260,7 @@ pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
         }
         named += 1;
     }
+
     assert!(named > 0, "no corruption was reported as such");
 }
 
@@ -396,6 +398,7 @@ fn at_some_places(
             places.push((name, at, chance.next_u64()));
         }
     }
+
     places.into_iter().map(move |(name, at, chance)| {
         let mut files = files.clone();
         let bytes = files.entry(name.clone()).or_default();

@@ -318,6 +318,7 @@ impl Step {
                 ]
             }
         };
+
         calls.push(Call::Sync);
         calls
     }
@@ -328,11 +329,13 @@ impl Step {
         let last_term = state.log.last().id.term.get();
         let term = last_term + u64::from(below(chance, 4) == 0);
         let term = term.max(1);
+
         if entries > 400 {
             return Self::Purge {
                 count: entries / 2 + below(chance, entries / 2),
             };
         }
+
         match below(chance, 18) {
             0..5 => Self::Append {
                 term,

@@ -76,6 +76,7 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
     if let Some(order) = Order::given() {
         return work(&order, open);
     }
+
     let directory = directory();
     let mut state = State::default();
     let mut acknowledged = 0;
@@ -83,6 +84,7 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
         let order = Order::new(cycle, directory.as_ref());
         let moment = Moment::random(cycle);
         let steps_done = order.give(test, moment);
+
         let mut history = History::of(state);
         let chance = &mut Pcg64::seed_from_u64(order.seed);
         for number in 1..=steps_done + 1 {
@@ -94,11 +96,13 @@ pub fn what_was_acknowledged_outlives_a_kill<D: AsRef<Path>>(
                 }
             }
         }
+
         let stores = open(directory.as_ref());
         state = State::read(&stores).expect("everything is readable after the kill");
         history.check(&state, &format!("cycle {cycle}, killed {moment}"));
         acknowledged += steps_done;
     }
+
     assert!(
         acknowledged >= cycles,
         "{acknowledged} steps in {cycles} cycles"

@@ -24,6 +24,7 @@ pub fn finished_snapshots_outlive_a_kill<D: AsRef<Path>>(
     if let Some(order) = Order::given() {
         return work(&order, open);
     }
+
     let directory = directory();
     let mut found = BTreeSet::new();
     let mut finished = 0;
@@ -31,6 +32,7 @@ pub fn finished_snapshots_outlive_a_kill<D: AsRef<Path>>(
         let order = Order::new(cycle, directory.as_ref());
         let moment = Moment::random(cycle);
         let steps_done = order.give(test, moment);
+
         let mut plan = Plan::after(order.seed, &found);
         let mut before = found;
         for _ in 0..steps_done {
@@ -38,6 +40,7 @@ pub fn finished_snapshots_outlive_a_kill<D: AsRef<Path>>(
         }
         let (last, mut after) = (plan.next(), before.clone());
         last.apply(&mut after);
+
         let stores = open(directory.as_ref());
         found = check_listed(&stores);
         let certain: BTreeSet<u64> = before.intersection(&after).copied().collect();
@@ -48,6 +51,7 @@ pub fn finished_snapshots_outlive_a_kill<D: AsRef<Path>>(
         );
         finished += steps_done;
     }
+
     assert!(
         finished >= cycles,
         "{finished} snapshots in {cycles} cycles"

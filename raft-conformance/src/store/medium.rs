@@ -393,10 +393,12 @@ impl Iterator for Crashes {
                     files,
                 });
             }
+
             if let Some(sync) = self.sync.take() {
                 settle(&mut self.files, &mut self.unsynced, &sync);
                 self.operations += 1;
             }
+
             match self.rest.next() {
                 Some(operation) if matches!(operation.change, Change::Sync) => {
                     self.sync = Some(operation);

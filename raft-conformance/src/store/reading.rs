@@ -187,6 +187,7 @@ fn read_until_told(
         } else {
             usize::MAX
         };
+
         match reader.read(
             LogIndex::new(from as u64)..LogIndex::new(to as u64),
             bytes_max,
@@ -227,6 +228,7 @@ fn check_read(found: &[Entry], from: usize, to: usize, entries: &[Entry]) {
 pub fn a_long_log_is_kept_and_found(backend: &mut dyn Backend) {
     const BATCH: usize = 5_000;
     let count = backend.long_log_entries();
+
     let mut links = vec![ChainLink::ORIGIN];
     let mut stores = backend.open();
     while links.len() <= count {
@@ -235,10 +237,12 @@ pub fn a_long_log_is_kept_and_found(backend: &mut dyn Backend) {
         commit(&mut stores, &entries);
         links.extend(entries.iter().map(Entry::link));
     }
+
     let mut stores = reopen(backend, stores);
     let (purged, last) = (ChainLink::ORIGIN, links[count]);
     assert_eq!(bounds(&stores), LogBounds { purged, last });
     check_some(&stores, &links, 0);
+
     let cut = count - count / 10;
     truncate(&mut stores, cut as u64 + 1);
     links.truncate(cut + 1);
@@ -246,6 +250,7 @@ pub fn a_long_log_is_kept_and_found(backend: &mut dyn Backend) {
     append(&mut stores, &more);
     purge(&mut stores, links[count / 2]);
     sync(&mut stores);
+
     let stores = reopen(backend, stores);
     let last = last_link(&more);
     let purged = links[count / 2];

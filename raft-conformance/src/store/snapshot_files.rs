@@ -122,6 +122,7 @@ fn is_harmless(
             return false;
         }
     };
+
     let listed = list(&stores);
     let spoilt = stores
         .snapshots
@@ -135,6 +136,7 @@ fn is_harmless(
         2,
         "{damaged}: a snapshot is silently missing"
     );
+
     let mut is_harmless = spoilt.is_empty();
     for (meta, data) in metas.iter().zip(DATA) {
         if !listed.contains(meta) {
@@ -145,6 +147,7 @@ fn is_harmless(
             is_harmless = false;
             continue;
         };
+
         let mut found = Vec::new();
         match reader.read_to_end(&mut found) {
             Ok(_) => assert_eq!(found, data, "{damaged}"),

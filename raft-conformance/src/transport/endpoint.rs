@@ -486,6 +486,7 @@ impl Ledger {
             brief(arrived)
         );
         let line = line.expect("it was found");
+
         let (meant, from) = (line.meant_for, line.from);
         assert_eq!(
             meant, node,
@@ -502,6 +503,7 @@ impl Ledger {
             brief(&line.message),
             brief(arrived)
         );
+
         line.arrived += 1;
         let lane = (arrived.from, node, arrived.body.is_control());
         let newest = newest.entry(lane).or_insert(arrived.term);

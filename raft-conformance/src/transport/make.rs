@@ -113,12 +113,14 @@ pub(super) fn bodies() -> Vec<Body> {
             through: LogIndex::FIRST,
         },
     ];
+
     for last in [LogId::ORIGIN, last] {
         bodies.push(Body::PreVote {
             last,
             transfer: last == LogId::ORIGIN,
         });
     }
+
     for yes in [false, true] {
         bodies.extend([
             Body::PreVoteReply {
@@ -142,6 +144,7 @@ pub(super) fn bodies() -> Vec<Body> {
             },
         ]);
     }
+
     bodies.extend(answers());
     bodies.extend(contents());
     bodies
@@ -183,12 +186,14 @@ fn contents() -> [Body; 5] {
         Proposal::new(membership),
         Proposal::command(payload(100_000)),
     ];
+
     let mut link = ChainLink::ORIGIN;
     let entries = proposal.map(|proposal| {
         let entry = entry(link, proposal);
         link = entry.link();
         entry
     });
+
     let append = |previous, entries| Body::Append {
         previous,
         entries,

@@ -128,8 +128,10 @@ pub fn a_message_over_the_limit_is_dropped_and_breaks_nothing(
         let Some(limit) = one.voice.endpoint.transport().message_bytes_max() else {
             return Verdict::Skipped("limit on messages");
         };
+
         one.voice.tell(&mut two, heartbeat()).await;
         one.voice.tell(&mut two, append(10)).await;
+
         let before = one.voice.endpoint.drop_count();
         for body in bodies_of(limit + 1) {
             let number = one.voice.say(&two.peer(), body);
@@ -141,6 +143,7 @@ pub fn a_message_over_the_limit_is_dropped_and_breaks_nothing(
                 "a message over the limit of {limit} bytes arrived"
             );
         }
+
         if let (Some(before), Some(after)) = (before, one.voice.endpoint.drop_count()) {
             assert!(
                 after >= before + 2,

@@ -236,6 +236,7 @@ impl Station {
                 transport.send_snapshot(to, snapshot);
             }
         }
+
         let (mut outcomes, is_host) = (Vec::new(), self.mouth.is_host);
         let is_last = |next: &Inbound| {
             for (replica, _) in snapshots {
@@ -249,6 +250,7 @@ impl Station {
             }
             outcomes.len() == snapshots.len()
         };
+
         self.expect(
             "each replica is told the outcome of its snapshot",
             || {},

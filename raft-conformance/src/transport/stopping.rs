@@ -142,6 +142,7 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
         for _ in 0..20 {
             send(&mut held);
         }
+
         // The transport may refuse some of so many snapshots. Then there is room for one more.
         let begins = async {
             while timeout(AGAIN, valve.reached(100_000)).await.is_err() {
@@ -150,13 +151,16 @@ pub fn the_reader_of_a_snapshot_is_given_back_on_a_stop(
         };
         let what = "the first bytes of a snapshot arrive";
         net.patience().wait(begins, what).await;
+
         one.stop().await;
         drop(valve);
+
         for given_back in held {
             let what = "the reader of a snapshot is given back on a stop";
             // An error means that the other end was dropped, as expected.
             let _ = net.patience().wait(given_back, what).await;
         }
+
         let what = "the receiver stops writing a snapshot whose sender has stopped";
         net.patience().wait(two.shelf.at_rest(), what).await;
         two.shelf

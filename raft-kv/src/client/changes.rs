@@ -53,11 +53,13 @@ impl Changes {
         let command = Command(vec![change]).encode().map_err(|_| {
             ClientError::Refused(format!("a key must have from 1 to {KEY_BYTES_MAX} bytes"))
         })?;
+
         let executed = match self.has_begun.swap(true, Ordering::Relaxed) {
             false => self.execute_first(&command, within).await,
             true => self.session.execute(&command, within).await,
         };
         let response = executed.map_err(|error| self.told(&error, within))?;
+
         match Done::decode(&response) {
             Ok(Done {
                 id,

@@ -249,6 +249,7 @@ async fn ask(
                 Err(error) => last = error.to_string(),
             }
         }
+
         if Instant::now() + RETRY_PAUSE >= deadline {
             return Err(ClientError::NotDone { within, last });
         }

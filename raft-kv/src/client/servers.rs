@@ -112,6 +112,7 @@ impl Servers {
                 (server, report)
             });
         }
+
         let mut found: Option<(u64, Best)> = None;
         let mut refusals = 0;
         let (mut end, mut trouble) = (deadline, "no server knows a leader".to_owned());
@@ -125,21 +126,25 @@ impl Servers {
                 }
                 Err(_) => continue,
             };
+
             let epoch = report.recovery_epoch;
             let is_latest = epoch == self.channel.latest(epoch);
             found = found.filter(|(of, _)| *of >= epoch);
+
             let leads = report.role == RoleName::Leader.as_str();
             // Of several leaders of one epoch the first is used. If it no longer leads, the search goes on.
             let has_leader = matches!(&found, Some((_, best)) if best.until.is_none());
             if !is_latest || has_leader || report.leader.is_none() {
                 continue;
             }
+
             let until = (!leads).then(|| Instant::now() + FOLLOWER_FOR);
             found = Some((epoch, Best { server, until }));
             if leads {
                 end = deadline.min(Instant::now() + OTHERS_WITHIN);
             }
         }
+
         if found.is_none() {
             self.note(trouble);
         }

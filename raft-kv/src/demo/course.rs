@@ -108,9 +108,11 @@ impl Course {
             self.input.records(),
             self.options.writers
         ));
+
         let bar = progress("writing", self.input.entries());
         let stream = Stream::new(Arc::clone(&self.input), Arc::clone(&self.client), bar)?;
         let mut writing = tokio::spawn(Arc::clone(&stream).run(self.options.writers));
+
         let disturbing = async {
             stream.half_done().await;
             let (id, acknowledged) = self.kill_leader(&stream).await?;
@@ -119,6 +121,7 @@ impl Course {
             stream.tell(format_args!("restarted node {id}"));
             Ok::<_, Failure>((id, acknowledged, Instant::now()))
         };
+
         // If writers fail, the stream ends and its milestones are never reached.
         let (id, acknowledged, restarted) = tokio::select! {
             biased;
@@ -128,8 +131,10 @@ impl Course {
                 return Err(Failure::new("the stream ended before its last quarter"));
             }
         };
+
         let measured = writing.await.or_fail(|| "the stream failed".into())??;
         self.client.close(CLOSE_WITHIN).await;
+
         let successor = self.leader().await?;
         let caught_up_after = self.catch_up(id, restarted).await?;
         let casualty = Casualty {

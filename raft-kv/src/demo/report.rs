@@ -68,6 +68,7 @@ impl fmt::Display for Report<'_> {
                 seconds(took)
             ),
         ]);
+
         let at = |quantile| {
             millis(Duration::from_micros(
                 measured.latency.value_at_quantile(quantile),
@@ -75,6 +76,7 @@ impl fmt::Display for Report<'_> {
         };
         table.row(["latency, median", &at(0.5)]);
         table.row(["latency, p99", &at(0.99)]);
+
         let outage = match measured.outage {
             Some(outage) => format!(
                 "{} (node {} killed after {} writes; node {} took over)",
@@ -88,6 +90,7 @@ impl fmt::Display for Report<'_> {
         table.row(["time without a leader", &outage]);
         let caught_up = format!("{} after its restart", seconds(casualty.caught_up_after));
         table.row(["killed node caught up", &caught_up]);
+
         let reads = entries * self.digests.len() as u64;
         let read = format!(
             "{} values, all as written ({} per second, linearizable)",
@@ -95,6 +98,7 @@ impl fmt::Display for Report<'_> {
             rate(reads, self.reading)
         );
         table.row(["read back", &read]);
+
         for node in self.digests {
             table.row([&format!("digest of node {}", node.id), &node.digest]);
         }

@@ -33,6 +33,7 @@ pub(super) async fn verify(
         }
         after = page.next;
     }
+
     match written.pop_first() {
         None => Ok(()),
         Some((key, _)) => Err(Failure::new(format!(

@@ -165,9 +165,11 @@ impl Command {
             Ok(kind) => return Self::decode_first_format(kind, bytes),
             Err(_) => return Err(CommandError),
         }
+
         let head_bytes = bytes.try_get_u32_le().map_err(|_| CommandError)? as usize;
         let (heads, mut values) = bytes.split_at_checked(head_bytes).ok_or(CommandError)?;
         let heads: Vec<Head> = codec::decode("command", heads).map_err(|_| CommandError)?;
+
         let change = |head: Head| {
             let value = match head.value_bytes {
                 Some(length) => {
@@ -184,6 +186,7 @@ impl Command {
                 condition: head.condition,
             })
         };
+
         let changes = heads.into_iter().map(change).collect::<Result<_, _>>()?;
         match values {
             [] => Ok(Self(changes)),

@@ -52,6 +52,7 @@ impl KvState {
             return Effect::NotUnderstood;
         };
         let (Command(changes), guards) = (transaction.command, transaction.guards);
+
         let version = |key: &str| self.get(key).map(|stored| stored.changed_by);
         let conditions = changes.iter().map(|change| {
             if change.condition == Condition::Always {
@@ -69,6 +70,7 @@ impl KvState {
                 return Effect::ConditionFailed { change, changed_by };
             }
         }
+
         let changed_by = match Command::is_known(without_guards(command)) {
             true => id.index.get(),
             false => CHANGED_BY_FIRST_RELEASE,
@@ -178,6 +180,7 @@ impl KvState {
                  them, or a later one"
             )));
         }
+
         let mut entries = BTreeMap::new();
         for _ in 0..read_number(from)? {
             let changed_by = match version {
@@ -189,6 +192,7 @@ impl KvState {
             let value = read_part(from)?.into();
             entries.insert(key.into(), Stored { value, changed_by });
         }
+
         match from.read(&mut [0])? {
             0 => Ok(Self { entries, applied }),
             _ => Err(invalid(

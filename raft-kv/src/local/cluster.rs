@@ -60,11 +60,13 @@ impl LocalCluster {
             let port = free.next().ok_or_else(|| Failure::new("no free port"))?;
             port.or_fail(|| "a free port".into())
         };
+
         let mut peers = BTreeMap::new();
         for id in 1..=u64::from(count) {
             let (raft, http) = (address()?, address()?);
             peers.insert(NodeName(id), PeerConfig { raft, http });
         }
+
         let mut cluster = Self {
             program: program.to_owned(),
             programs: BTreeMap::new(),
@@ -95,6 +97,7 @@ impl LocalCluster {
             if config.raft.tls.is_none() {
                 config.raft.tls = certified(name, id, config.raft.transport, directory)?;
             }
+
             let path = cluster.config_path(id);
             std::fs::write(&path, config.to_string())
                 .or_fail(|| format!("cannot write {}", path.display()))?;

@@ -80,6 +80,7 @@ impl RemoteServer {
             back: direction(),
             servers: Mutex::default(),
         });
+
         let (mut addresses, mut tasks) = (BTreeMap::new(), JoinSet::new());
         for id in 1..=u64::from(count) {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
@@ -90,6 +91,7 @@ impl RemoteServer {
             addresses.insert(id, address);
             tasks.spawn(accept(listener, id, Arc::clone(&shared)));
         }
+
         Ok(Self {
             addresses,
             shared,
@@ -201,6 +203,7 @@ async fn carry(
             part = next.freeze();
         }
     };
+
     let leave = async {
         while let Some((arrives, part)) = arriving.recv().await {
             sleep_until(arrives).await;
@@ -208,6 +211,7 @@ async fn carry(
         }
         Ok(())
     };
+
     tokio::select! {
         ended = enter => ended,
         ended = leave => ended,

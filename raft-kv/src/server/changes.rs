@@ -93,6 +93,7 @@ async fn batch(headers: &HeaderMap, body: Bytes) -> Result<Transaction, Problem>
     let Json(entries) = Json::<Vec<BatchEntry>>::from_request(request, &())
         .await
         .map_err(|error| Problem::new(error.status(), "refused", &error.body_text()))?;
+
     let (mut changes, mut guards) = (Vec::new(), Vec::new());
     for entry in entries {
         let (key, condition) = (entry.key, entry.condition);
@@ -115,6 +116,7 @@ async fn batch(headers: &HeaderMap, body: Bytes) -> Result<Transaction, Problem>
             }
         }
     }
+
     let command = Command(changes);
     Ok(Transaction { guards, command })
 }

@@ -76,6 +76,7 @@ async fn propose_through_election(
             Err(NotLeader { .. } | Transferring { .. } | Overwritten { .. })
         )
     };
+
     let (retry, began) = (Retry::within(replica.timeout()), Instant::now());
     let mut results = vec![Err(NotLeader { leader: None }); commands.len()];
     loop {
@@ -84,12 +85,14 @@ async fn propose_through_election(
             .zip(commands)
             .filter(|(result, _)| is_open(result));
         let (places, batch): (Vec<_>, _) = open.map(|(place, one)| (place, one.clone())).unzip();
+
         let left = replica.timeout().saturating_sub(began.elapsed());
         let options = ProposeOptions::new().forward().deadline(left);
         let attempt = replica.node().propose_many_with(batch, options).await;
         for (place, result) in places.into_iter().zip(attempt) {
             *place = result;
         }
+
         if !(results.iter().any(is_open) && retry.pause().await) {
             return results;
         }

@@ -119,11 +119,13 @@ impl Watcher {
                 }
                 continue;
             }
+
             // The history was read after the confirmation, so it had every change through that entry.
             if let Some(applied) = confirmed {
                 self.after = self.after.max(applied);
                 return Ok(self.progress(None));
             }
+
             tokio::select! {
                 biased;
                 () = self.stream.server_stops() => return Err(stopped()),

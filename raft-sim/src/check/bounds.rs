@@ -57,6 +57,7 @@ impl Step<'_> {
                 return broken("bounded window", detail);
             }
         }
+
         let (waits, waits_max) = (self.raft.unapplied_bytes(), config.unapplied_bytes_max);
         // One proposal always passes alone, and those of a user's machine may have any size.
         let alone = watched.proposal_bytes_max.max(COMMAND_BYTES_MAX);
@@ -64,6 +65,7 @@ impl Step<'_> {
             let detail = format!("{waits} bytes of proposals wait, of at most {waits_max}");
             return broken("bounded proposals", detail);
         }
+
         Ok(())
     }
 }

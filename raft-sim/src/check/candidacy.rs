@@ -17,12 +17,14 @@ impl Step<'_> {
             election_deadline,
             ..
         } = self.moment;
+
         let timeout = self.config.election_timeout;
         let is_due = election_deadline
             .is_some_and(|deadline| *local >= deadline && local.since(deadline) < timeout);
         if *took != Took::TimePassed || before.role != RoleName::Follower || !is_due {
             return Ok(());
         }
+
         let membership = self.raft.membership();
         let own = membership.priority(self.node);
         let mut voters = membership.voters().union(membership.outgoing());
@@ -36,6 +38,7 @@ impl Step<'_> {
         if !must || self.campaigns() || self.is_elected() {
             return Ok(());
         }
+
         let detail = format!("node {} has heard no leader, and does nothing", self.node);
         broken("who has a vote campaigns", detail)
     }
@@ -44,6 +47,7 @@ impl Step<'_> {
         if !self.campaigns() {
             return Ok(());
         }
+
         let local = self.moment.local;
         let stall = 2 * self.config.disk_stall_timeout;
         let oldest = watched.writes.front();
@@ -61,6 +65,7 @@ impl Step<'_> {
             } => self.moment.leader != Some(from),
             _ => false,
         };
+
         let reason = if !self.raft.has_any_vote() {
             "without a vote"
         } else if restores {
@@ -74,6 +79,7 @@ impl Step<'_> {
         } else {
             return Ok(());
         };
+
         let detail = format!("node {} campaigns {reason}", self.node);
         broken("who may campaign", detail)
     }

@@ -18,10 +18,12 @@ impl Step<'_> {
         let Took::Message { from, says, .. } = self.moment.took else {
             return Ok(());
         };
+
         let (before, after) = (&self.moment.before, self.after);
         let hears = self.hears_another(from, watched);
         let is_new_term = after.term != before.term;
         let node = self.node;
+
         match says {
             Says::Vote {
                 transfer: false, ..

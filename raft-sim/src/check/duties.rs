@@ -21,6 +21,7 @@ impl Step<'_> {
         else {
             return Ok(());
         };
+
         // A leader, or a node that hears one, does not answer a candidate that disturbs the group.
         let is_ignored = matches!(
             self.moment.took,
@@ -37,6 +38,7 @@ impl Step<'_> {
         if !is_message || term >= self.moment.before.term || is_ignored {
             return Ok(());
         }
+
         // An invalid message is not answered, such as a late one of a founding that failed. The driver checks
         // whether the node was right to drop it.
         let tells = |effect: &Effect| match effect {
@@ -47,6 +49,7 @@ impl Step<'_> {
         if self.effects.iter().any(tells) {
             return Ok(());
         }
+
         let (node, own) = (self.node, self.after.term);
         let detail = format!("node {node} of term {own} leaves {from} in term {term}");
         broken("who is behind is told", detail)
@@ -91,6 +94,7 @@ impl Step<'_> {
         if self.lands() {
             watched.fed = self.raft.purged();
         }
+
         for effect in self.effects {
             match effect {
                 Effect::Restore(meta) => {

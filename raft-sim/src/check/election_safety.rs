@@ -76,6 +76,7 @@ impl Checks {
                 .range((**voter, term, first)..=(**voter, term, last));
             given.any(|(_, candidate)| *candidate == leader)
         };
+
         for half in [membership.voters(), membership.outgoing()] {
             let given = half.iter().filter(votes).count();
             let is_enough = match membership.is_founding() {

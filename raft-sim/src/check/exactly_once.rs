@@ -51,8 +51,10 @@ impl ExactlyOnce {
         let (Ok(request), Some(reply)) = (request, reply) else {
             return Err(format!("entry {id} is no request, or its reply is none"));
         };
+
         self.sessions.retain(|_, session| session.until > time);
         self.once.retain(|_, (until, _)| *until > time);
+
         let is_kept = match &request {
             Request::Open(limits) => self.opened(SessionId::new(id.index), *limits, time, &reply),
             Request::Execute { call, .. } => match self.sessions.get_mut(&call.session) {
@@ -80,6 +82,7 @@ impl ExactlyOnce {
         if is_kept {
             return Ok(());
         }
+
         let applied = self.applied;
         Err(format!(
             "at {time}, {request:?} (entry {id}) is answered {reply:?}, after {applied} commands were \

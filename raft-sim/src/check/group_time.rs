@@ -55,6 +55,7 @@ impl GroupTime {
             if self.0.contains_key(&(id.index, checksum)) {
                 continue;
             }
+
             let stamp = Stamp {
                 term: id.term,
                 time: entry.time(),
@@ -66,6 +67,7 @@ impl GroupTime {
                     .landing()
                     .map(|it| ((it.id.index, it.checksum), stamp)),
             );
+
             let before = (id.index.previous(), entry.previous_checksum());
             let is_first = before.0 == LogIndex::ZERO;
             let before = self.0.get(&before).copied();
@@ -99,6 +101,7 @@ fn judge(entry: &Entry, before: Stamp, stamp: Stamp, clocks: Clocks) -> CheckRes
         let detail = format!("entry {id} is stamped {time}, and the one before it {earlier}");
         return broken("the group's time never goes back", detail);
     }
+
     if clocks.jump {
         return Ok(());
     }
@@ -112,6 +115,7 @@ fn judge(entry: &Entry, before: Stamp, stamp: Stamp, clocks: Clocks) -> CheckRes
         let detail = format!("entry {id} is stamped {time}us, {since_start}us after the start");
         return broken(PROPERTY, detail);
     }
+
     // A backup contains the group's time of its state, and the time continues from there.
     let is_moved = matches!(
         entry.payload().as_restoration(),
@@ -122,6 +126,7 @@ fn judge(entry: &Entry, before: Stamp, stamp: Stamp, clocks: Clocks) -> CheckRes
     if !is_of_one_leader || stamped.abs_diff(passed) <= clocks.drift_in(passed) {
         return Ok(());
     }
+
     let detail =
         format!("{passed}us pass before entry {id}, and the group's time goes on by {stamped}us");
     broken(PROPERTY, detail)

@@ -59,17 +59,20 @@ impl Checks {
         step.is_not_disrupted(watched)?;
         step.does_not_go_back_without_cause()?;
         watched.note(step);
+
         step.tells_who_is_behind(step.moment.is_message)?;
         step.votes_for_complete_logs()?;
         step.commits_what_it_verified(watched)?;
         step.sends_its_own_log()?;
         step.confirms_rightly(watched)?;
         step.has_no_long_lease(watched)?;
+
         step.campaigns_rightly(watched, step.replica.is_installing_snapshot())?;
         step.campaigns_when_due()?;
         step.votes_as_who_it_is(node)?;
         step.claims_what_it_knows(node)?;
         step.strikes_off_who_is_over(nodes)?;
+
         step.leads_rightly(watched)?;
         step.hands_over_rightly(watched)?;
         step.keeps_bounds(watched)?;
@@ -77,8 +80,10 @@ impl Checks {
         step.commits_rightly()?;
         step.knows_its_followers(nodes)?;
         step.orders_only_who_has_all(nodes)?;
+
         self.memberships_agree(step)?;
         self.changes_rightly(step, now, nodes)?;
+
         if step.is_elected() {
             self.has_votes(step, node.incarnation)?;
             self.no_lease_excludes(step, now, nodes, cores)?;

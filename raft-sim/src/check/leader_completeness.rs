@@ -25,12 +25,14 @@ impl Checks {
         let Some(committed) = through.and_then(|index| self.canonical(index)) else {
             return Ok(());
         };
+
         // A leader that has the jump gets its landing by itself.
         let committed = self.jump_to(committed.id.index).unwrap_or(committed);
         let index = committed.id.index;
         if raft.purged() >= index || raft.link_at(index) == Some(committed) {
             return Ok(());
         }
+
         let has = raft.link_at(index);
         broken(
             "leader completeness",

@@ -89,6 +89,7 @@ fn core_agrees(step: &Step<'_>) -> CheckResult {
         let lag = now.since(as_of);
         probes.insert(0, (now, Event::BoundedReadsRequested(reads(), lag)));
     }
+
     let mut raft = step.raft.clone();
     for (at, event) in probes {
         let (asked, mut effects) = (format!("{event:?}"), Effects::new());

@@ -38,6 +38,7 @@ impl Rounds {
         if !step.after.is_leader {
             return;
         }
+
         let newest = self.sent.last_key_value();
         let newest = newest.map_or(Round::default(), |(round, _)| *round);
         match step.moment.heard {
@@ -51,6 +52,7 @@ impl Rounds {
             }
             _ => {}
         }
+
         for effect in step.effects {
             if let Effect::Send(message) = effect
                 && let Body::Heartbeat { round, .. } = message.body
@@ -61,6 +63,7 @@ impl Rounds {
         if self.sent.len() > ROUNDS_MAX {
             self.sent.pop_first();
         }
+
         let is_unchanged = self.membership.is_some()
             && step.raft.membership_at() == step.moment.membership_at
             && step.moment.heard.is_none()
@@ -71,6 +74,7 @@ impl Rounds {
         if is_unchanged {
             return;
         }
+
         let now = step.raft.membership();
         let before = self.membership.replace(Arc::clone(&now));
         if let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &now)) {

@@ -16,6 +16,7 @@ impl Checks {
         let (from, to, term) = (message.from, message.to, message.term);
         let sender = (from, message.incarnation);
         let (on_disk, term_on_disk) = (disk.hard_state, disk.term());
+
         let is_backed = match &message.body {
             Body::Vote { .. } => {
                 self.voted(sender, term, from)?;
@@ -50,6 +51,7 @@ impl Checks {
         if is_backed {
             return Ok(());
         }
+
         let last = disk.last();
         let detail = format!("{message:?} leaves, but the disk has {on_disk} and log {last}");
         broken("durable before sent", detail)

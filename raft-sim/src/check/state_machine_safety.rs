@@ -25,6 +25,7 @@ impl Checks {
             let Some(ours) = raft.link_at(index) else {
                 continue;
             }; // Purged, because a snapshot contains it.
+
             match self.canonical(index) {
                 Some(known) if known != ours => {
                     let detail = format!("node {node} commits {ours}, but {known} is committed");

@@ -118,6 +118,7 @@ impl Moment {
             Took::Message { from, .. } => Some(from),
             _ => None,
         };
+
         Self {
             local,
             before: raft.status_brief(),

@@ -33,6 +33,7 @@ impl Step<'_> {
         if !self.after.is_leader || self.moment.took != Took::TimePassed {
             return Ok(());
         }
+
         let (node, local) = (self.node, self.moment.local);
         let slack = 2 * (self.config.heartbeat_interval + watched.allowance);
         let patience = 2 * self.config.election_timeout + slack;
@@ -43,6 +44,7 @@ impl Step<'_> {
             let detail = format!("node {node} leads, and has heard no quorum for {alone:?}");
             return broken(PROPERTY, detail);
         }
+
         let waits = |since: Timestamp| local.since(since);
         let stalled = watched.writes.front().map(|(_, since)| waits(*since));
         // A node may have been elected just now, by the first write that its disk has completed since.
@@ -52,6 +54,7 @@ impl Step<'_> {
             let detail = format!("node {node} leads, and its disk has stalled for {stalled:?}");
             return broken(PROPERTY, detail);
         }
+
         let voteless = watched
             .voteless
             .map_or(Duration::ZERO, |wait| wait.length(local));

@@ -148,6 +148,7 @@ impl Watched {
             self.allowance = Duration::ZERO;
             return;
         }
+
         // At rest a leader sends a heartbeat every 2.5 intervals.
         let was_paused = proves_running(step)
             && local.since(self.last_sign) > 3 * step.config.heartbeat_interval;
@@ -158,6 +159,7 @@ impl Watched {
         } else if was_paused || has_changed {
             self.excuse_silence(&moment.membership, step.node, local);
         }
+
         let membership = step.raft.membership();
         match moment.took {
             Took::Message {
@@ -177,6 +179,7 @@ impl Watched {
             }
             _ => {}
         }
+
         let is_done = membership.goal().is_none()
             && step.raft.membership_at().index <= after.committed
             && step.raft.term_at(after.committed) == Some(after.term);

@@ -92,6 +92,7 @@ impl DeposedLeaders {
         }) else {
             return Ok(());
         };
+
         let membership = raft.membership();
         let others = membership.voters().iter().copied();
         let may_lose = |id: &NodeId| {
@@ -104,15 +105,18 @@ impl DeposedLeaders {
         let Some(victim) = self.chance.pick(&others).copied() else {
             return Ok(());
         };
+
         self.cut_off.set(None);
         cluster.meet(Situation::DiskLostBesideDeposed);
         reach_only(cluster, victim, deposed);
         self.operator.lose_disk(cluster, victim);
         cluster.schedule(Duration::ZERO, Happening::Restart(victim));
+
         if let Some(server) = cluster.servers.get_mut(&deposed) {
             server.paused_until = cluster.now;
         }
         cluster.schedule(Duration::ZERO, Happening::Resume(deposed));
+
         let (low, high) = (Duration::from_millis(10), Duration::from_millis(150));
         let heals = self.chance.duration(low, high);
         self.healing.hold(cluster.now + heals);

@@ -167,6 +167,7 @@ impl Fault for HardwareFaults {
         let Some(victim) = cluster.any_node(chance.number()) else {
             return Ok(());
         };
+
         if chance.is_time_for(mishaps.full_disk) {
             let length = chance.duration(Duration::ZERO, Duration::from_secs(3));
             let until = cluster.now + length;
@@ -178,6 +179,7 @@ impl Fault for HardwareFaults {
             cluster.mark(victim, "its disk is full");
             on_hardware(cluster, victim, |hardware| hardware.full_until = until);
         }
+
         if self.chance.is_time_for(mishaps.slow_disk) {
             let length = Duration::from_secs(2);
             let until = cluster.now + self.chance.duration(Duration::ZERO, length);
@@ -185,6 +187,7 @@ impl Fault for HardwareFaults {
             cluster.mark(victim, "its disk is slow");
             on_hardware(cluster, victim, |hardware| hardware.slow_until = until);
         }
+
         if self.chance.is_time_for(mishaps.clock_jump) {
             self.jump_clock(cluster, victim);
         }
@@ -197,6 +200,7 @@ impl Fault for HardwareFaults {
         if self.chance.is_time_for(mishaps.loss) && self.operator.may_lose(cluster, victim) {
             self.operator.lose_disk(cluster, victim);
         }
+
         self.aimed.iter().try_for_each(|fault| fault.tick(cluster))
     }
 

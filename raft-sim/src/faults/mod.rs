@@ -51,6 +51,7 @@ pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
     let stalled_sync = Rc::new(StalledSync::new(&moments, healing.clone()));
     let overtaking = Rc::new(Overtaking::new(seed, healing.clone(), stalled_sync.clone()));
     let deposed = Rc::new(DeposedLeaders::new(seed, healing.clone(), operator.clone()));
+
     let all = [
         active(Some(HardwareFaults::new(
             operator.clone(),

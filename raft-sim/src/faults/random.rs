@@ -28,6 +28,7 @@ impl Fault for RandomFaults {
         if cluster.chance.is_time_for(cluster.plan.crash) {
             crash_and_restart(cluster, victim);
         }
+
         if cluster.chance.is_time_for(cluster.plan.partition) {
             let ids = cluster.ids();
             let one_way = cluster.network.cut_some(&ids);
@@ -44,15 +45,18 @@ impl Fault for RandomFaults {
                 .duration(Duration::ZERO, 10 * cluster.plan.config.election_timeout);
             self.healing.heal_after(cluster, heals);
         }
+
         if cluster.chance.is_time_for(cluster.plan.pause) {
             let length = cluster
                 .chance
                 .duration(Duration::ZERO, 5 * cluster.plan.config.election_timeout);
             cluster.pause(victim, length);
         }
+
         if cluster.chance.is_time_for(cluster.plan.churn) {
             change_membership(cluster)?;
         }
+
         if cluster.chance.is_time_for(cluster.plan.transfer)
             && let Some(leader) = cluster.any_leader()
         {
@@ -63,6 +67,7 @@ impl Fault for RandomFaults {
             };
             cluster.request_transfer(leader, to)?;
         }
+
         if cluster.chance.is_time_for(cluster.plan.election_kick) {
             cluster.count("elections kicked");
             cluster.step(victim, Event::CampaignRequested)?;

@@ -94,10 +94,12 @@ impl Fault for StalledSync {
         if let Some(returning) = self.returning.get() {
             return self.go_on_returning(cluster, returning);
         }
+
         let is_free = self.healing.holds(cluster.now).is_none();
         if !self.happens || !self.chance.is_time_for(RETURNS) || !is_free {
             return Ok(());
         }
+
         let Some((_, leader)) = cluster.newest_leadership() else {
             return Ok(());
         };
@@ -111,6 +113,7 @@ impl Fault for StalledSync {
         let Some(follower) = self.chance.pick(&others).copied() else {
             return Ok(());
         };
+
         let timeout = cluster.plan.config.election_timeout;
         let (gathers_until, until) = (cluster.now + 5 * timeout, cluster.now + 6 * timeout);
         cluster.count("disks stalled by aim");
@@ -119,10 +122,12 @@ impl Fault for StalledSync {
             hardware.gathers_until = gathers_until;
             hardware.stands_until = until;
         });
+
         if self.chance.coin() {
             self.return_soon(cluster, leader, until);
             return burst_at(cluster, leader);
         }
+
         // The leader crashes before its own disk has the entries that it has sent only to this follower. It
         // is elected again without them, and replaces them before the follower's disk has stored any.
         reach_only(cluster, leader, follower);

@@ -47,6 +47,7 @@ impl Fault for Tampering {
         if !cluster.asks.is_time_for(cluster.plan.tampering) {
             return Ok(());
         }
+
         let ids = cluster.ids();
         let (victim, other) = (
             cluster.asks.pick(&ids).copied(),
@@ -55,12 +56,14 @@ impl Fault for Tampering {
         let Some((victim, other)) = victim.zip(other) else {
             return Ok(());
         };
+
         let swaps = victim != other && cluster.asks.coin();
         let node = cluster.group.nodes.get(&victim);
         if !swaps && node.is_some_and(|it| it.disk.apart.copy.is_none()) {
             copy_again(cluster, victim);
             return Ok(());
         }
+
         // A node that finds another disk waits for its successor.
         if !self.operator.may_lose(cluster, victim)
             || cluster.is_impaired(other)
@@ -78,6 +81,7 @@ impl Fault for Tampering {
             copy_again(cluster, victim);
             return Ok(());
         }
+
         let theirs = cluster
             .group
             .nodes
@@ -104,6 +108,7 @@ impl Fault for Tampering {
             disk.apart.replaced_by = copy;
             Tampered::RolledBack
         };
+
         self.operator.count_harm();
         cluster.count(match tampered {
             Tampered::RolledBack => "disks rolled back",
@@ -113,6 +118,7 @@ impl Fault for Tampering {
         cluster.mark(victim, tampered);
         self.operator
             .stop_and_reopen(cluster, victim, "is stopped")?;
+
         // The groups of a host share the database, so none of them may count on it before its next start.
         for disk in cluster.nodes_on(victim).map(|node| &mut node.disk) {
             let image = Box::new(disk.durable().clone());

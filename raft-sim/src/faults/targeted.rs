@@ -43,10 +43,12 @@ impl TargetedFaults {
         } else {
             newest.unwrap_or(leader)
         };
+
         cluster.count("partitions");
         cluster.mark(victim, "is cut off");
         let ids = cluster.ids();
         let timeout = cluster.plan.config.election_timeout;
+
         // Sometimes one follower stays connected to it, because a leader that is alone notices the cut
         // sooner.
         let friend = self.chance.pick(&ids).copied();
@@ -58,6 +60,7 @@ impl TargetedFaults {
             cluster.network.cut_off(friend, others.copied());
         }
         cluster.observe_cut();
+
         let heals = self.chance.duration(timeout, 8 * timeout);
         let aimed = match friend.filter(|friend| *friend != victim) {
             Some(friend) => self.overtaking.stall_friend(cluster, victim, friend)?,
@@ -78,6 +81,7 @@ impl TargetedFaults {
         let Some(raft) = cluster.raft(to).filter(|_| cluster.is_up(to)) else {
             return Ok(());
         };
+
         let brief = raft.status_brief();
         let is_of_group = self.chance.coin();
         let leads = cluster
@@ -86,6 +90,7 @@ impl TargetedFaults {
         if from == to || (is_of_group && leads) {
             return Ok(());
         }
+
         let (group, term, body) = if is_of_group {
             (cluster.group.id, brief.term, Body::TimeoutNow)
         } else {
@@ -96,6 +101,7 @@ impl TargetedFaults {
             };
             (GroupId::new(u64::MAX), brief.term.next(), heartbeat)
         };
+
         cluster.count("messages of strangers");
         let message = Message {
             group,
@@ -156,6 +162,7 @@ impl Fault for TargetedFaults {
             change_crash,
             ..
         } = cluster.plan.adversary;
+
         match occasion {
             Occasion::Promised(id) | Occasion::ReceivedPart(id) => {
                 self.crash_at_rate(cluster, id, aimed_crash);

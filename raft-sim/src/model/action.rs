@@ -167,6 +167,7 @@ impl fmt::Display for Told<'_> {
         let asked = |f: &mut fmt::Formatter<'_>, to: &str, place: u8, rest: &str| {
             write!(f, "node {node} is asked to {to} {}{rest}", node_at(place))
         };
+
         match what {
             What::Timeout => write!(f, "node {node}: the election timeout expires"),
             What::Heartbeat => write!(f, "node {node} sends heartbeats"),
@@ -227,6 +228,7 @@ impl fmt::Display for Brief<'_> {
                 return write!(f, "the acknowledgement of snapshot {last} from node {from}");
             }
         };
+
         let (name, term, from) = (message.body.name(), message.term, message.from);
         write!(f, "{name} of term {term} from node {from}")?;
         match &message.body {

@@ -139,6 +139,7 @@ impl Node {
             property: "recovery",
             detail: format!("node {id} cannot start: {error}"),
         })?;
+
         let setup = Setup {
             id,
             incarnation: identity.incarnation,
@@ -148,6 +149,7 @@ impl Node {
             seed: identity.incarnation.get(),
         };
         let now = CLOCK_START;
+
         Ok(Self {
             id,
             disks_lost,

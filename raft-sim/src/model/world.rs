@@ -66,6 +66,7 @@ impl World {
             | What::MachineWorks
             | What::LearnsOfLoss(_) => {}
         }
+
         let named = action.what.names().unwrap_or(action.actor);
         self.met = self.met.max(action.actor + 1).max(named + 1);
     }
@@ -92,6 +93,7 @@ impl World {
                 may(What::GetsOldCopy);
             }
         }
+
         for parcel in parcels.iter(self.parcels) {
             let to = parcels.addressee(parcel);
             if let Some(actor) = to.and_then(|to: NodeId| place_of(to, bounds))
@@ -109,6 +111,7 @@ impl World {
         if spent.timeouts < bounds.timeouts && own.unwrap_or(0) < bounds.timeouts_each {
             may(What::Timeout);
         }
+
         match node.unsynced() {
             0 => {}
             1 => may(What::SyncsAll),
@@ -120,6 +123,7 @@ impl World {
         if node.has_tasks() {
             may(What::MachineWorks);
         }
+
         if spent.crashes < bounds.crashes {
             for kept in [Kept::Nothing, Kept::HardState, Kept::Torn] {
                 if node.may_keep(kept) {
@@ -127,6 +131,7 @@ impl World {
                 }
             }
         }
+
         // Of the nodes that no action has concerned, only the first can be referred to.
         let named = 0..bounds.nodes.min(self.met.max(actor + 1) + 1);
         if spent.contacts < bounds.contacts {
@@ -136,6 +141,7 @@ impl World {
                 }
             }
         }
+
         if !node.is_leader() {
             return;
         }
@@ -145,6 +151,7 @@ impl World {
         if spent.proposals < bounds.proposals {
             may(What::Proposes(spent.proposals));
         }
+
         for place in named {
             if spent.transfers < bounds.transfers && place != actor {
                 may(What::Transfers(place));

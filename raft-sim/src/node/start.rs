@@ -49,6 +49,7 @@ impl LentDisk {
             initial_membership,
             epoch: identity.epoch,
         };
+
         // The start would draw an incarnation that no seed determines.
         disk.durable_mut().filing.identity = Some(identity);
         let stores = self.stores();
@@ -56,6 +57,7 @@ impl LentDisk {
         let found = self.during(disk, || {
             internal::recover_with_state(&who, config, stores, machine, backup)
         })?;
+
         let mut situations = Vec::new();
         let base = found.newest_snapshot.as_ref();
         if newest != base.map(SnapshotMeta::id) {

@@ -66,9 +66,11 @@ fn plan_recovery(
         };
         survivors.extend(found.filter(is_of_group).map(|found| (found.last.id, id)));
     }
+
     survivors.sort_unstable_by(|a, b| compare_logs(b.0, a.0).then(b.1.cmp(&a.1)));
     survivors.dedup();
     let mut kept: Vec<NodeId> = survivors.into_iter().map(|(_, id)| id).collect();
+
     let mut others = cluster.ids();
     let may_join = |id| !cluster.is_lone(id) || cluster.group.id == FIRST_GROUP;
     others.retain(|id| !kept.contains(id) && may_join(*id) && !stays_lost(cluster, *id));
@@ -76,6 +78,7 @@ fn plan_recovery(
         .filter_map(|_| chance.pick(&others).copied())
         .collect();
     new_disks.dedup();
+
     while let Some(best) = kept.first().copied() {
         let membership = of_voters(cluster, kept.iter().chain(&new_disks).copied());
         let plan = on_stores(cluster, best, |stores| recover::plan(stores, membership))?;
@@ -106,6 +109,7 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
             plan.membership, plan.new_disks
         ),
     );
+
     let mut chance = Chance::new(cluster.plan.seed, 147);
     let mut emptied = Vec::new();
     for id in cluster.ids() {
@@ -122,6 +126,7 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
             replace_disk(cluster, id);
         }
     }
+
     // The plan names no command for those hosts, so they must learn of the recovery from their group.
     let nodes = cluster.group.nodes.values_mut();
     for node in nodes.filter(|it| !emptied.contains(&it.id)) {
@@ -134,6 +139,7 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
         }
         node.disk.apart.copy = None; // A copy of the former epoch could not connect.
     }
+
     let disk = &cluster
         .group
         .nodes
@@ -142,6 +148,7 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
         .disk;
     let kept = cluster.group.checks.rewind_to(disk.durable());
     cluster.group.clients.forget_after(kept);
+
     let forced = disk.durable().bounds().last;
     let entries = disk.read(forced.id.index..forced.id.index.next(), usize::MAX);
     let entries = entries.ok().flatten().unwrap_or_default();
@@ -190,6 +197,7 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
     let Some(snapshot) = backup.meta() else {
         return Ok(()); // The node has applied nothing.
     };
+
     for id in &ids {
         cluster.crash(*id);
         replace_disk(cluster, *id);
@@ -197,6 +205,7 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
     cluster.fence()?;
     cluster.forget_group();
     cluster.group.clients.forget_after(backup.applied());
+
     cluster.count("new groups from a backup");
     cluster.mark(None, format_args!("a new group begins with {snapshot}"));
     let membership = of_voters(cluster, (1..=cluster.plan.nodes).map(NodeId::new));
@@ -208,6 +217,7 @@ pub(crate) fn restore_into_new_group(cluster: &mut Cluster, chance: &mut Chance)
         node.initial_membership = membership.contains(*id).then(|| membership.clone());
         node.initial_state = Some((meta.clone(), bytes.clone()));
     }
+
     let first = NodeId::new(1);
     cluster.start(first)?;
     if let Some(node) = cluster.group.nodes.get(&first) {

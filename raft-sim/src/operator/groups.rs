@@ -135,10 +135,12 @@ impl Fault for GroupOperator {
                 cluster.each_group(|it| self.destroy_on_former_member(it))?;
             }
         }
+
         let host = cluster.any_node(chance.number());
         let Some(id) = host.filter(|id| cluster.is_up(*id) && !cluster.is_lone(*id)) else {
             return Ok(());
         };
+
         let rates = cluster.hosting.rates;
         let group = cluster.group.id;
         if chance.is_time_for(rates.restart) {

@@ -115,6 +115,7 @@ impl Operator {
         let Some((leader, membership)) = led.filter(|_| !cluster.group.is_doomed()) else {
             return Ok(());
         };
+
         let astray = cannot_be_found(cluster, leader, &membership);
         if membership.is_joint() || membership.goal().is_some() {
             let joining = membership.joining();
@@ -124,15 +125,18 @@ impl Operator {
                 return Ok(());
             }
         }
+
         if let Some(id) = astray {
             let address = cluster.address(id);
             cluster.mark(leader, format_args!("is told where {id} is"));
             return cluster
                 .request_change(leader, MembershipChange::new().set_address(id, address));
         }
+
         if self.look_after_wiped(cluster, leader, &membership)? {
             return Ok(());
         }
+
         let mut members = membership.members().keys();
         let Some(lost) = members.find(|id| cluster.is_to_be_replaced(**id)).copied() else {
             return Ok(());
@@ -140,6 +144,7 @@ impl Operator {
         let successor = self.successor_of(cluster, lost);
         let reached = successor.map(|successor| (successor, cluster.address(successor)));
         let change = replacement(&membership, lost, reached);
+
         cluster.meet(Situation::LostNodeReplaced);
         cluster.tell(Some(leader), Mark::Fault, || match successor {
             Some(successor) => format!("is asked to replace {lost} by {successor}"),

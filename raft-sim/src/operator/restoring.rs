@@ -110,10 +110,12 @@ impl Restorer {
             true => self.taken.borrow().get(&cluster.group.id).cloned(),
             false => machine.map(|node| node.machine.encode()),
         };
+
         let leader = cluster.any_leader().filter(|id| cluster.is_up(*id));
         let Some((unread, raft)) = bytes.zip(leader.and_then(|id| cluster.raft(id))) else {
             return Ok(());
         };
+
         let status = raft.status();
         let next = LogId::new(status.leadership.term, status.last.index.next());
         let first = (cluster.group.id, next);
@@ -129,6 +131,7 @@ impl Restorer {
         self.allowed
             .borrow_mut()
             .insert(first, Some(backup.clone()));
+
         let (source, demands) = mpsc::unbounded_channel();
         let (reply, answer) = oneshot::channel();
         let node = cluster.group.nodes.get(&status.id);
@@ -144,6 +147,7 @@ impl Restorer {
             demands,
             answer,
         }));
+
         cluster.mark(status.id, format_args!("is asked to restore a backup"));
         cluster.turn(status.id, |replica| replica.restore(order))
     }
@@ -158,6 +162,7 @@ impl Restorer {
             }
             Err(TryRecvError::Empty) => {}
         }
+
         let leader = call.leader;
         if !cluster.faults_go_on() || self.chance.below(200) == 0 {
             let replica = cluster.replica(leader);
@@ -174,6 +179,7 @@ impl Restorer {
             self.serve(&mut call)?;
             self.call.set(Some(call));
         }
+
         match cluster.is_up(leader) {
             true => cluster.turn(leader, |_| {}),
             false => Ok(()),

@@ -113,6 +113,7 @@ pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, mut config: Config) 
     let Some((node, raft)) = cluster.group.nodes.get(&id).zip(cluster.raft(id)) else {
         return Ok(());
     };
+
     if !cluster.is_lone(id) {
         // A host rejects a change of these, because its links rely on them.
         config.heartbeat_interval = node.config.heartbeat_interval;
@@ -122,12 +123,14 @@ pub(crate) fn set_config(cluster: &mut Cluster, id: NodeId, mut config: Config) 
     if changes.is_empty() {
         return Ok(());
     }
+
     let mut watched = cluster.group.watched.get(&id).cloned().unwrap_or_default();
     watched.settings_change(id, raft, node.local(cluster.now));
     cluster.group.watched.insert(id, watched);
     if let Some(node) = cluster.group.nodes.get_mut(&id) {
         node.config = config.clone();
     }
+
     cluster.count("settings changed");
     cluster.tell(Some(id), Mark::Fault, || {
         let changes: Vec<String> = changes.iter().map(ToString::to_string).collect();

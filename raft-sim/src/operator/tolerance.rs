@@ -70,6 +70,7 @@ impl Operator {
             .any(|successor| *successor == victim);
         let is_awaited = membership.joining().contains(&victim)
             || (is_successor && !membership.is_voter(victim));
+
         // The vote of a node whose incarnation is not recorded counts in no later election.
         // Nor does a host count whose move is not recorded: it states its address only to the members that it knows, and
         // those may all be gone.
@@ -80,6 +81,7 @@ impl Operator {
         let is_intact = |id: &&NodeId| **id != victim && !group.is_impaired(**id) && is_met(**id);
         let halves = [membership.voters(), membership.outgoing()];
         let mut halves = halves.iter().filter(|half| !half.is_empty());
+
         // A leader completes a change whichever voters of the goal remain. One that the change removes and adds
         // again has no vote in the last step.
         let spares_goal = membership.goal().is_none_or(|goal| {
@@ -89,6 +91,7 @@ impl Operator {
             let sound = goal.voters.iter().filter(is_sound).filter(|id| votes(*id));
             sound.count() * 2 > goal.voters.len()
         });
+
         !is_awaited
             && spares_goal
             && halves.all(|half| half.iter().filter(is_intact).count() * 2 > half.len())

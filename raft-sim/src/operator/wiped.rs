@@ -54,6 +54,7 @@ impl Operator {
             let Condition::Wiped { is_added_again } = node.condition else {
                 continue;
             };
+
             if membership.admits(id, node.incarnation) {
                 node.condition = Condition::Sound;
                 cluster.meet(Situation::WipedNodeBack);
@@ -64,6 +65,7 @@ impl Operator {
                 node.condition = Condition::Sound;
                 continue;
             }
+
             let change = MembershipChange::new();
             let change = match (membership.contains(id), is_added_again) {
                 (false, true) => change.add_voter(id, cluster.address(id)),
@@ -73,6 +75,7 @@ impl Operator {
                 (true, true) => change.remove(id),
                 (_, false) => continue,
             };
+
             cluster.mark(
                 leader,
                 format_args!("is asked to add {id}, which is empty, again"),

@@ -55,9 +55,11 @@ impl Adversary {
         if chance.coin() {
             return Self::default();
         }
+
         let mut rate = |high: u64| if chance.coin() { 0 } else { high };
         let (aimed_crash, cut, leader_pause) = (rate(5_000), rate(600), rate(1_000));
         let (kick, old_copies, strangers) = (rate(4_000), rate(30_000), rate(10_000));
+
         Self {
             aimed_crash,
             change_crash: rate(100_000),

@@ -91,6 +91,7 @@ impl Plan {
     pub fn from_seed(seed: u64) -> Self {
         let mut chance = Chance::new(seed, 0);
         let millis = Duration::from_millis;
+
         // One seed in ten has no faults, so that any trouble there is a violation.
         let is_quiet = seed % 10 == 9;
         let mut rate = |high: u64| if is_quiet { 0 } else { chance.rate(high) };
@@ -99,6 +100,7 @@ impl Plan {
         let (partition, pause, election_kick) = (rate(2_000), rate(1_000), rate(2_000));
         let (snapshot_failure, drift) = (rate(500_000), rate(100_000));
         let (churn, transfer) = (rate(4_000), rate(2_000));
+
         let nodes = *chance
             .pick(&[1, 2, 3, 3, 3, 3, 4, 5, 5, 5, 7])
             .unwrap_or(&3);
@@ -106,6 +108,7 @@ impl Plan {
         let slow = chance.coin();
         let lease_reads = chance.happens(300_000);
         let adversary = Adversary::from_seed(seed);
+
         let mut plan = Self {
             seed,
             nodes,
@@ -141,6 +144,7 @@ impl Plan {
             tampering: 0,
             restores_old_copies: Chance::new(seed, 62).coin(),
         };
+
         plan.config.lease_reads = lease_reads;
         plan.sharpen();
         plan.config.snapshot_interval = snapshot_interval(seed, &plan.config);
@@ -162,9 +166,11 @@ impl Plan {
             self.sync = (same, same);
             self.drift = 0;
         }
+
         if self.adversary.is_idle() {
             return;
         }
+
         if chance.coin() {
             self.config.snapshot_entries = chance.between(1, 8);
             self.config.trailing_entries = chance.below(3);

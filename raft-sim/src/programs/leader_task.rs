@@ -64,6 +64,7 @@ impl LeaderTask {
         };
         let applied = replica.applied();
         let current = replica.raft().leadership().term;
+
         if let State::Called(term) = self.state.get() {
             cluster.count("leader tasks");
             self.state.set(State::Running(term, applied));
@@ -71,6 +72,7 @@ impl LeaderTask {
         let State::Running(term, loaded) = self.state.get() else {
             return Ok(());
         };
+
         let next = cluster.group.checks.canonical(loaded.next());
         let mut restores = history.restores.range(loaded.next()..applied.next());
         let flaw = match () {
@@ -81,6 +83,7 @@ impl LeaderTask {
             () if restores.next().is_some() => "whose state a backup has replaced",
             () => return Ok(()),
         };
+
         let detail =
             format!("the task of term {term} runs since entry {loaded} on node {id}, {flaw}");
         broken(

@@ -62,6 +62,7 @@ impl Subscriber {
                     .entry(*index)
                     .or_insert_with(|| command.clone());
             }
+
             let applied = cluster.group.nodes.get(&id).map(|it| it.machine.applied());
             if !history.commands.range(passed.clone()).eq(command)
                 || history.restores.range(passed.clone()).next().is_some()
@@ -72,6 +73,7 @@ impl Subscriber {
                     format!("on node {id}, it passes {passed:?} with {command:?}"),
                 )?;
             }
+
             match result {
                 None => return Ok(true),
                 Some(Ok(_)) => cluster.count("commands of subscriptions"),
@@ -104,6 +106,7 @@ impl Subscriber {
             SubscriptionError::Unreadable(_) => is_corrupt,
             _ => true,
         };
+
         match has_reason {
             true => Ok(()),
             false => broken(

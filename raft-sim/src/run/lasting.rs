@@ -38,6 +38,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
     if membership.voters().len() < 3 || membership.goal().is_some() {
         return Ok(false);
     }
+
     let intact = draw_majority(&mut chance, &membership);
     let outsiders: Vec<NodeId> = membership.voters().difference(&intact).copied().collect();
     let timeout = cluster.plan.config.election_timeout;
@@ -47,6 +48,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
         cluster.request_change(leader, change)?;
         cluster.run_until(cluster.now + timeout)?;
     }
+
     // This happens in place of broken links.
     if chance.below(3) == 0
         && let Some(wanted) = wanted.filter(|wanted| *wanted != leader)
@@ -56,6 +58,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
         cluster.count("state machines busy for minutes");
         return is_served(cluster, WATCHED_TIMEOUTS, STALL_TIMEOUTS).map(|()| true);
     }
+
     for one in &outsiders {
         for other in membership.voters() {
             for (from, to) in [(*one, *other), (*other, *one)] {
@@ -70,6 +73,7 @@ pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken
         None,
         format_args!("links are broken permanently; {intact:?} hear each other"),
     );
+
     is_served(cluster, ELECTION_TIMEOUTS, ELECTION_TIMEOUTS)?;
     is_served(cluster, WATCHED_TIMEOUTS, PAUSE_TIMEOUTS).map(|()| true)
 }

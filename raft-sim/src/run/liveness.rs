@@ -51,6 +51,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     );
     let goal = before.next();
     let began = cluster.now;
+
     // Each of these disks was replaced by a node, or an incarnation, that has to catch up first.
     let renewed = cluster
         .group
@@ -69,13 +70,16 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     let catching_up = time_to_catch_up(cluster);
     let patience_for = |committed| timeouts + (1 + lost) * catching_up(committed);
     let mut patience = patience_for(goal);
+
     // The timeout grows with the progress. The padding of a restore can leave thousands of entries to commit.
     let first_ends = log_ends(cluster);
     let longest = first_ends.values().copied().fold(goal, LogIndex::max);
     let most = 5 * patience_for(longest);
+
     while cluster.now < began + patience {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         let is_promised = !cluster.plan.mishaps.is_beyond_contract;
+
         // The clients go on writing, and a follower that catches up needs their entries as well.
         let mut reached = cluster.group.checks.committed();
         // A backlog of an earlier term is committed only when a quorum has all of it (thesis §3.6.2).
@@ -86,12 +90,14 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
             }
         }
         patience = patience_for(reached).min(most);
+
         let end = began + patience;
         let is_near_end =
             cluster.now + RECOVERY_TIMEOUTS * cluster.plan.config.election_timeout > end;
         if !is_promised && (is_near_end || cluster.now.since(began) > UNPROMISED_MAX) {
             return Ok(());
         }
+
         let owed = cluster
             .group
             .futures
@@ -100,6 +106,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
             return Ok(());
         }
     }
+
     cluster
         .group
         .futures
@@ -110,6 +117,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     if was_idle && cluster.group.clients.asked > asked {
         cluster.run_until(cluster.now + answer_patience(cluster))?;
     }
+
     if have_all_applied(cluster, goal) && is_everyone_answered(cluster) {
         return Ok(());
     }
@@ -118,6 +126,7 @@ fn recover(cluster: &mut Cluster) -> CheckResult {
     if is_idle && have_all_applied(cluster, before) {
         return Ok(());
     }
+
     broken(
         "liveness",
         format!(

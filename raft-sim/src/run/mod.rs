@@ -163,6 +163,7 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     if let Err(error) = cluster.hosting.limits.validate() {
         return broken("the plan is valid", error.to_string());
     }
+
     if cluster.hosting.has_hosts() {
         watch_hosts(cluster, BTreeMap::new());
     }
@@ -171,6 +172,7 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
         .has_programs
         .then(|| Programs::start(cluster));
     cluster.run_until(Timestamp::ZERO + cluster.plan.length)?;
+
     let think = cluster.plan.think;
     let had_crashes = cluster.report.counts.contains_key("crashes");
     let committed: BTreeMap<_, _> = cluster
@@ -183,6 +185,7 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     let healed = committed.get(&cluster.target).copied().unwrap_or_default();
     stay_calm(cluster, healed)?;
     be_idle(cluster)?;
+
     // The phases below come last and have random numbers of their own, so they do not change what a seed finds in
     // the phases above.
     if let Some(programs) = programs {
@@ -201,6 +204,7 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
             _ => {}
         }
     }
+
     cluster.each_group(|cluster| know_their_past(cluster))
 }
 

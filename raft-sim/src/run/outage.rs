@@ -37,6 +37,7 @@ fn lose_server(cluster: &mut Cluster, chance: &mut Chance, victim: NodeId) -> Ch
         let membership = it.group.membership();
         it.any_leader().is_some() && (!membership.is_voter(victim) || membership.voters().len() > 2)
     });
+
     let is_deaf = chance.coin();
     let is_mute = chance.coin();
     for other in cluster.ids().into_iter().filter(|id| *id != victim) {
@@ -55,6 +56,7 @@ fn lose_server(cluster: &mut Cluster, chance: &mut Chance, victim: NodeId) -> Ch
         victim,
         format_args!("fails for long; deaf: {is_deaf}, mute: {is_mute}"),
     );
+
     let lack = |cluster: &Cluster| {
         let found = cluster.lack_of(|id| id != victim)?;
         Some(format!("without node {victim}, {found}"))
@@ -130,6 +132,7 @@ fn serve(
     if cluster.group.subject.is_some() {
         return Ok(()); // A user's machine only gets commands from its own clients.
     }
+
     let applied = |cluster: &mut Cluster, group| {
         cluster.focused(group, |it| it.group.checks.commands_applied())
     };
@@ -137,6 +140,7 @@ fn serve(
         .iter()
         .map(|it| (*it, applied(cluster, *it)))
         .collect();
+
     while let Some((first, _)) = waiting.first() {
         if cluster.now > end {
             return broken(property, format!("group {first} applies nothing"));

@@ -111,6 +111,7 @@ fn await_recovery(cluster: &mut Cluster, step_time: Duration) -> CheckResult {
     // Most steps have an input, which takes as long.
     let work = 2 * step_time * u32::try_from(steps_of_host).unwrap_or(u32::MAX);
     let deadline = cluster.now + work + TIMEOUTS_MAX * timeout;
+
     loop {
         cluster.run_until(cluster.now + 3 * timeout)?;
         let left = cluster.groups_where(|it| it.flaw().is_some()).len();
@@ -122,6 +123,7 @@ fn await_recovery(cluster: &mut Cluster, step_time: Duration) -> CheckResult {
         if left == 0 && cluster.ids().iter().all(has_caught_up) {
             return Ok(());
         }
+
         let detail = format!(
             "{left} of {} groups are not complete",
             cluster.hosting.groups

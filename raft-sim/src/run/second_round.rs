@@ -26,6 +26,7 @@ pub(super) fn repeat_faults(
     cluster.add_fault(Rc::new(CorruptMessages::new(seed)));
     resume(cluster, think);
     suffer(cluster, chance)?;
+
     let mut forced = None;
     // The reference for a user's state machine cannot forget what it has applied.
     if cluster.group.subject.is_none() && !cluster.group.is_doomed() {
@@ -39,6 +40,7 @@ pub(super) fn repeat_faults(
             }
         }
     }
+
     suffer(cluster, chance)?;
     let group = cluster.group.id;
     calm_down(cluster, chance)?;

@@ -22,6 +22,7 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Ch
     // A write is sent and synced, and may have to wait for others if the limits are small.
     let way = 4 * (cluster.plan.sync.1 + cluster.plan.latency.1) + Duration::from_millis(10);
     let (end, pause_max) = (cluster.now + lasts * timeout, pause_max * timeout + way);
+
     let began = cluster.group.checks.committed();
     let (mut served, mut served_at) = (state_of_leader(cluster), cluster.now);
     while cluster.now < end {
@@ -32,6 +33,7 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Ch
         if applied > served.0 && hash != served.1 {
             (served, served_at) = ((applied, hash), cluster.now);
         }
+
         let stands = cluster.now.since(served_at);
         if stands > pause_max {
             let nodes = cluster.group.nodes.keys();
@@ -41,6 +43,7 @@ pub(super) fn is_served(cluster: &mut Cluster, lasts: u32, pause_max: u32) -> Ch
             return broken(PROPERTY, detail);
         }
     }
+
     have_taken_snapshots(
         cluster,
         &cluster.members(),

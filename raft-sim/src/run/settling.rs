@@ -26,10 +26,12 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
     let mut last = (cluster.group.id, String::new());
     let mut patience = Patience::new(cluster);
     let mut recovery = Patience::new(cluster);
+
     while patience.lasts(cluster, BACKOFF_TIMEOUTS + preferred_timeouts(cluster)) {
         cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
         tidy_up(cluster)?;
         recovers_in_time(cluster, &mut recovery)?;
+
         let before = std::mem::replace(&mut work, work_done(cluster));
         let busy = (before != work).then(|| format!("messages and writes: {before:?}, {work:?}"));
         let of_hosts = || {
@@ -45,6 +47,7 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
             let found = cluster.focused(group, |it| remains(it).or_else(|| work_of_group(it)));
             Some((group, found?))
         });
+
         match of_group.or(of_hosts) {
             Some(found) => {
                 idle_for = 0;
@@ -54,6 +57,7 @@ pub(super) fn settle(cluster: &mut Cluster) -> CheckResult {
             None => idle_for += 1,
         }
     }
+
     let (group, found) = last;
     cluster.within(group, |cluster| {
         let detail = format!("{found}\n{}", cluster.describe_replicas());

@@ -98,6 +98,7 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
         let detail = format!("host {id} has {:?}", status.groups);
         return broken("no host has more than groups_max replicas", detail);
     }
+
     let replicas = cluster.group_ids().filter_map(|group| host.replica(group));
     let replicas: Vec<_> = replicas.map(|(_, it, _)| it.raft().status()).collect();
     let led_by = |leader| (replicas.iter().filter(|it| it.leadership.leader == leader)).count();
@@ -107,6 +108,7 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
         .count();
     let cached = replicas.iter().map(|it| it.cached_bytes).sum();
     let unapplied = replicas.iter().map(|it| it.unapplied_bytes).sum();
+
     let listed = |leader| {
         let mut query = GroupQuery::default();
         query.limit = 3;
@@ -121,6 +123,7 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
             }
         }
     };
+
     let mut sums = vec![
         ("groups to list", listed(None), slots),
         ("leaders to list", listed(Some(id)), led_by(Some(id))),
@@ -132,6 +135,7 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
     ];
     let peers = status.peers.iter();
     sums.extend(peers.map(|it| ("groups of a peer", it.leaders, led_by(Some(it.id)))));
+
     match sums.iter().find(|(_, kept, counted)| kept != counted) {
         Some((what, kept, counted)) => broken(
             "a host's sums equal a recount",

@@ -25,6 +25,7 @@ pub(super) fn wait_without_clients(
         return Ok(());
     };
     programs_catch_up(cluster, programs)?;
+
     call(cluster, id, "a wait for the time", async |node| {
         let mut looks = 0;
         let has_waited = |_: &_| {
@@ -33,12 +34,14 @@ pub(super) fn wait_without_clients(
         };
         drop(node.wait_for(has_waited).await);
     })?;
+
     let node = cluster.handle(id);
     let purged = cluster.raft(id).map(|raft| raft.status().purged);
     let lagging = node
         .zip(purged)
         .map(|(node, purged)| node.subscribe(purged.next(), u64::MAX));
     cluster.pass_requests_on(id)?;
+
     cluster.announce(Occasion::WithoutClients)?;
     know_all(cluster, "a restore")?;
     call(cluster, id, "a snapshot", async |node| {
@@ -46,6 +49,7 @@ pub(super) fn wait_without_clients(
     })?;
     programs_catch_up(cluster, programs)?;
     cluster.run_until(cluster.now + 5 * cluster.plan.config.election_timeout)?;
+
     drop(lagging);
     until(cluster, |cluster| {
         let stored = cluster

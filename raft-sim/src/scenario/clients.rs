@@ -235,6 +235,7 @@ impl Clients {
         let runtime = self.runtime.as_ref().expect("it is there");
         let _inside = runtime.enter();
         let mut context = Context::from_waker(Waker::noop());
+
         let mut is_any_over = false;
         for (name, client) in &mut self.clients {
             for mut task in std::mem::take(&mut client.tasks) {

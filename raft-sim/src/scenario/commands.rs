@@ -274,6 +274,7 @@ impl Harness {
         self.clients = Clients::default();
         let script = &mut self.script;
         script.config.snapshots_retained = 1;
+
         let (mut wanted, mut learners) = (Vec::new(), BTreeSet::new());
         let mut is_founded = true;
         for (key, value) in &command.pairs {
@@ -297,6 +298,7 @@ impl Harness {
             }
         }
         script.config.validate().unwrap();
+
         let members = nodes.iter().map(|node| (*node, format!("node-{node}")));
         let (learners, voters): (Vec<_>, Vec<_>) =
             members.partition(|(node, _)| learners.contains(node));
@@ -307,6 +309,7 @@ impl Harness {
         if is_founded {
             membership = membership.with_incarnations(nodes.iter().map(|id| (*id, id.get())));
         }
+
         for node in nodes {
             let mut member = SimNode::with_log(node, &[1], &membership);
             member.disk.durable_mut().former =
@@ -363,6 +366,7 @@ impl Harness {
         } else {
             MembershipChange::new()
         };
+
         for (key, value) in &command.pairs {
             if *key == "since" {
                 change = change.if_unchanged_since(command.log_id(key));
@@ -374,6 +378,7 @@ impl Harness {
                 }
                 continue;
             }
+
             for node in list(value) {
                 let address = format!("node-{node}");
                 change = match *key {
@@ -387,6 +392,7 @@ impl Harness {
                 };
             }
         }
+
         self.step(command, &Event::ChangeRequested(change));
     }
 

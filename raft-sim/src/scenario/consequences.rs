@@ -88,6 +88,7 @@ impl Script {
             }
             _ => {}
         }
+
         let is_outcome = matches!(own, Own::SnapshotOutcome(..));
         let due = due(node, process, own);
         match is_slow {

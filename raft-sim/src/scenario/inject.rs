@@ -46,6 +46,7 @@ fn message(command: &Command<'_>, script: &Script) -> Message {
         command.value("transfer") == Some("yes"),
     );
     let round = Round(number("round"));
+
     let body = match command.word(0) {
         "pre-vote" => Body::PreVote { last, transfer },
         "pre-vote-reply" => Body::PreVoteReply {
@@ -93,6 +94,7 @@ fn message(command: &Command<'_>, script: &Script) -> Message {
         },
         unknown => panic!("nobody says `{unknown}`"),
     };
+
     Message {
         group: GroupId::new(number("group")),
         from: NodeId::new(number("from")),

@@ -47,6 +47,7 @@ impl Backups {
         let (meta, bytes) = self.kept.clone().expect("a backup comes first");
         let begun = self.begun.unwrap_or_default();
         let begin = begun.index;
+
         let part = match command.word(1) {
             "begin" => Restoration::Begin {
                 size: meta.size,
@@ -79,6 +80,7 @@ impl Backups {
             "abort" => Restoration::Abort { begin },
             other => panic!("what is a restoration's {other}?"),
         };
+
         let is_first = matches!(part, Restoration::Begin { .. });
         let is_bound = !is_first && !command.words.contains(&"late");
         let conditions = Conditions {
@@ -87,6 +89,7 @@ impl Backups {
         };
         let proposal = Proposal::new(Payload::restoration(&part));
         let accepted = script.propose(command.node(), conditions, proposal);
+
         if is_first && let Some(id) = accepted {
             self.begun = Some(id);
             self.sent = 0;

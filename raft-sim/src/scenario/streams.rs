@@ -93,6 +93,7 @@ fn show(
     let (to, size) = (stream.to, stream.meta.size);
     let ends = format!("{} -> {to} the stream ends", stream.from);
     let is_offer = matches!(stage, Some(Stage::Offered)) && script.cluster.raft(to).is_some();
+
     let mut next = None;
     for note in script.notes_of(to, act) {
         match note {
@@ -107,6 +108,7 @@ fn show(
             other => script.read(other),
         }
     }
+
     match (stage, &next) {
         (_, Some(Stage::Answered(kept))) => {
             script.see(format!("{to}: has {} of {size} bytes", kept.size));
@@ -117,6 +119,7 @@ fn show(
         }
         _ => {} // The end was shown, and the sender's choice of parts is not.
     }
+
     script.drain();
     next
 }

@@ -49,6 +49,7 @@ impl Probe {
         let Some((moment, image)) = watch.kill.take() else {
             return restore(from);
         };
+
         let directory = &watch.directory;
         match moment {
             Moment::Reading(left) => restore(&mut Copying {
@@ -66,6 +67,7 @@ impl Probe {
                 }
             }
         }
+
         if !image.exists() {
             copy(directory, &image)?;
         }

@@ -75,6 +75,7 @@ impl<M: StateMachine> Reference<M> {
         if is_command && self.chance.below(ROUND_TRIP_EVERY) == 0 {
             self.replace_twin(make)?;
         }
+
         self.position.apply(entry);
         match self.gathering.take(entry) {
             Gathered::Part => self.gathered.push(entry.clone()),
@@ -85,6 +86,7 @@ impl<M: StateMachine> Reference<M> {
             }
             Gathered::Other | Gathered::Incomplete(_) => {}
         }
+
         match entry.payload() {
             Payload::Command(command) => {
                 let committed = Committed {
@@ -101,6 +103,7 @@ impl<M: StateMachine> Reference<M> {
             }
             _ => {} // No other entry reaches the machine.
         }
+
         let state = checksum(workload, &mut self.original)?;
         self.states.insert(self.index(), state);
         if checksum(workload, &mut self.double)? != state {
@@ -248,6 +251,7 @@ impl<M: StateMachine> Reference<M> {
             let how = format!("reads {twins_shown} for {asked}, and not {shown}, like");
             return self.twin_differs(self.position.last.id, &how);
         }
+
         if at != self.index() {
             return Ok(());
         }
@@ -259,6 +263,7 @@ impl<M: StateMachine> Reference<M> {
             );
             return broken(who.property(), detail);
         }
+
         judged(workload.check(&Observed::Read { query, answer }))
     }
 }

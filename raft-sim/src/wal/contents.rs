@@ -148,11 +148,13 @@ impl Contents {
             sink.finish()?;
             stores.snapshots.retain(1, meta.id().index)?;
         }
+
         for (key, value) in &self.stable {
             if former.stable.get(key) != Some(value) {
                 stores.stable.set_with_log(*key, value)?;
             }
         }
+
         let purged = former
             .entries
             .partition_point(|it| it.index() <= self.purged.id.index);
@@ -167,6 +169,7 @@ impl Contents {
         if self.purged != former.purged {
             stores.log.purge_prefix(self.purged)?;
         }
+
         let (_, appended) = self.entries.split_at(common);
         if !appended.is_empty() {
             stores.log.append(appended)?;

@@ -158,6 +158,7 @@ impl Wal {
             writes_left,
             rejects_overwrite,
         });
+
         let written = self.write(&changed);
         self.device.allow_overwrites();
         let error = match written {
@@ -175,6 +176,7 @@ impl Wal {
                 }
             },
         };
+
         // It must open before the device is larger.
         self.device.set(Hazards {
             size,
@@ -189,6 +191,7 @@ impl Wal {
             }
         }
         self.compare(&found, KEEPS)?;
+
         if self.chance.below(3) == 0 {
             self.flip_bit()?;
         }
@@ -237,11 +240,13 @@ impl Wal {
             Err(error) if error.is_damage() => self.counts.push("corrupt WALs"),
             Err(error) => return Err(failed(error)),
         }
+
         if !self.is_host {
             return Ok(());
         }
         let rebuilt = Opened::rebuild_host(&self.path, &self.config);
         let mut found = rebuilt.and_then(|mut it| it.read()).map_err(failed)?;
+
         let may_lack_groups = unnamed_loss(&self.path).is_some();
         found.retain(|group, it| self.durable.contains_key(group) || !it.is_rebuilt());
         for (group, expected) in &self.durable {

@@ -31,6 +31,7 @@ impl Cluster {
             Ok((started, _)) => started,
             Err(error) => return self.cannot_start(id, &error),
         };
+
         let setup = started.setup(&node.config, seed);
         let applied = ReadPoint {
             index: started.applied,
@@ -44,6 +45,7 @@ impl Cluster {
             started.newest_snapshot,
             node.local(self.now),
         );
+
         node.writer = Some(LogWriter::new(started.log, started.stable));
         node.begin(&replica, started.applier, started.reader);
         let held = self.judge_start(id, replica.raft());

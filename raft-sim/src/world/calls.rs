@@ -110,6 +110,7 @@ impl Cluster {
             self.end_call(id, Asked::SentProposal(proposer.call), answer.is_some())?;
             answer.map_or(Ok(()), |answer| self.proposal_answered(proposer, answer))?;
         }
+
         for (reader, answer) in answers.reads {
             self.end_call(id, Asked::Read(reader.call), answer.is_some())?;
             match answer {
@@ -121,12 +122,14 @@ impl Cluster {
                 None => {}
             }
         }
+
         for (call, answer) in answers.changes {
             self.end_call(id, Asked::Change(call), answer.is_some())?;
             if let Some(Ok(at)) = answer {
                 self.group.checks.changed(at)?;
             }
         }
+
         for (call, answer) in answers.transfers {
             self.end_call(id, Asked::Transfer(call), answer.is_some())?;
         }
@@ -164,12 +167,14 @@ impl Cluster {
             }
             Err(error) => error,
         };
+
         if error.outcome() == Outcome::NeverApplied
             && let Some(value) = value
         {
             self.group.checks.refused(value)?;
         }
         self.observe_refusal(&error);
+
         let end = match (&error, error.outcome()) {
             (ProposeError::Overwritten { .. }, _) => End::Overwritten,
             (_, Outcome::NeverApplied) => End::Refused,

@@ -22,6 +22,7 @@ impl Cluster {
                 .push((self.group.id, happening));
             return Ok(());
         }
+
         match happening {
             Happening::Deliver(message) => self.deliver(message, None),
             Happening::Envelope(epoch, message) => self.deliver(message, Some(epoch)),

@@ -38,6 +38,7 @@ impl Cluster {
             _ => {}
         }
         let seen = self.observe_event(replica, &moment.before, &event);
+
         replica.step(event, effects);
         let raft = replica.raft();
         let effects = effects.as_slice();
@@ -46,10 +47,12 @@ impl Cluster {
         for effect in effects {
             self.tell(Some(id), Mark::Effect, || format!("{effect:?}"));
         }
+
         let node = self.group.nodes.get_mut(&id).expect("it has made the step");
         let after = node.look_at_core(raft);
         self.group.watch_for_fork(id, &moment, &after, raft);
         self.judge(id, replica, (&moment, &after), effects)?;
+
         self.group
             .sent_once
             .meets_members(id, &moment.membership, effects);
@@ -82,6 +85,7 @@ impl Cluster {
             effects,
         };
         let watched = group.watched.entry(id).or_default();
+
         if group.rigor > Rigor::Node {
             group.checks.is_safe(&step, nodes, self.now)?;
         }
@@ -89,6 +93,7 @@ impl Cluster {
         if group.rigor <= Rigor::Safety {
             return Ok(());
         }
+
         // Nodes that have missed a recovery may continue by themselves.
         let peers: Nodes<'_> = &|id| nodes(id).filter(|other| other.epoch == node.epoch);
         group
@@ -97,6 +102,7 @@ impl Cluster {
         if group.rigor == Rigor::Protocol {
             return Ok(());
         }
+
         step.replaces_what_it_cannot_read()?;
         let at = (self.now, self.report.steps);
         let clocks_jump = self.plan.mishaps.clock_jump > 0;

@@ -41,10 +41,12 @@ impl Cluster {
         if self.has_no_room(id) {
             return self.snapshot_ended(id, Err("no room".to_owned()));
         }
+
         let is_placeholder = internal::is_placeholder(&frozen.1);
         if let Some(directories) = self.directories().filter(|_| !is_placeholder) {
             directories.date_new_files(id);
         }
+
         let mut corruption = None;
         let taken = self.store(id, |node| {
             // Asked first, because the new snapshot replaces the corrupt one.
@@ -53,6 +55,7 @@ impl Cluster {
             node.on_snapshots(|snapshots| keeper(snapshots).take(frozen, corrupt))
         })?;
         corruption.map_or(Ok(()), |detail| self.explain_unreadable(id, &detail))?;
+
         let Some(taken) = taken else {
             return Ok(());
         };
@@ -61,6 +64,7 @@ impl Cluster {
             property: "the machine goes on",
             detail: format!("node {id}: its snapshot cannot be written: {detail}"),
         })?;
+
         if is_placeholder {
             self.count("placeholders");
             if self.is_within_purged_restore(id) {

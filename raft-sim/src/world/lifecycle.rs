@@ -63,12 +63,14 @@ impl Cluster {
         let Some((node, config)) = self.group.nodes.get_mut(&id).zip(config) else {
             return Ok(());
         };
+
         let handle = || Box::new(ManualNode::new(key, replica, &parts));
         node.handle = self.hosting.has_programs.then(handle);
         node.begin(replica, parts.applier, parts.reader);
         node.config = config;
         node.key = Some(key);
         node.log_key = Some(key);
+
         let (inbox, notices) = match &parts.gate {
             Some(gate) => {
                 let (host, notices) = Inbox::for_host(INBOX_BYTES);
@@ -81,6 +83,7 @@ impl Cluster {
         node.notices = Some(notices);
         node.snapshots = Some(parts.snapshots);
         node.gate = parts.gate;
+
         if let Some(subject) = &mut self.group.subject {
             subject.restored(id, replica.raft().status().snapshot);
         }
@@ -177,6 +180,7 @@ impl Cluster {
             .remove(&number)
             .expect("it is done once");
         let config = process.config.clone();
+
         let fails = self.strikes(self.hosting.rates.machine_failure);
         let opened = (job.may_open_machine() && !fails).then(|| self.open_machine(id));
         let machines = Machines {
@@ -184,6 +188,7 @@ impl Cluster {
             fails,
             has_deleted: AtomicBool::new(false),
         };
+
         let report = self.lend_disks(id, &[job.group()], None, || job.perform(&machines, &config));
         if machines.has_deleted.into_inner()
             && let Some(node) = self.group.nodes.get_mut(&id)
@@ -193,6 +198,7 @@ impl Cluster {
         if let Report::Recovered(_, Err(error)) = &report {
             self.cannot_start(id, error)?;
         }
+
         match self.is_in_process(id, start) {
             true => self.give(id, Input::Report(report)),
             false => Ok(()),

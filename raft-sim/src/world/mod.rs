@@ -368,6 +368,7 @@ impl Cluster {
         let voters = (1..=plan.nodes).map(NodeId::new);
         let initial = Membership::of_voters(voters.map(|id| (id, first_address(id))));
         let initial = initial.expect("there are voters, and they differ");
+
         Self {
             hosting: Box::new(Hosting::plain(Layout::Lone)),
             now: Timestamp::ZERO,

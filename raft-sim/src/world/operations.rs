@@ -47,6 +47,7 @@ impl Cluster {
         if self.are_clients_silent {
             return Ok(());
         }
+
         let leader = self.any_leader();
         let random = self.group.clients.chance.number();
         let anyone = self.any_node(random);
@@ -58,6 +59,7 @@ impl Cluster {
         if !self.is_up(node) {
             return Ok(());
         }
+
         if self.group.subject.is_some() {
             self.own_turn(client, node)
         } else if is_write && !self.leads(node) && self.group.clients.chance.coin() {
@@ -85,11 +87,13 @@ impl Cluster {
                 fault.prepares(self, node, &mut write);
             }
         }
+
         self.begin(client, node, Kind::Write, self.group.checks.floor());
         let wishes = self.group.clients.wishes();
         if self.leads(node) && wishes.term.is_none_or(|later| later == 0) {
             self.group.clients.asked += 1;
         }
+
         let mut batch = vec![write.proposed_by(Some(client))];
         // Only during the faults, because afterwards a follower that gets one entry in each round trip must
         // catch up.
@@ -99,6 +103,7 @@ impl Cluster {
                 batch.push(beside.proposed_by(None));
             }
         }
+
         let (now, term) = (self.now, wishes.term);
         let Some(at) = self.group.nodes.get(&node) else {
             return Ok(());
@@ -138,6 +143,7 @@ impl Cluster {
             Mode::AtLeast(index) => index,
             Mode::Local => return self.read_locally(client, node),
         };
+
         self.begin(client, node, Kind::Read, floor);
         let applied = self
             .group
@@ -150,11 +156,13 @@ impl Cluster {
         {
             operation.awaits = Some(index);
         }
+
         // In some runs, linearizable reads also return the group's time.
         let is_timed = matches!(mode, Mode::Linearizable) && self.plan.seed % 5 == 1;
         if let Some(operation) = self.group.clients.waiting.get_mut(&client) {
             operation.is_timed = is_timed;
         }
+
         let mode = match mode {
             Mode::Linearizable if is_timed => ReadMode::Timed {
                 within: TIME_WITHIN,

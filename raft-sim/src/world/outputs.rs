@@ -108,6 +108,7 @@ impl Cluster {
             }
             _ => {} // The others are only announced.
         }
+
         self.announce(Occasion::Reported(id, told))
     }
 }

@@ -28,10 +28,12 @@ impl Cluster {
             Some(wal) => wal,
             None => Box::new(Wal::new(self.plan.seed, id)?),
         };
+
         let is_host = thread.store.is_some();
         let groups = self.groups().filter(|it| thread.groups.contains(&it.id));
         let lent = groups.filter_map(|group| Some((group.id, group.nodes.get(&id)?.lent.clone())));
         let lent: Vec<_> = lent.collect();
+
         let mut reports = Vec::new();
         let now = self.now;
         let failure = self.lend_disks(id, &thread.groups, thread.store.as_ref(), || {
@@ -39,12 +41,14 @@ impl Cluster {
                 thread.log.commit(|| now, &mut reports);
             })
         })?;
+
         for situation in wal.counts.drain(..) {
             self.note(id, situation);
         }
         if let Some(server) = self.servers.get_mut(&id) {
             server.wal = Some(wal);
         }
+
         let Some(Failure { error, .. }) = failure else {
             return Ok(reports);
         };

@@ -61,12 +61,14 @@ impl Cluster {
             self.schedule(after, Happening::Own(id, process, Own::StoreView));
             return Ok(());
         }
+
         let mut bytes = Vec::new();
         view.write(&mut bytes).map_err(|error| Broken {
             property: "the machine goes on",
             detail: format!("node {id}: its snapshot cannot be written: {error}"),
         })?;
         let snapshot = Box::new(Machine::saved(header, bytes.into()));
+
         let after = 4 * self.latency();
         self.schedule(
             after,

@@ -88,6 +88,7 @@ impl Cluster {
             incoming: None,
             has_moved: false,
         };
+
         self.streams.begun += 1;
         self.streams.open.insert(self.streams.begun, stream);
         self.streams.begun
@@ -217,6 +218,7 @@ impl Cluster {
         let Some(node) = self.group.nodes.get_mut(&to) else {
             return Next::failed("there is no such node");
         };
+
         node.update_inbox();
         let taken = node
             .inbox
@@ -232,11 +234,13 @@ impl Cluster {
                 return Next::failed(error);
             }
         };
+
         stream.to_process = Some(node.process);
         let kept = incoming.kept();
         let (was_of_former_process, sender) = (node.parts.was_of_former_process(), node.sender);
         node.sender = Some(stream.from);
         stream.incoming = Some(incoming);
+
         if kept.size > 0 {
             self.count("snapshots resumed");
             self.meet(Situation::StreamResumed);
@@ -257,6 +261,7 @@ impl Cluster {
         if let Some(end) = self.ends_as_stale(stream) {
             return Ok(Next::End(end));
         }
+
         let taken = stream
             .incoming
             .as_mut()
@@ -268,6 +273,7 @@ impl Cluster {
         if let Err(error) = self.skip_held(stream, part) {
             return Ok(Next::failed(error));
         }
+
         self.announce(Occasion::ReceivedPart(stream.to))?;
         if self.streams.chance.coin() {
             let confirmed = part.offset + part.data.len() as u64;
@@ -281,6 +287,7 @@ impl Cluster {
                 Happening::Own(stream.from, stream.process, progressed),
             );
         }
+
         Ok(next_part(stream))
     }
 
@@ -317,12 +324,14 @@ impl Cluster {
             self.end_stream(&stream, &end);
             return Ok(());
         }
+
         if self.directories().is_some() {
             let stored = self.store_received(&mut stream)?;
             let end = stored.map(|_| Arrival::Stored);
             self.end_stream(&stream, &end.ok_or_else(|| "it was not stored".to_owned()));
             return stored.map_or(Ok(()), |_| self.tell_received(stream));
         }
+
         let (to, incoming) = (stream.to, stream.incoming.take());
         let parts = self.group.nodes.get(&to).map(|node| node.parts.clone());
         let (Some(incoming), Some(parts)) = (incoming, parts) else {
@@ -336,6 +345,7 @@ impl Cluster {
             self.end_stream(&stream, &Err("it is not as announced".to_owned()));
             return Ok(());
         };
+
         if stream.machine.saved.as_ref() != Some(&bytes) {
             let detail = format!("node {to} has received other bytes as {}", stream.meta);
             return broken("a received snapshot is the one that was sent", detail);
@@ -353,6 +363,7 @@ impl Cluster {
             let detail = format!("node {to} has received what is no state as {}", stream.meta);
             return broken("a received snapshot is the one that was sent", detail);
         };
+
         self.end_stream(&stream, &Ok(Arrival::Stored));
         if let Some(node) = self.group.nodes.get_mut(&to) {
             node.disk.keep_snapshot(stream.meta.clone(), machine);

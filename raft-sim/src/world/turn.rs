@@ -151,6 +151,7 @@ impl Cluster {
         let Some(process) = &mut server.process else {
             return Ok(());
         };
+
         let mut groups = process.groups.take().expect("turns are not nested");
         let mut inputs = match step_time.is_zero() {
             true => mem::take(&mut process.inputs),
@@ -159,6 +160,7 @@ impl Cluster {
         let taken = inputs.len() as u64;
         let steps_before = self.report.steps;
         let had_input = !inputs.is_empty();
+
         // When a clock jumps back, time stands still for the process.
         let local = clock.local(self.now).max(groups.driver.local);
         groups.driver.local = local;
@@ -172,10 +174,12 @@ impl Cluster {
                 task: Task::End(Box::new(reason.clone())),
             });
         }
+
         if !step_time.is_zero() {
             let work = taken + self.report.steps - steps_before;
             self.keep_busy(id, step_time * u32::try_from(work).unwrap_or(u32::MAX));
         }
+
         let process = self
             .process_mut(id)
             .expect("no fault strikes within a turn");
@@ -184,6 +188,7 @@ impl Cluster {
             process.inputs = inputs;
         }
         held?;
+
         let is_due = deadline.is_some_and(|due| due <= local);
         process.spins = match is_due {
             true => process.spins + u32::from(!had_input),
@@ -193,6 +198,7 @@ impl Cluster {
             let detail = format!("node {id} is due at {deadline:?}: {:?}", groups.status());
             return broken("the deadline never stays in the past", detail);
         }
+
         match deadline {
             Some(_) if is_due => self.turn_at(id, self.now + TURN),
             Some(due) => self.turn_at(id, clock.world(due)),

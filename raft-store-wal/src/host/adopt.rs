@@ -46,6 +46,7 @@ pub(super) fn adopt(
     for (key, _) in found.state.groups() {
         check_movable(directory, &snapshots_of(directory, key))?;
     }
+
     if !keys.is_empty() {
         tracing::info!(
             place,
@@ -70,6 +71,7 @@ pub(super) fn adopt(
         })?;
     }
     let main = new.finish()?;
+
     let groups: BTreeMap<GroupId, GroupId> =
         keys.into_iter().map(|(group, key)| (key, group)).collect();
     let mut moves = Vec::new();
@@ -81,6 +83,7 @@ pub(super) fn adopt(
         let group = groups.get(&key).unwrap_or(&key);
         moves.push((from, (!is_empty).then(|| directory_of(directory, *group))));
     }
+
     mark_as_host(directory)?;
     for (from, to) in moves {
         match to {

@@ -187,6 +187,7 @@ impl Files {
                 &detail,
             )
         };
+
         let mut bytes = vec![0; usize::try_from(place.length).unwrap_or_default()];
         match self
             .file(place.segment)
@@ -198,6 +199,7 @@ impl Files {
             Err(error) => return Err(StoreError::reading(path())(error)),
             Ok(()) => {}
         }
+
         // The open file may have become a later segment, which has a different salt.
         let head = self.state().segments.get(&place.segment).map(|it| it.0);
         let length = head

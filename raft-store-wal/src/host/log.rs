@@ -250,6 +250,7 @@ impl Committer {
             let (mut blocks, lengths) = start.join(frames)?;
             let has_data = frames.iter().any(|it| it.has_data);
             let places = writer.write_frames(number, &mut blocks, &lengths, has_data, None)?;
+
             let (mut state, mut rest) = (files.state_mut(), &*blocks);
             for (place, length) in places.into_iter().zip(lengths) {
                 let body = Header::unsealed_length(rest)
@@ -264,6 +265,7 @@ impl Committer {
             }
             Ok(())
         })?;
+
         if writer.newest_segment() != newest {
             commits.watch(&writer.newest_path())?;
             self.upkeep.begin_segment(writer.newest_segment(), files);

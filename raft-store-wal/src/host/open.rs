@@ -87,6 +87,7 @@ fn open(
         }
         (found, damage) = verify(&paths)?;
     }
+
     let place = paths.place();
     let (Some(tail), None) = (found.tail, &damage) else {
         return Err(
@@ -94,6 +95,7 @@ fn open(
         );
     };
     remove_directory(&replaced(&paths))?;
+
     // The watermark counts the commits that were found, so they must be durable first.
     let writer = Writer::open(&paths.main, tail, config)?;
     let mut commits =
@@ -106,6 +108,7 @@ fn open(
         groups,
         "verified the write-ahead log"
     );
+
     let start = CommitStart {
         first_segment: found.first_segment,
         previous: found.previous,

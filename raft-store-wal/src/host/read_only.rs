@@ -39,6 +39,7 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
     let directory = directory.as_ref().to_owned();
     let lock = share_with_readers(&directory)?;
     let paths = Paths::new::<Segments>(&directory);
+
     let is_replacing = !exists(&paths.main)? && exists(&complete(&paths.main))?;
     if is_replacing || newest_head(&paths.main)?.is_some_and(|head| !head.is_host) {
         return Err(StoreError::Misuse {
@@ -47,6 +48,7 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
                 .to_owned(),
         });
     }
+
     let (found, damage) = if is_of_host(&directory)? {
         read(&paths)?
     } else {
@@ -55,6 +57,7 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
         let damage = found.take_damage(&paths.place());
         (found, damage)
     };
+
     let files = Files::new(&paths.main, found.state);
     let (_, with_snapshots) = find(&directory)?;
     let catalog = match damage {
@@ -68,6 +71,7 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
         is_corrupt: damage.is_some(),
         _lock: lock,
     });
+
     let opening = Arc::clone(&log);
     let store = ReadOnlyHostStore::new(paths.place(), catalog, move |group| opening.open(group));
     Ok(with_salvage(store.with_damage(damage), move |group| {

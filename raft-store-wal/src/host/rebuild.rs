@@ -49,6 +49,7 @@ pub(super) fn rebuild(
         aside: &aside,
         reason,
     };
+
     let groups = found
         .losses
         .catalog(&rebuild.old, rebuild.snapshots.groups());
@@ -69,6 +70,7 @@ pub(super) fn rebuild(
             affected += 1;
         }
     }
+
     let Rebuild { old, new, .. } = rebuild;
     drop(old);
     found.losses.greatest.prepare_aside(&aside, reason)?;
@@ -77,6 +79,7 @@ pub(super) fn rebuild(
         &new.finish()?,
         &aside.join(main.file_name().unwrap_or_default()),
     )?;
+
     let (intact, kept) = (groups.len() as u64 - affected, aside.display());
     tracing::warn!(affected, intact, %kept, reason, "rebuilt the corrupt log: the affected groups are repaired from their other members");
     Ok(())

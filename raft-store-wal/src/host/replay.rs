@@ -74,12 +74,14 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
         start: None,
         check: None,
     };
+
     let numbers = segment::list(directory)?;
     let mut heads = numbers
         .iter()
         .rev()
         .filter_map(|it| Head::at(directory, *it).ok().flatten());
     let mut store = heads.next().map(|head| head.store);
+
     let mut memory = Vec::new();
     for number in &numbers {
         let read = Segment::read_for(directory, *number, mem::take(&mut memory), true);
@@ -92,6 +94,7 @@ pub(super) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
             memory = replay.segment(segment)?;
         }
     }
+
     // A segment gets its name when its first commit is durable.
     let newest = numbers.last().copied();
     if newest.is_none() || replay.found.tail.map(|tail| tail.head.number) != newest {
@@ -183,6 +186,7 @@ impl Replay<'_> {
         if header.commit - 1 > self.found.commits {
             self.lose_commits(place, header.commit, start.as_ref())?;
         }
+
         // A commit is in one segment, and the frames before its start are those of a torn attempt.
         if start.is_some() || self.open.last().is_some_and(|it| it.0 != head) {
             self.open.clear();
@@ -195,6 +199,7 @@ impl Replay<'_> {
             }
         }
         self.open.push((head, place, header, body));
+
         if header.is_last
             && let Some(start) = self.start.take()
         {
@@ -251,6 +256,7 @@ impl Replay<'_> {
         if first == 1 && is_first_frame && intact.is_empty() {
             return Ok(()); // The log begins here. The last commit tells whether it may.
         }
+
         let loss = Loss::of_commits(commit - first);
         match start.filter(|_| first == commit - 1) {
             Some(start) => {
@@ -269,6 +275,7 @@ impl Replay<'_> {
                 self.found.doubt_all(loss);
             }
         }
+
         let path = segment::path_of(self.directory, place.segment);
         let what = format!(
             "the frames before byte {} (they may be in an earlier segment)",
@@ -282,6 +289,7 @@ impl Replay<'_> {
             ),
         };
         let error = StoreError::damaged(path.display().to_string(), what, &detail);
+
         let segment = place.segment.saturating_sub(u64::from(is_first_frame));
         self.found.note_damage(segment, error);
         if loss == Loss::Extensive {

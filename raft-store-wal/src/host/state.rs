@@ -87,6 +87,7 @@ impl State {
     ) -> Result<Option<GroupId>, StoreError> {
         self.segments
             .insert(head.number, (head, place.offset + place.length));
+
         let unknown = || StoreError::Format {
             place: log.to_owned(),
             found: format!(
@@ -100,6 +101,7 @@ impl State {
         let Some(first) = first.transpose()? else {
             return Ok(None);
         };
+
         let (id, is_start) = (first.group, first.kind == Kind::Commit);
         let fits = |it: Record<'_>| is_start || (it.group == id && it.kind != Kind::Commit);
         if !found.clone().all(|it| it.is_some_and(fits)) {
@@ -108,6 +110,7 @@ impl State {
         if is_start {
             return Ok(None);
         }
+
         let group = self.groups.entry(id).or_default();
         let restated = |group: &GroupState| group.restated.map(|it| it.segment);
         let before = (restated(group), group.oldest_data(), group.needed_bytes());
@@ -119,6 +122,7 @@ impl State {
         if group.changes != changes || group.oldest_entries.is_none() {
             group.oldest_entries = group.extents.iter().map(|it| it.place.segment).min();
         }
+
         self.needed_bytes = self.needed_bytes - before.2 + group.needed_bytes();
         relist(&mut self.by_state, id, before.0, restated(group));
         relist(&mut self.by_data, id, before.1, group.oldest_data());

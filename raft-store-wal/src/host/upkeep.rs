@@ -145,6 +145,7 @@ impl Upkeep {
         if !self.unreadable.is_empty() || !self.is_worth_reclaiming(&files.state(), space) {
             return None;
         }
+
         let room = usize::try_from(self.segment_bytes / 2).unwrap_or(usize::MAX);
         let room = room.clamp(SMALL_BYTES, COMMIT_BYTES_MAX);
         let in_oldest = |list: &BTreeSet<(u64, GroupId)>| -> Vec<GroupId> {
@@ -153,6 +154,7 @@ impl Upkeep {
         };
         let with_state = in_oldest(&files.state().by_state);
         let with_data = in_oldest(&files.state().by_data);
+
         let mut frames = Frames::default();
         for group in with_state {
             if frames.len() < room {
@@ -165,6 +167,7 @@ impl Upkeep {
                 self.note(files, group, copied.map(drop));
             }
         }
+
         if frames.is_empty() {
             return None;
         }
@@ -261,6 +264,7 @@ fn copy(
         };
         (it.snapshots.clone(), span)
     });
+
     for (id, place) in snapshots {
         if frames.len() < end
             && place.is_some_and(|it| it.segment == segment)
@@ -270,6 +274,7 @@ fn copy(
             reads += 1;
         }
     }
+
     if let Some(range) = range
         && frames.len() < end
     {

@@ -142,6 +142,7 @@ impl State {
             known: "logs, entries and stable records".to_owned(),
         };
         let found = frame::records(body).ok_or_else(unknown)?;
+
         // The records of a group follow each other.
         for records in found.chunk_by(|one, next| one.group == next.group) {
             let (mut first, mut is_removed) = (None, false);
@@ -170,6 +171,7 @@ impl State {
                     | Kind::Commit => return Err(unknown()),
                 }
             }
+
             match records.first() {
                 Some(record) if is_removed => self.remove(record.group),
                 Some(record) => self.group_mut(record.group).log.locate(first, place),

@@ -42,9 +42,11 @@ pub(crate) fn replay(directory: &Path) -> Result<Replayed, StoreError> {
         found = Some(go_on(&segment, begun, is_newest, &place)?);
         memory = segment.bytes;
     }
+
     let place = directory.display().to_string();
     let found =
         found.ok_or_else(|| StoreError::damaged(&place, "the log", &"it has no segments"))?;
+
     let gaps =
         |(_, group): (GroupId, &GroupState)| group.log.index.first_gap(group.log.bounds.range());
     let Some(gap) = found.state.groups().find_map(gaps) else {
@@ -132,6 +134,7 @@ fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Rep
     if !header.is_last {
         return Err(damaged("it does not end a commit"));
     }
+
     let end = (HEAD_BYTES + header.frame_bytes()) as u64;
     let end = end.next_multiple_of(segment.head.alignment);
     let mut state = State::new(StableRecords::new());
@@ -140,6 +143,7 @@ fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Rep
         body,
         Place::of(segment, HEAD_BYTES, header.frame_bytes()),
     )?;
+
     if let Some(before) = before {
         let is_next = before.check == header.previous && before.commits == header.commit;
         let is_same = is_next && before.head.store == segment.head.store;
@@ -148,6 +152,7 @@ fn begin(segment: &Segment, before: Option<Replayed>, place: &str) -> Result<Rep
         }
         state = before.state;
     }
+
     Ok(Replayed {
         state,
         commits: header.commit,
@@ -171,6 +176,7 @@ fn go_on(
         if Some(header.commit) != found.commits.checked_add(1) || header.previous != check {
             break;
         }
+
         check = header.check;
         unfinished.push((body, Place::of(segment, offset, header.frame_bytes())));
         offset += header.frame_bytes();
@@ -184,6 +190,7 @@ fn go_on(
             offset = usize::try_from(found.end).unwrap_or(usize::MAX);
         }
     }
+
     // The end of an older segment is checked when the next segment is read.
     let torn = found.commits.saturating_add(1);
     if is_newest && let Some(later) = segment.last_frame_after(offset, torn) {

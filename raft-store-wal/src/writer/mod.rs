@@ -147,6 +147,7 @@ impl Writer {
         let uses_reserve = !has_entries && end <= self.room.size;
         let is_full = end > self.limit && !uses_reserve;
         let alignment = BLOCK_BYTES as u64;
+
         // A segment of an earlier version may end within a sector that holds acknowledged commits.
         if is_full || self.head.alignment != alignment {
             let head = Head {
@@ -166,6 +167,7 @@ impl Writer {
                 Some(state) => self.beginning(head, known, state)?.to_vec(),
                 None => head.encode(),
             };
+
             let (start, used) = (beginning.len(), lengths.iter().sum());
             let mut content = Blocks::default();
             content.reserve(start + used);
@@ -174,15 +176,18 @@ impl Writer {
                 .end()
                 .extend_from_slice(frames.get(..used).unwrap_or_default());
             content.fill_block();
+
             (self.head, self.end) = (head, 0);
             let written = self.seal(commit, lengths, &mut content, start);
             self.begin_segment(&content)?;
             return Ok(written);
         }
+
         let written = self.seal(commit, lengths, frames, 0);
         let reserve = if uses_reserve { 0 } else { self.reserve() };
         let start = self.end;
         self.append(frames, reserve)?;
+
         if let Some(zeros) = self.room.zeros_after(start..end) {
             self.file.zero_in_background(&self.newest_path(), zeros);
         }
@@ -451,6 +456,7 @@ pub(crate) fn create_with(
         fs::remove_dir_all(directory).map_err(StoreError::io(&place, "remove"))?;
     }
     fs::create_dir(directory).map_err(StoreError::io(&place, "create"))?;
+
     let head = Head {
         store,
         number: 1,
@@ -468,6 +474,7 @@ pub(crate) fn create_with(
     let start = bytes.len();
     frame::put(&mut bytes, |out| out.extend(records));
     let check = frame::seal(bytes.get_mut(start..).unwrap_or_default(), known);
+
     let path = segment::path_of(directory, head.number);
     let place = path.display().to_string();
     let blocks = Blocks::from(bytes);

@@ -52,6 +52,7 @@ impl Context {
         let answer = self
             .introduce(hello.clone(), established, at != address)
             .await;
+
         let other = match at == address {
             true => contact.other_than(address),
             false => Some(address.to_owned()),
@@ -99,6 +100,7 @@ impl Context {
             sleep(HEDGE_AFTER).await;
             contact.moved_from(address).await
         };
+
         let (other, failed) = tokio::select! {
             biased;
             dialed = &mut at_address => match (dialed, contact.other_than(address)) {
@@ -108,11 +110,13 @@ impl Context {
             },
             other = elsewhere => (other, None),
         };
+
         let at_other = self.streams.dial(peer, &other, lane);
         if let Some(error) = failed {
             let established = at_other.await.map_err(|_| error)?;
             return Ok((established, other));
         }
+
         tokio::pin!(at_other);
         tokio::select! {
             biased;
@@ -144,6 +148,7 @@ impl Context {
         };
         let mut link = Connection::new(self, established);
         link.is_detour = is_detour;
+
         // A running node answers within the time that connecting may take.
         let (connect, shake) = (self.config.connect_timeout, self.config.handshake_timeout);
         match handshake::dial(&mut link, &hello, connect.0.min(shake.0)).await {

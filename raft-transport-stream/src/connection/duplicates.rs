@@ -35,6 +35,7 @@ impl Context {
         let Some(contact) = contact.filter(|contact| !contact.rivals_of(claimed).is_empty()) else {
             return Ok(());
         };
+
         let mut dispute = contact.dispute.lock().await;
         let (rivals, lasts) = (contact.rivals_of(claimed), self.config.idle_timeout.0);
         for address in &rivals {
@@ -46,6 +47,7 @@ impl Context {
                 Some(answer) if answer.address.is_empty() => return Ok(()),
                 Some(_) => {}
             }
+
             let reported = dispute.as_ref().map(|dispute| dispute.reported);
             let reported = reported.filter(|reported| reported.elapsed() < lasts);
             if reported.is_none() {
@@ -59,6 +61,7 @@ impl Context {
             });
             break;
         }
+
         match &*dispute {
             Some(Dispute {
                 address, answered, ..

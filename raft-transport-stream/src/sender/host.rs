@@ -27,6 +27,7 @@ pub(super) async fn dial<'a>(
             dialed = context.dial(origin(context, queue), to, lane).await;
         }
     }
+
     let is_lone = match &dialed {
         Ok(link) => {
             queue.set_found(link.lone_group().map_or(Found::Host, Found::LoneNode));
@@ -39,6 +40,7 @@ pub(super) async fn dial<'a>(
             matches!(error, LinkError::OtherGroup(_)) || error.other_epoch().is_some()
         }
     };
+
     if is_lone {
         context.inbox.lone_node(peer);
     }

@@ -95,6 +95,7 @@ impl Sender {
         let began = Instant::now();
         let mut link = self.dial(address).await?;
         let _open = counters.outbound_open.raise();
+
         loop {
             match self.write(&mut link, address).await {
                 Ok(None) => return Ok(()),
@@ -158,15 +159,18 @@ impl Sender {
         let keepalive = config.keepalive.0;
         let mut ticks = interval_at(Instant::now() + keepalive, keepalive);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let progress = link.progress.clone();
         let idle = progress.idle(config.idle_timeout.0);
         let due = link.renewals.clone().due();
         let stale = self.stale();
         tokio::pin!(idle, due, stale);
+
         let mut silence = Silence::new(&self.contact, config.answer_timeout.0);
         let mut unused_ticks = 0;
         let mut batch = Batch::default();
         let group = link.local.group;
+
         loop {
             tokio::select! {
                 // Input comes first, because under load there is always something to write.

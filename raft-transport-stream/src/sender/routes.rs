@@ -35,6 +35,7 @@ impl Routes {
         let mut queues = self.lock();
         let of_peer = queues.entry((to.id, lane)).or_default();
         let contact = (to.address.is_empty()).then(|| context.contacts.locating(to.id, group));
+
         let mut put = Some(put);
         let mut put_at = |address: &str| {
             let (address, queue) = route(of_peer, address)?;
@@ -47,11 +48,13 @@ impl Routes {
         if done.is_some() {
             return done;
         }
+
         let address = contact.map_or_else(|| Some(to.address.clone()), |it| it.other_than(""));
         let Some(address) = address else {
             queues.retain(|_, of_peer| !of_peer.is_empty());
             return None;
         };
+
         let open = || self.open(context, (to.id, &address), lane);
         let queue = of_peer.entry(address.clone()).or_insert_with(open);
         put.map(|put| put(queue, &address))

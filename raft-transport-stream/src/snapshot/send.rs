@@ -59,11 +59,13 @@ pub(crate) async fn send(
     else {
         return; // The semaphore is never closed.
     };
+
     let seeks = context.is_host.then_some(local.group);
     if to.address.is_empty() {
         let contact = context.contacts.locating(to.id, seeks);
         to.address = contact.other_than("").unwrap_or_default();
     }
+
     // At a low rate a chunk is smaller, so that the receiver is not kept waiting.
     let chunk_bytes = context
         .config
@@ -82,6 +84,7 @@ pub(crate) async fn send(
         snapshot,
         turn,
     };
+
     let job = match is_small {
         true => context.spare_streams.hand_over(job),
         false => Some(job),
@@ -89,6 +92,7 @@ pub(crate) async fn send(
     let Some(job) = job else {
         return;
     };
+
     let peer = (job.transfer.to.id, job.transfer.to.address.as_str());
     let outcome = match context
         .dial(Origin { local, seeks }, peer, Lane::Snapshot)
@@ -107,6 +111,7 @@ pub(crate) async fn send(
             Err(error)
         }
     };
+
     drop(job.turn);
     report(context, job.transfer, outcome).await;
 }
@@ -150,10 +155,12 @@ async fn send_small_ones(context: &Context, link: &mut Connection<'_>, mut job: 
             drop(job.turn);
             return report(context, job.transfer, outcome).await;
         }
+
         // Offered first, so that the snapshot which gets the turn finds the connection.
         let mut next = context.spare_streams.offer(&job.transfer.to);
         drop(job.turn);
         report(context, job.transfer, outcome).await;
+
         let handed = tokio::select! {
             biased;
             handed = &mut next => handed.ok(),
@@ -217,6 +224,7 @@ async fn stream(
         term: snapshot.term,
         confirmed: Arc::default(),
     };
+
     let renewed = sending.link.renewals.clone().due();
     let run = async {
         tokio::select! {
@@ -233,6 +241,7 @@ async fn stream(
         },
         other => other,
     };
+
     if let Err(error) = &sent {
         link.conclude(error).await;
     }
@@ -253,6 +262,7 @@ impl Sending<'_, '_> {
             Answer::Ended(ended) => return ended,
         };
         self.note_kept(&offer, kept);
+
         let chunk_bytes = self.chunk_bytes();
         let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
         // Ends when it has read everything, or when the receiver of the channel is dropped.
@@ -263,6 +273,7 @@ impl Sending<'_, '_> {
                 let _ = sender.blocking_send(Err(error));
             }
         });
+
         let mark = offer.mark();
         while let Some(part) = parts.recv().await {
             let mut part = part?;
@@ -282,6 +293,7 @@ impl Sending<'_, '_> {
                 }
             }
         }
+
         self.link.out.put_snapshot_end(group);
         self.link.flush().await?;
         loop {

@@ -57,6 +57,7 @@ where
     let mut untried = Vec::from_iter(addresses).into_iter();
     let count = u32::try_from(untried.len()).unwrap_or(u32::MAX);
     let stagger = HEDGE_AFTER.min(ALL_ADDRESSES_WITHIN / count.max(1));
+
     let mut attempts = Vec::new();
     let mut failure = io::Error::other("the host name resolves to no address");
     loop {
@@ -64,6 +65,7 @@ where
         if attempts.is_empty() {
             return Err(failure);
         }
+
         let first = poll_fn(|context| {
             for (index, one) in attempts.iter_mut().enumerate() {
                 if let Poll::Ready(outcome) = one.as_mut().poll(context) {
@@ -77,6 +79,7 @@ where
             ended = first => ended,
             () = sleep(stagger), if untried.len() > 0 => continue,
         };
+
         attempts.remove(index);
         match outcome {
             Ok(connected) => return Ok(connected),

@@ -162,6 +162,7 @@ async fn write(hosts: &[Host], plan: &Plan) -> Result<(Measured, f64), Failure> 
         }
     };
     let groups: Arc<[Group]> = (0..plan.groups).map(group).collect();
+
     let to = async |among, load, time| {
         let write = Write {
             hosts: hosts.to_vec(),
@@ -177,6 +178,7 @@ async fn write(hosts: &[Host], plan: &Plan) -> Result<(Measured, f64), Failure> 
         Load::Rate(LIGHT_RATE),
         plan.time / 2,
     );
+
     let writes = to(0..groups.len(), heavy, plan.time).await?;
     let others = 1.min(groups.len() - 1)..groups.len();
     let alone = to(others.clone(), light, time).await?;

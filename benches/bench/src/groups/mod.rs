@@ -118,6 +118,7 @@ impl GroupsOptions {
             let advice = "cannot count memory, threads and descriptors on this system: run this benchmark on Linux";
             return Err(Failure::new(advice));
         }
+
         let subject = Subject {
             calls: "writes",
             kind: format!("{} groups", thousands(self.groups.into())),
@@ -128,6 +129,7 @@ impl GroupsOptions {
             load: Load::Callers(self.writers),
         };
         let peers = Peers::build(self.peers.then_some(subject.clone()).as_slice())?;
+
         let mut facts = [(OURS, Vec::new()), (PEER, Vec::new())];
         let mut own_facts = Vec::new();
         for run in 1..=self.runs {
@@ -145,6 +147,7 @@ impl GroupsOptions {
                 report.note(&about, measured);
             }
         }
+
         for (library, facts) in facts.iter().filter(|(_, facts)| !facts.is_empty()) {
             let about = format!("{}, {library}", subject.kind);
             report.add_facts(&about, subject.setting, FACTS, facts);

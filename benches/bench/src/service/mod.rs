@@ -101,6 +101,7 @@ impl ServiceOptions {
             let advice = "cannot read the CPU time of other processes on this system: run this benchmark on Linux";
             return Err(Failure::new(advice));
         }
+
         let plans = self.plans()?;
         let mut cpu_micros: IndexMap<String, Vec<f64>> = IndexMap::new();
         for run in 1..=self.runs {
@@ -121,6 +122,7 @@ impl ServiceOptions {
                 report.note(name, added);
             }
         }
+
         for (about, runs) in cpu_micros {
             let figure = ("servers' CPU time for a request", "us");
             report.add_fact(&about, Setting::Wal, figure, runs);
@@ -142,6 +144,7 @@ impl ServiceOptions {
                 (_, Some(directory)) => directory.join(server.name()),
                 (_, None) => this.with_file_name(server.name()),
             };
+
             if let Err(error) = Command::new(&program).arg("--version").output() {
                 let text = format!(
                     "cannot run {} ({error}): {}",
@@ -154,6 +157,7 @@ impl ServiceOptions {
                 complain(format_args!("skipping {}: {text}", server.name()));
                 continue;
             }
+
             let plan = Plan {
                 program,
                 election_timeout: self.election_timeout.0,
@@ -161,6 +165,7 @@ impl ServiceOptions {
             };
             plans.push((server, plan));
         }
+
         if plans.is_empty() {
             return Err(Failure::new("none of the servers' programs exists"));
         }

@@ -78,11 +78,13 @@ impl Servers {
             children: Vec::new(),
             directory: tempfile::tempdir().or_fail(|| "no temporary directory".into())?,
         };
+
         for &member in &servers.members {
             let cannot = || format!("cannot start server {}", member.id);
             let directory = servers.directory.path();
             let log = File::create(member.log(directory)).or_fail(cannot)?;
             let mut command = command(member, &servers.members, directory)?;
+
             // Variables that configure the user's own cluster must not reach this one.
             command.env_clear();
             let kept = ["PATH", "LD_LIBRARY_PATH", "TOKIO_WORKER_THREADS"];
@@ -90,6 +92,7 @@ impl Servers {
                 kept.iter()
                     .filter_map(|name| Some((name, std::env::var_os(name)?))),
             );
+
             command
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
@@ -121,6 +124,7 @@ impl Servers {
                     answers.push(is_leader.then_some(member.client));
                 }
             }
+
             if answers.len() == self.members.len()
                 && let Some(leader) = answers.into_iter().flatten().next()
             {
@@ -128,6 +132,7 @@ impl Servers {
             }
             sleep(LOOK_AGAIN).await;
         }
+
         Err(Failure::new(format!("no leader within {LED_WITHIN:?}")))
     }
 

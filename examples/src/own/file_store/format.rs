@@ -59,6 +59,7 @@ impl Commit {
             place: place.to_owned(),
             detail,
         };
+
         let mut body = Vec::new();
         match self {
             Self::Log(bounds, entries) => {
@@ -78,6 +79,7 @@ impl Commit {
                 body.extend(encoded.map_err(|error| misuse(error.to_string()))?);
             }
         }
+
         let length = u32::try_from(body.len());
         let mut frame = Vec::new();
         frame.put_u32_le(length.map_err(|_| misuse("one commit is larger than 4 GiB".into()))?);
@@ -90,6 +92,7 @@ impl Commit {
     /// Decodes the body of an intact frame. `place` and `name` name the file and the commit in errors.
     pub(super) fn decode(body: &[u8], place: &str, name: &str) -> Result<Self, StoreError> {
         let corrupt = |detail: String| StoreError::damaged(place, name, &detail);
+
         match body.split_first() {
             Some((&KIND_LOG, mut rest)) => {
                 let links = read_link(&mut rest).zip(read_link(&mut rest));

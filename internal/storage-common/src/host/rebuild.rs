@@ -69,6 +69,7 @@ fn fill(
             link_snapshots(&old.snapshots_of(group), &to)?;
             continue;
         }
+
         let stable = old.stable(group);
         // An erased group stays empty.
         if record == LOST_RECORD || !stable.as_ref().is_ok_and(StableRecords::is_empty) {
@@ -80,7 +81,9 @@ fn fill(
             affected += 1;
         }
     }
+
     store.commit()?;
+
     let intact = old.catalog.len() - affected;
     tracing::warn!(
         affected,

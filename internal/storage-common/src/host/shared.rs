@@ -75,10 +75,12 @@ impl<D: KeyedDatabase> Shared<D> {
         if log.is_none() && pending.logs.is_empty() && pending.records.is_empty() {
             return Ok(());
         }
+
         pending.has_failed = true;
         if !pending.is_marked {
             mark_as_host(&self.directory)?;
         }
+
         let staged = pending.logs.iter().map(|(key, log)| (*key, log));
         let commit = Commit {
             logs: staged.chain(log).collect(),
@@ -86,6 +88,7 @@ impl<D: KeyedDatabase> Shared<D> {
             records: &pending.records,
         };
         self.database.write(operation, &commit)?;
+
         // Only now are the records durable that tell the next start to repeat an erasure.
         snapshots::remove(&self.snapshots, &pending.cleared)?;
         let removes = !commit.cleared.is_empty() || commit.logs.iter().any(|(_, log)| log.purges());

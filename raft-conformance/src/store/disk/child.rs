@@ -162,6 +162,7 @@ impl Bench {
                 fs::remove_file(left).expect("the file is removed");
             }
         }
+
         let mut disk = Disk::holding(directory);
         let mut command = Order::new(SEED, directory).command(&self.test);
         command
@@ -174,6 +175,7 @@ impl Bench {
             let order = format!("{call} {} {}", errno as i32, way.word());
             command.env("RAFT_DISK_FAULT", order);
         }
+
         let output = command.output().expect("the child is started");
         let mut run = Run::default();
         if !output.status.success() {
@@ -181,6 +183,7 @@ impl Bench {
                 [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
             run.died = Some(format!("{}\n{said}\n{errors}", output.status));
         }
+
         for record in parse(&fs::read(&trace).expect("the shim was loaded")) {
             run.take(&mut disk, &record);
         }

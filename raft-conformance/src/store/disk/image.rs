@@ -212,6 +212,7 @@ impl Disk {
     pub(super) fn assert_complete(&self, directory: &Path) {
         let (files, mut seen) = (self.medium.files(), 0);
         let mut folders = vec![(ROOT, directory.to_path_buf())];
+
         while let Some((folder, path)) = folders.pop() {
             for item in fs::read_dir(&path).expect("the folder is read") {
                 let path = item.expect("the folder is read").path();
@@ -233,6 +234,7 @@ impl Disk {
                 }
             }
         }
+
         assert!(
             seen > 0,
             "no file below {} was ever synced",

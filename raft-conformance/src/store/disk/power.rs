@@ -127,6 +127,7 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
     if let Some(order) = Order::given() {
         return work(&order.directory);
     }
+
     let base = crate::store::directory();
     let bench = Bench::new(test, base.path());
     for case in cases {
@@ -135,6 +136,7 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
         let Run { died, disk, .. } = bench.run(&directory, None);
         assert!(died.is_none(), "{case:?}: {}", died.unwrap_or_default());
         disk.assert_complete(&directory);
+
         // The first crash leaves the files unchanged.
         let all = disk.crashes(EVERY_CALL).skip(1);
         // A small sample must not consist of crashes that may be reported as corruption.
@@ -148,6 +150,7 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
             .take(runs)
             .collect();
         assert!(!crashes.is_empty(), "{case:?}: nothing is written");
+
         let case = format!("{case:?}");
         assert_few(&bench.in_lanes(&crashes, &|bench, crash| {
             let image = bench.lay_out("image", &disk, &crash.files);

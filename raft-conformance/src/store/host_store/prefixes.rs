@@ -37,6 +37,7 @@ pub(super) fn run(backend: &mut dyn HostStoreBackend) {
     });
     groups.iter_mut().for_each(|it| it.put(&mut host, 0));
     commit(&mut host, &mut groups);
+
     for step in 1..=300 {
         match chance.next_u32() % 20 {
             0 => {
@@ -82,12 +83,14 @@ impl Group {
             self.put(host, step);
             self.possible.push(self.now.clone());
         }
+
         let stores = self.stores.get_or_insert_with(|| host.open(self.id));
         let now = &mut self.now;
         if chance.next_u32().is_multiple_of(2) {
             vote(stores, now.vote.insert(step.to_le_bytes().into()));
             self.possible.push(now.clone());
         }
+
         let at = chance.next_u32() as usize % now.entries.len().max(1);
         match (chance.next_u32() % 5, now.entries.get(at).map(Entry::link)) {
             (0, Some(link)) => {
@@ -106,6 +109,7 @@ impl Group {
                 now.entries.extend(more);
             }
         }
+
         stage(stores);
         self.possible.push(now.clone());
     }

@@ -57,6 +57,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
             "--store memory keeps nothing: choose a store that a machine can lose",
         ));
     }
+
     let began = Instant::now();
     let program = std::env::current_exe().or_fail(|| "cannot find this program".into())?;
     let adjust = |config: &mut ServerConfig| {
@@ -71,10 +72,12 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
         "data and logs of the nodes: {}",
         directory.display()
     ));
+
     cluster.start_all()?;
     let client = Arc::new(cluster.client());
     let leader = client.leader(UP_WITHIN).await;
     leader.or_fail(|| "the three new nodes did not elect a leader".into())?;
+
     let addresses = cluster.ids().map(|id| cluster.url(id)).collect();
     let (load, mut clients) = Load::start(options.clients, addresses);
     say(format_args!(
@@ -83,6 +86,7 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
         options.transport,
         options.clients
     ));
+
     let mut fates = Fates {
         cluster,
         client,
@@ -98,9 +102,11 @@ pub(super) async fn run(options: MachinesOptions, directory: &Path) -> Result<()
             return Err(Failure::new("the clients ended before they were told to"));
         }
     };
+
     load.end();
     ended(&mut clients).await?;
     fates.cluster.stop_all().await?;
+
     let verdict = Verdict::of(&load.history.operations(), recovery);
     say(format_args!("\n{verdict}\n"));
     verdict.or_fail()?;

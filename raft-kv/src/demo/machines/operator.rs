@@ -52,6 +52,7 @@ impl Operator {
         let file = Path::new(&config).with_file_name("members.json");
         write_members(&file, &ServerConfig::read(Path::new(&config))?, members)?;
         let file = file.display().to_string();
+
         let replaced: Vec<String> = new_disks.iter().map(u64::to_string).collect();
         let replaced = replaced.join(",");
         let data = cluster.data_directory(survivor).display().to_string();
@@ -59,10 +60,12 @@ impl Operator {
         if !new_disks.is_empty() {
             arguments.extend(["--new-disks", &replaced]);
         }
+
         // First without --yes, as the manual says. That only shows the plan.
         self.kv(&arguments).await?;
         arguments.push("--yes");
         let done = self.kv(&arguments).await?;
+
         for follower in members.iter().filter(|id| **id != survivor) {
             let plan = following(&done, *follower)?;
             let data = cluster.data_directory(*follower).display().to_string();
@@ -75,6 +78,7 @@ impl Operator {
             let follow = ["recover", &data, "--follow", plan, "--yes"];
             self.kv(&[follow.as_slice(), &whose].concat()).await?;
         }
+
         plan_beside(Path::new(&config))
     }
 }

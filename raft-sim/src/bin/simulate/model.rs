@@ -83,6 +83,7 @@ impl Figures {
             .iter()
             .map(|(name, count)| ((*name).to_owned(), json!(count)))
             .collect();
+
         let whole = json!({
             "nodes": report.bounds.nodes,
             "bounds": bounds_text(&report.bounds),
@@ -103,6 +104,7 @@ impl Figures {
             "peak_bytes": peak_bytes(),
             "optimised": !cfg!(debug_assertions),
         });
+
         serde_json::to_string_pretty(&whole)
             .map_err(|error| Failure::because("cannot write the figures", error))
     }
@@ -120,6 +122,7 @@ impl fmt::Display for Figures {
         for (name, count) in &report.actions {
             row(&format!("  {name}"), thousands(*count));
         }
+
         row("states of one node", thousands(report.node_states as u64));
         row("turns computed", thousands(report.turns as u64));
         row("different messages", thousands(report.messages as u64));
@@ -128,6 +131,7 @@ impl fmt::Display for Figures {
             report.elections_most.to_string(),
         );
         row("most entries committed", report.committed_most.to_string());
+
         let wall = format!(
             "{:.1} s, {} states a second",
             self.wall.as_secs_f64(),
@@ -137,6 +141,7 @@ impl fmt::Display for Figures {
         if let Some(peak) = peak_bytes() {
             row("memory at most", format!("{} MiB", thousands(peak / MIB)));
         }
+
         write!(f, "{table}")
     }
 }

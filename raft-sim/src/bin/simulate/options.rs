@@ -141,6 +141,7 @@ impl ModelOptions {
         bounds.depth = self.depth;
         bounds.nodes = self.nodes;
         bounds.timeouts_each = self.timeouts_each.unwrap_or(u8::MAX);
+
         if self.jump {
             bounds.start = Start::RivalJump;
         } else if self.two_rivals {
@@ -150,6 +151,7 @@ impl ModelOptions {
         } else if self.elected {
             bounds.start = Start::Elected;
         }
+
         bounds.timeouts = self.timeouts;
         bounds.heartbeats = self.heartbeats;
         bounds.proposals = self.proposals;
@@ -162,6 +164,7 @@ impl ModelOptions {
         bounds.contacts = self.contacts;
         bounds.liveness = self.liveness;
         bounds.snapshots = self.snapshots;
+
         bounds.slow_disks = !self.fast_disks;
         bounds.slow_machines = self.slow_machines;
         bounds.pre_votes = self.pre_votes;

@@ -21,10 +21,12 @@ pub(super) fn page(
     };
     let lines = story.lines.iter().filter(|line| line.at >= from);
     let lines: Vec<Value> = lines.map(told).collect();
+
     // The leader and the stopped nodes at the beginning of the page.
     let news = |mark: Mark| matches!(mark, Mark::Role | Mark::Down | Mark::Fault);
     let before = story.lines.iter().filter(|line| line.at < from);
     let before: Vec<Value> = before.filter(|line| news(line.mark)).map(told).collect();
+
     let arrows = story.arrows.iter();
     let arrows: Vec<Value> = arrows
         .filter(|arrow| arrow.arrives.unwrap_or(arrow.sent) >= from)
@@ -41,6 +43,7 @@ pub(super) fn page(
             ])
         })
         .collect();
+
     let nodes: Vec<u64> = story.nodes.iter().map(|node| node.get()).collect();
     let data = json!({
         "seed": seed,
@@ -52,6 +55,7 @@ pub(super) fn page(
         "lines": lines,
         "arrows": arrows,
     });
+
     let data = serde_json::to_string(&data)
         .map_err(|error| Failure::because("cannot encode the HTML trace", error))?;
     // No text in the data may end the script around it.

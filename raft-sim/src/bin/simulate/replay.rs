@@ -17,11 +17,13 @@ pub(super) fn run(options: &ReplayOptions) -> Result<(), Failure> {
         true => raft_sim::replay_hosts(options.seed),
         false => raft_sim::replay_seed(options.seed),
     };
+
     say(format_args!("{:#?}", replay.plan));
     let from = window(options, &replay.story);
     for line in replay.story.lines.iter().filter(|line| line.at >= from) {
         say(format_args!("{line}"));
     }
+
     let ending = match &replay.outcome {
         Ok(report) => format!("no violation: {} entries committed", report.committed),
         Err(violation) => format!("{}: {}", violation.property, violation.detail),
@@ -38,6 +40,7 @@ pub(super) fn run(options: &ReplayOptions) -> Result<(), Failure> {
         })?;
         complain(format_args!("wrote the HTML trace to {}", file.display()));
     }
+
     match replay.outcome {
         Ok(_) => {
             say(format_args!("seed {}: {ending}", options.seed));

@@ -83,6 +83,7 @@ impl Figures {
         let situations: Map<String, Value> = situations
             .map(|(situation, count)| (situation.text().to_owned(), json!(count)))
             .collect();
+
         let whole = json!({
             "first_seed": self.first_seed,
             "seeds": self.seeds,
@@ -103,6 +104,7 @@ impl Figures {
             "situations": situations,
             "optimised": !cfg!(debug_assertions),
         });
+
         serde_json::to_string_pretty(&whole)
             .map_err(|error| Failure::because("cannot write the figures", error))
     }
@@ -122,6 +124,7 @@ impl fmt::Display for Figures {
             thousands(self.weak)
         );
         table.row(["seeds".to_owned(), seeds]);
+
         let wall = format!(
             "{:.1} s, {:.0} simulated seconds a second",
             self.wall.as_secs_f64(),
@@ -132,6 +135,7 @@ impl fmt::Display for Figures {
             let ratio = format!("{light:.0} simulated seconds a second, on one core");
             table.row(["three nodes, light load".to_owned(), ratio]);
         }
+
         for (name, count) in [
             ("steps", total.steps),
             ("commits", total.committed),
@@ -142,12 +146,14 @@ impl fmt::Display for Figures {
         ] {
             table.row([name.to_owned(), thousands(count)]);
         }
+
         if self.has_hosts {
             for (name, count) in &total.counts {
                 table.row([(*name).to_owned(), thousands(*count)]);
             }
             return write!(f, "{table}");
         }
+
         for name in FAULTS {
             table.row([format!("  {name}"), thousands(self.count(name))]);
         }

@@ -26,6 +26,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
         "simulating {} cluster-hours on {threads} threads, from seed {first} on",
         options.hours
     ));
+
     let started = Instant::now();
     thread::scope(|scope| {
         for _ in 0..threads {
@@ -33,6 +34,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
         }
     });
     hall.bar.finish_and_clear();
+
     let (mut figures, mut violation) = hall.close(started.elapsed());
     if violation.is_none() && !options.hosts {
         match light(first) {
@@ -40,6 +42,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(), Failure> {
             Err(found) => violation = Some(found),
         }
     }
+
     let text = if options.json {
         figures.json()?
     } else {
@@ -129,6 +132,7 @@ impl Hall {
                 }
             }
         }
+
         self.bar.set_position(board.total.time.as_secs());
         if board.total.time >= self.goal || board.violations >= self.options.violations {
             self.is_over.store(true, Ordering::Relaxed);

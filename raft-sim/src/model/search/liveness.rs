@@ -67,6 +67,7 @@ impl Search {
         self.report_losses(world)?;
         let arrivals = transfers.iter().filter_map(|id| self.arrival(*id));
         self.settle(world, arrivals.collect::<Vec<_>>())?;
+
         let (mut proposed, mut turn) = (None::<LogId>, 0);
         for round in 1..=ROUNDS_MAX {
             let Some((place, leader)) = self.leader(world) else {
@@ -77,6 +78,7 @@ impl Search {
                 turn += 1;
                 continue;
             };
+
             let before = leader.raft.status_brief();
             if proposed.is_none_or(|entry| entry.term != before.term) {
                 let sent = self
@@ -89,10 +91,12 @@ impl Search {
                 let arrivals = sent.iter().filter_map(|id| self.arrival(*id));
                 self.settle(world, arrivals.collect::<Vec<_>>())?;
             }
+
             self.settle(world, [action(place, What::Heartbeat)])?;
             if proposed.is_some_and(|entry| self.has_recovered(world, entry)) {
                 return Ok(());
             }
+
             // On the model's clocks an election timeout deposes any leader, and a new election would hide a
             // leader that is stuck. So only a leadership transfer gets to time out.
             let brief = self.node(world, place).map(|it| it.raft.status_brief());
@@ -100,6 +104,7 @@ impl Search {
                 self.settle(world, [action(place, What::Timeout)])?;
             }
         }
+
         match self.has_lost_quorum(world) {
             true => Ok(()),
             false => broken(

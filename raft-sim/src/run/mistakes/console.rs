@@ -66,11 +66,13 @@ impl Console {
         if !cluster.is_awake(id) {
             return Ok(());
         }
+
         let group = cluster.group.id;
         let now = cluster.now;
         let timeout = cluster.hosting.limits.call_timeout;
         let creation = Awaited::Created(10 * cluster.plan.config.election_timeout);
         let process = process_of(cluster, id);
+
         cluster.mark(id, format_args!("gets the command {command:?}"));
         self.witness.note_command(cluster, id, command);
         cluster.take_turn(id, |groups| {
@@ -89,6 +91,7 @@ impl Console {
                 Command::Erase => groups.erase(group).map(|()| Awaited::Deleted),
                 Command::Destroy => groups.destroy(group).map(|()| Awaited::Deleted),
             };
+
             if let Ok(awaited) = accepted {
                 let (reply, answer) = oneshot::channel();
                 let mut callers = self.callers.borrow_mut();

@@ -21,12 +21,14 @@ pub(super) fn follow_advice(
             console.send(cluster, id, &command)?;
         }
     }
+
     let Some((leader, led)) = view.leader() else {
         return Ok(());
     };
     if has(led, Finding::Changing) {
         return change(cluster, leader, MembershipChange::abort());
     }
+
     match view
         .replicas
         .iter()

@@ -113,6 +113,7 @@ impl Witness {
         let mut groups = self.groups.borrow_mut();
         let facts = groups.entry(cluster.group.id).or_default();
         let is_listed = cluster.state_of(id).is_some();
+
         match command {
             Command::Create(_, members) => {
                 let is_first =
@@ -163,6 +164,7 @@ impl Fault for Witness {
         {
             replica.destroys = false;
         }
+
         match occasion {
             Occasion::Starting(_) if may_bootstrap_again(cluster) => fork(cluster),
             Occasion::Appending(id, entries) => facts.note_entries(cluster, id, entries),
@@ -268,10 +270,12 @@ impl GroupFacts {
         let is_set_aside = copies
             .iter()
             .any(|it| it.group == cluster.group.id && it.last.index >= entry.id.index);
+
         // The other copies may be lost after the host has got its evidence.
         let had_others = replica.sole_copy_for <= DELAY_MAX || replica.knows_its_removal;
         let is_given_up =
             replica.may_be_erased || self.memberships.values().any(|it| it.is_being_destroyed());
+
         if is_set_aside
             || had_others
             || is_given_up
@@ -295,6 +299,7 @@ impl ReplicaFacts {
             self.conflicts_since = None;
             return Ok(());
         };
+
         self.incarnation = node.incarnation;
         self.membership_at = node
             .machine
@@ -302,6 +307,7 @@ impl ReplicaFacts {
             .as_ref()
             .map_or_else(LogId::default, |(at, _)| *at);
         self.knows_its_removal = !raft.membership().contains(node.id);
+
         let stored = raft
             .link_at(brief.committed)
             .filter(|it| node.disk.durable().holds(*it));
@@ -310,6 +316,7 @@ impl ReplicaFacts {
             true => Duration::ZERO,
             false => self.sole_copy_for + LOOK_PAUSE,
         };
+
         let namesake = unreported_namesake(cluster, node.id);
         self.conflicts_since = namesake.map(|_| self.conflicts_since.unwrap_or(cluster.now));
         match namesake.zip(self.conflicts_since) {

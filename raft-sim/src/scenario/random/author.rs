@@ -215,6 +215,7 @@ impl Author {
             nodes.join(",")
         };
         let (others, far) = (without(&[leader]), without(&[leader, lost]));
+
         let mut plot = Vec::new();
         if self.below(2) == 0 {
             plot.push("pause 700ms".to_owned()); // After this time no node is bound to the leader.
@@ -228,6 +229,7 @@ impl Author {
             plot.push(format!("suspend {leader}"));
         }
         plot.push(format!("run {}ms", self.one_of(&[110, 310, 700, 1_000])));
+
         if self.below(2) == 0 {
             plot.push(self.fate_of(lost, script));
         }
@@ -241,8 +243,10 @@ impl Author {
         if self.below(2) == 0 {
             plot.push(format!("read {leader}{}", self.one_of(&["", " lease"])));
         }
+
         plot.push("heal".to_owned());
         plot.push(format!("run {}ms", self.one_of(&[20, 60, 110, 310])));
+
         plot.retain(|_| self.below(10) > 0);
         plot.into()
     }
@@ -272,6 +276,7 @@ impl Author {
             (8, " append_bytes_max=1"),
             (8, " in_flight_messages_max=1"),
         ];
+
         for (percent, option) in options {
             let key = option.split('=').next().unwrap_or_default();
             // A group of one without recorded incarnations needs an explicit request to be founded.

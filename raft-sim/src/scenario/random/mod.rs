@@ -83,6 +83,7 @@ fn the_first_thousand_scenarios_break_nothing() {
 fn random_scenarios_break_nothing() {
     let seeds = seeds();
     let all = seeds.len();
+
     // The shortest scenario for each kind of failure.
     let mut failed: BTreeMap<String, (u64, Performance)> = BTreeMap::new();
     let mut served = 0;
@@ -95,6 +96,7 @@ fn random_scenarios_break_nothing() {
                 failed.insert(failure.at.clone(), (seed, scenario));
             }
         }
+
         if told % 2_000 == 0 {
             // Written directly, because the harness keeps what tests print, and somebody may be waiting for
             // this.
@@ -105,6 +107,7 @@ fn random_scenarios_break_nothing() {
             );
         }
     }
+
     let reports = failed.into_values();
     let reports: Vec<String> = reports
         .map(|(seed, scenario)| report(seed, &shorten(scenario)))

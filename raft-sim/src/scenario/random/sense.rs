@@ -17,6 +17,7 @@ pub(super) fn makes_sense(harness: &Harness, line: &str) -> bool {
     let command = Command::new(line);
     let script = &harness.script;
     let clients = &harness.clients;
+
     match command.name {
         "nodes" => script.members.is_empty(),
         "load" => !script.members.contains_key(&command.node()),
@@ -132,6 +133,7 @@ fn may_put_back(script: &Script, node: NodeId) -> bool {
     let Some(history) = script.histories.get(&member.epoch) else {
         return false;
     };
+
     let is_same_disk = member.incarnation == copy.incarnation;
     let lost = member
         .former_disks
@@ -145,6 +147,7 @@ fn may_put_back(script: &Script, node: NodeId) -> bool {
         let mut images = others.map(|other| other.disk.durable());
         images.all(|image| image.bounds().last == ChainLink::ORIGIN || image.holds(last))
     };
+
     member.epoch == copy.epoch
         && (is_same_disk || may_lose_its_disk(script, node))
         && !history.was_alone(node)

@@ -54,6 +54,7 @@ fn judge(harness: &Harness) {
     if script.has_faulty_peers() {
         return;
     }
+
     let halted = script.halted.first();
     assert_eq!(halted, None, "a node stops to protect its data");
     assert_eq!(
@@ -61,6 +62,7 @@ fn judge(harness: &Harness) {
         None,
         "a node dropped a message of a correct node as invalid"
     );
+
     for (node, member) in &script.members {
         let commands = member.list.commands();
         let mut applied: Vec<&String> = commands.iter().collect();
@@ -72,6 +74,7 @@ fn judge(harness: &Harness) {
             count,
             "node {node} has applied a command twice"
         );
+
         let refused = applied.iter().find(|command| {
             let refused = &script.refused;
             refused
@@ -79,6 +82,7 @@ fn judge(harness: &Harness) {
                 .any(|bytes| bytes.as_ref() == command.as_bytes())
         });
         assert_eq!(refused, None, "node {node} has applied what was refused");
+
         for (command, place) in harness.clients.answered() {
             let found = commands.get(place - 1);
             let is_there = found.is_none_or(|found| found == command);

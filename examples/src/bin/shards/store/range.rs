@@ -140,6 +140,7 @@ impl Range {
                 }
             }
         }
+
         Response::Done
     }
 

@@ -23,6 +23,7 @@ pub(super) fn run(options: &ExampleOptions) -> Result<(), Failure> {
         ("who pays oneself gets richer", Some(Bug::PaysTwice)),
         ("mended", None),
     ];
+
     for (name, bug) in banks {
         say(format_args!("A bank: {name}."));
         match (live(options.seeds, bug.as_ref()), bug) {
