@@ -167,6 +167,7 @@ mod tests {
                 "{both}"
             );
         }
+
         for opaque in [
             "a",
             "a:0",
@@ -180,6 +181,7 @@ mod tests {
             assert!(HostPort.check(opaque).is_err(), "{opaque}");
             assert_eq!(Opaque.check(opaque), Ok(()), "{opaque}");
         }
+
         for neither in ["", "\u{1b}[2J:1", "a\n:1", &long(4_097)] {
             assert!(HostPort.check(neither).is_err() && Opaque.check(neither).is_err());
         }

@@ -82,6 +82,7 @@ impl Group {
             let step = || raft.step(Timestamp::ZERO, event, effects);
             self.allocations += measure(|| valgrind_counts_this(step));
             self.steps += 1;
+
             for effect in self.effects.drain() {
                 let next = match effect {
                     Effect::Persist(write) => {
@@ -286,6 +287,7 @@ fn replace() {
     else {
         unreachable!("{sent:?}")
     };
+
     let (follower, mut effects) = (group.nodes.get_mut(&sent.to).unwrap(), Effects::new());
     let checksum = entries.first().unwrap().previous_checksum();
     for term in (1..=COUNTED_BATCHES).map(|later| Term::new(sent.term.get() + u64::from(later))) {
@@ -299,6 +301,7 @@ fn replace() {
             entry
         };
         let entries: Entries = (0..64).map(next).collect();
+
         for (previous, entries) in [(last.id, Entries::default()), (*previous, entries)] {
             let body = Body::Append {
                 previous,
@@ -312,6 +315,7 @@ fn replace() {
             });
             valgrind_counts_this(|| follower.step(Timestamp::ZERO, event, &mut effects));
         }
+
         let truncates =
             |effect| matches!(effect, Effect::Persist(write) if write.truncate_from.is_some());
         assert!(effects.drain().any(truncates));
@@ -370,10 +374,12 @@ fn no_work_needs_more_instructions_than_before() {
     if cfg!(debug_assertions) {
         return println!("NOT COUNTED: the code is not optimised (--release)");
     }
+
     let compiler = Command::new("rustc").arg("--version").output();
     let compiler = compiler.map_or(String::new(), |output| {
         String::from_utf8_lossy(&output.stdout).into_owned()
     });
+
     for Work {
         name,
         writes,

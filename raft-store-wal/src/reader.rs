@@ -284,11 +284,13 @@ mod tests {
         }
         let log = directory.path().join("raft.wal");
         let before = Arc::new(replayed(&log));
+
         stores.log.truncate_suffix(LogIndex::new(3)).unwrap();
         let new = entries_after(old[1].link(), 2, 4);
         stores.log.append(&new).unwrap();
         stores.log.sync().unwrap();
         let after = Arc::new(replayed(&log));
+
         for looks_before in 0..10 {
             let looks = Cell::new(0);
             let state = || {

@@ -63,11 +63,13 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
             .filter(|line| line.contains("peer=3") && line.contains(what));
         of_peer.map(str::to_owned).collect::<Vec<_>>()
     };
+
     for (is_killed, away) in [(false, "the peer has stopped"), (true, "peer unreachable")] {
         // The connection for entries is there when the peer has one of them.
         let changed = cluster.put("city", "Delft").await;
         let has_it = |node: &NodeReport| node.applied >= changed.index;
         cluster.until(3, has_it).await;
+
         let returns = lines("reconnected to the peer").len();
         match is_killed {
             true => cluster.kill(3),
@@ -79,11 +81,13 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
             cluster.put(&key, "value").await;
         }
         assert_eq!(lines(away).len(), 1, "{:?}", lines(""));
+
         cluster.start(3).unwrap();
         while lines("reconnected to the peer").len() == returns {
             cluster.put("city", "Delft").await;
         }
     }
+
     assert_eq!(lines("WARN").len(), 1, "{:?}", lines(""));
     cluster.stop_all().await.unwrap();
 }

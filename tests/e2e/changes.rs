@@ -47,6 +47,7 @@ async fn pass(
     if *news.borrow() == Stage::GoesOn {
         tokio::io::copy_bidirectional(&mut client, &mut server).await?;
     }
+
     while *stage.borrow() != Stage::GoesOn {
         tokio::select! {
             read = client.read(&mut request) => {

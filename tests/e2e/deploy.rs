@@ -91,6 +91,7 @@ fn settings_reach_the_node_as_text() {
     let script = format!("{script}printenv KV__ACCESS__OPERATE_TOKEN");
     let text = r#"a" \n $HOME `b` #"#;
     let data = place.path().join(text);
+
     for operators in [r#""ann", "*""#, "ann, *", "ann *"] {
         let written = Command::new("sh")
             .args(["-c", &script])
@@ -102,6 +103,7 @@ fn settings_reach_the_node_as_text() {
             .envs([("CLUSTER", text), ("TOKEN", &format!("secret{text}"))])
             .env("DATA", &data)
             .output();
+
         assert_eq!(
             written.unwrap().stdout,
             format!("secret{text}\n").as_bytes()

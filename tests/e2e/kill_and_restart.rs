@@ -64,6 +64,7 @@ async fn survive(store: StoreKind) {
         config.raft.tuning.trailing_entries = 100;
     })
     .await;
+
     let load = Workload {
         client: cluster.client(),
         done: Cell::new(false),
@@ -77,8 +78,10 @@ async fn survive(store: StoreKind) {
         load.wait_for_more(1).await;
         load.done.set(true);
     };
+
     let (counts, ()) = join(writers, faults).await;
     println!("{} writes were acknowledged", load.count());
+
     for node in cluster.ids() {
         let writers = (0..).zip(&counts);
         join_all(writers.map(|(writer, count)| read_back(&cluster, node, writer, *count))).await;

@@ -276,6 +276,7 @@ fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
         let first = format!("https = true\nautopilot.mode = 'on'\naccess.read_token = '{token}'");
         std::fs::write(&file, format!("{first}\n{plain}")).unwrap();
     };
+
     grant("old");
     let server = Server::start(place.path(), 1);
     let admits = |token: &str| {
@@ -283,6 +284,7 @@ fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
         let look = format!("raftctl settings {node} --ca certs/authority.pem --token {token}");
         bash(place.path(), &look).output().unwrap().status.success()
     };
+
     // The service's own routes have the same rule.
     for (token, expected) in [("", "401"), ("old", "403")] {
         let take = format!(
@@ -294,6 +296,7 @@ fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
         assert_eq!(status, expected, "{error}");
     }
     assert!(admits("old") && !admits("new"));
+
     grant("new");
     kill_process(Pid::from_child(&server.process.0), Signal::HUP).unwrap();
     repeat(|| admits("new"), |is_admitted| *is_admitted);

@@ -365,6 +365,7 @@ fn no_name_leads_out_of_the_directory() {
         });
         Manifest::new(listed.collect())
     };
+
     for name in [
         "",
         ".",
@@ -379,6 +380,7 @@ fn no_name_leads_out_of_the_directory() {
         manifest(&[name]).unwrap_err();
     }
     manifest(&["a", "a"]).unwrap_err();
+
     let mut forged = manifest(&["...a"]).unwrap().encoded;
     forged[27] = b'/';
     forged.truncate(forged.len() - 4);

@@ -338,6 +338,7 @@ mod tests {
             b"add 1",
         ];
         assert_eq!(execute, expected.concat());
+
         let open = requests().remove(0).encode();
         let expected = [
             &PREFIX[..],
@@ -348,6 +349,7 @@ mod tests {
             &4_096_u32.to_le_bytes(),
         ];
         assert_eq!(open, expected.concat());
+
         let once = requests().remove(4).encode();
         let expected = [
             &PREFIX[..],

@@ -339,6 +339,7 @@ fn every_flipped_bit_of_a_saved_table_is_noticed() {
 #[test]
 fn the_format_of_the_saved_table_is_pinned() {
     let (mut machine, _) = opened(&[execute(1, 1, 1, "a")]);
+
     let record = [
         &1_u64.to_le_bytes()[..],
         &10_000_000_u64.to_le_bytes(),
@@ -365,6 +366,7 @@ fn the_format_of_the_saved_table_is_pinned() {
     let sum = crc32c::crc32c(&expected);
     expected.extend_from_slice(&sum.to_le_bytes());
     expected.push(b'a');
+
     assert_eq!(snapshot_of(&mut machine), expected);
 }
 
@@ -465,16 +467,19 @@ fn a_machine_on_disk_finds_its_sessions_again() {
         LogIndex::new(4),
         "an entry of the table alone counts too"
     );
+
     let mut again = Sessions::durable(machine.machine().clone()).unwrap();
     assert_eq!(
         (again.count(), apply(&mut again, 5, &requests[2..3])),
         (1, vec![applied("1")])
     );
+
     let mut moved = Sessions::durable(ContentDigest::default()).unwrap();
     let bytes = snapshot_of(&mut machine);
     moved.restore(&meta(&bytes), &mut &*bytes).unwrap();
     let mut moved = Sessions::durable(moved.machine().clone()).unwrap();
     assert_eq!(apply(&mut moved, 5, &requests[2..3]), [applied("1")]);
+
     let mut spoilt = moved.machine().clone();
     for record in spoilt.records.values_mut() {
         record[9] ^= 1;

@@ -447,6 +447,7 @@ mod tests {
                 command_version: 0,
             },
         };
+
         let now = codec::encode("message", &control).unwrap();
         let later = [&now[..], &[1, 2, 3]].concat();
         // An earlier build has no version of commands.
@@ -462,6 +463,7 @@ mod tests {
                 }
             ));
         }
+
         let mut unheard_of = now.clone();
         let body = now.len() - (4 + 8 + 8 + 1 + 1 + 1 + 2);
         unheard_of[body] = 200;

@@ -28,12 +28,14 @@ fn core(id: NodeId, runs: &[Run]) -> Raft {
     let members = (1..=3).map(|id| (id, format!("{id}")));
     let membership = Membership::of_voters(members).expect("three voters");
     let membership = membership.with_incarnations((1..=3).map(|id| (id, id)));
+
     let hard_state = HardState {
         term: TERM,
         vote: None,
     };
     let mut recovery =
         Recovery::new(&config, hard_state, None, ChainLink::ORIGIN).expect("nothing was purged");
+
     let first = Proposal::new(Payload::membership(membership).expect("it is small"));
     let begin = std::iter::once((1, first));
     let rest = runs.iter().flat_map(|(term, count)| {
@@ -44,6 +46,7 @@ fn core(id: NodeId, runs: &[Run]) -> Raft {
         let entry = Entry::new(recovery.last(), Term::new(term), ClusterTime::ZERO, sealed);
         recovery.replay(entry).expect("it follows");
     }
+
     let setup = Setup {
         id,
         incarnation: Incarnation::new(id.get()),

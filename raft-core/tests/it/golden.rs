@@ -305,6 +305,7 @@ fn handshake_and_snapshot_frames_keep_their_format() {
         data: Bytes::from_static(b"ate"),
     };
     let failed = Err("disk full".to_string());
+
     let cases = [
         ("hello", bytes_of(|out| out.put_hello(&hello()))),
         ("refusal", bytes_of(|out| out.put_refusal(group, &refusal))),
@@ -331,6 +332,7 @@ fn handshake_and_snapshot_frames_keep_their_format() {
             bytes_of(|out| out.put_snapshot_kept(group, kept).unwrap()),
         ),
     ];
+
     let limits = FrameLimits::of_tail(1 << 20);
     let frames: Vec<Frame> = cases
         .iter()
@@ -343,6 +345,7 @@ fn handshake_and_snapshot_frames_keep_their_format() {
     assert_eq!(frames[6].snapshot_outcome().unwrap(), Ok(()));
     assert_eq!(frames[7].snapshot_outcome().unwrap(), failed);
     assert_eq!(frames[8].snapshot_kept().unwrap(), kept);
+
     let cases = cases.map(|(name, bytes)| (name.to_string(), bytes));
     compare("connection.hex", &cases.into());
 }
@@ -372,12 +375,14 @@ fn the_frames_of_hosts_keep_their_format() {
             bytes_of(|out| out.put_whole_snapshot(local.group, whole.clone()).unwrap()),
         ),
     ];
+
     let decode = |bytes: &[u8]| Frame::decode(bytes, FrameLimits::of_tail(1 << 20));
     let frames = cases.each_ref().map(|(_, bytes)| decode(bytes).unwrap());
     assert_eq!(frames[0].hello().unwrap(), hello);
     assert_eq!(frames[1].envelope().unwrap(), (local.epoch, append));
     assert_eq!(frames[2].host_message().unwrap(), data);
     assert_eq!(frames[3].whole_snapshot().unwrap(), whole);
+
     for (name, bytes) in &cases[1..] {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
@@ -388,6 +393,7 @@ fn the_frames_of_hosts_keep_their_format() {
             assert!(!decode(&changed).is_ok_and(is_read), "byte {at} of {name}");
         }
     }
+
     let cases = cases.map(|(name, bytes)| (name.to_string(), bytes));
     compare("hosts.hex", &cases.into());
 }

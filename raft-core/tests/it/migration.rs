@@ -174,6 +174,7 @@ fn what_the_node_did_between_two_attempts_arrives_too() {
             stores.log.sync().unwrap();
         },
     ];
+
     // The marker is written; half of the log is copied; everything is copied and the source is not retired
     // yet.
     for (change, writes) in changes.into_iter().flat_map(|change| {

@@ -146,6 +146,7 @@ fn request() -> impl Strategy<Value = Request> {
             response_bytes_max,
         })
     });
+
     let execute = (session(), any::<[u64; 2]>(), bytes());
     let execute = execute.prop_map(|(session, [one, other], command)| {
         let call = Call {
@@ -155,6 +156,7 @@ fn request() -> impl Strategy<Value = Request> {
         };
         Request::Execute { call, command }
     });
+
     let once = (any::<u128>(), limits(), bytes()).prop_map(|(token, limits, command)| {
         let (until, sessions_max, _, response_bytes_max) = limits;
         let once = Once {
@@ -165,6 +167,7 @@ fn request() -> impl Strategy<Value = Request> {
         };
         Request::Once { once, command }
     });
+
     let any = prop_oneof![
         open,
         execute,

@@ -338,6 +338,7 @@ fn every_truncation_and_every_flipped_byte_is_an_error() {
         offset: 0,
         data: Bytes::from_static(b"state"),
     };
+
     let frames = [
         encode(&append_of(40)),
         encode(&propose),
@@ -345,6 +346,7 @@ fn every_truncation_and_every_flipped_byte_is_an_error() {
         bytes_of(|out| out.put_refusal(group, &refusal)),
         bytes_of(|out| out.put_snapshot_chunk(group, chunk).unwrap()),
     ];
+
     let is_refused = |bytes: &[u8]| match Frame::decode(bytes, LIMITS) {
         Err(_) => true,
         // The parts outside the header have their own checksums.

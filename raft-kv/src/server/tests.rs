@@ -200,6 +200,7 @@ async fn conditional_requests_follow_rfc_9110() {
     ] {
         let version = server.index("PUT /kv/k", "old").await;
         let head = format!("{} | {JSON}", head.replace('N', &version.to_string()));
+
         let response = server
             .send(&head, r#"[{"key": "k", "value": "new"}]"#)
             .await;
@@ -207,6 +208,7 @@ async fn conditional_requests_follow_rfc_9110() {
         if status == 304 && head.contains("/kv/k") {
             assert_eq!(response.headers()["etag"], format!("\"{version}\""));
         }
+
         let is_written = status == 200 && head.starts_with('P');
         assert_eq!(
             server.ask("GET /kv/k", ()).await.1 != "old",
@@ -262,6 +264,7 @@ async fn every_request_rides_out_an_election() {
     let group = Server::group(&network).await;
     let server = &group[0];
     server.index("PUT /kv/k", "v").await;
+
     network.isolate(1);
     let mut leadership = server.node.watch();
     drop(
@@ -271,6 +274,7 @@ async fn every_request_rides_out_an_election() {
             .unwrap(),
     );
     let later = group[1].index("PUT /kv/k", "w").await;
+
     let heads = [
         "GET /kv/k",
         "GET /kv/k?read=bounded=1ms",
@@ -304,6 +308,7 @@ async fn every_request_rides_out_an_election() {
         );
         network.heal();
     };
+
     let (responses, proposed, ()) = join3(patient, propose("POST /commands"), impatient).await;
     for (head, response) in responses {
         assert_eq!(response.status(), 200, "{head}");
@@ -329,6 +334,7 @@ async fn a_watch_ends_at_a_node_that_is_cut_off_or_removed() {
             }
         };
         let watch = timeout(TIMEOUT, open).await.unwrap();
+
         if is_removed {
             let nodes: Vec<_> = group.iter().map(|server| &server.node).collect();
             let remove = MembershipChange::new().remove(3);
@@ -336,11 +342,13 @@ async fn a_watch_ends_at_a_node_that_is_cut_off_or_removed() {
         } else {
             network.isolate(3);
         }
+
         let lines = timeout(TIMEOUT, to_bytes(watch.into_body(), usize::MAX)).await;
         let lines = lines.unwrap().unwrap();
         let last = lines.trim_ascii().rsplit(|byte| *byte == b'\n').next();
         assert_eq!(parsed(last.unwrap())["error"]["code"], "unavailable");
     };
+
     join(ends(false), ends(true)).await;
 }
 

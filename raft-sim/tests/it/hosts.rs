@@ -30,12 +30,14 @@ fn no_seed_breaks_a_promise() {
     if env::var_os("SIM_SEEDS").is_some() {
         return;
     }
+
     // Runs in which nothing happens prove nothing.
     assert!(total.writes > 100 && total.reads > 100 && total.faults() > 100);
     // Rare faults need all seeds.
     if sampled(true, false) {
         return;
     }
+
     for what in [
         "crashes",
         "one-way partitions",

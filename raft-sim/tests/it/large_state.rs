@@ -301,6 +301,7 @@ fn unmet(total: &Report) -> Vec<&'static str> {
         Situation::StateReplacedByBackup,
         Situation::LeaderLostInRestoration,
     ];
+
     let situations = total
         .situations
         .unmet()

@@ -50,6 +50,7 @@ fn no_seed_breaks_a_promise() {
 fn assert_varied(total: &Report) {
     let wiped = total.counts.get("disks wiped").copied().unwrap_or(0);
     assert!(wiped > 20, "only {wiped} disks were wiped");
+
     for fault in [
         "messages corrupted",
         "messages delayed past two elections",
@@ -65,6 +66,7 @@ fn assert_varied(total: &Report) {
     ] {
         assert!(total.counts.contains_key(fault), "there were no {fault}");
     }
+
     for situation in [
         Situation::LeaderCrashedWithUncommitted,
         Situation::SuffixTruncated,

@@ -61,10 +61,12 @@ fn a_rejection_has_a_reason_and_spares_the_rest_of_its_batch() {
             "rolled",
         ),
     ];
+
     let mut member = Member::with(
         "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, n NOT NULL); CREATE TABLE child(id REFERENCES t)",
     );
     let insert = "INSERT INTO t(n) VALUES (1)";
+
     for (round, (sql, reason)) in (1..).zip(cases) {
         let responses = member
             .apply(&[insert, &format!("{insert}; {sql}"), insert])

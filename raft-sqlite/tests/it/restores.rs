@@ -46,6 +46,7 @@ fn files_of_any_layout_are_imported() {
         "CREATE TABLE 'a \"b'(rowid, oid, _rowid_); CREATE TABLE x(k PRIMARY KEY) WITHOUT ROWID",
         "CREATE VIEW broken AS SELECT * FROM missing",
     ];
+
     let mut member = Member::with(FILL);
     for script in scripts {
         member.restore(&foreign_file(&format!(
@@ -53,10 +54,12 @@ fn files_of_any_layout_are_imported() {
         )));
         // With `auto_vacuum`, this moves the root page of a different table.
         member.run("DROP TABLE first; UPDATE t SET n = 2");
+
         let digest = member.digest();
         let snapshot = written(member.machine.snapshot().unwrap()).unwrap();
         member.restore(&snapshot);
         member = Member::open(member.stop(), options());
+
         assert_eq!(member.number(SUM), 200, "{script}");
         assert_eq!(member.digest(), digest, "{script}");
         assert_eq!(
@@ -79,6 +82,7 @@ fn an_unusable_file_is_rejected_with_the_reason_and_changes_nothing() {
              UPDATE sqlite_schema SET sql = 'CREATE INDEX i ON x({key})' WHERE name = 'i'"
         ))
     };
+
     let cases = [
         (Vec::new(), "not a SQLite database"),
         (FILL.into(), "not a SQLite database"),
@@ -103,6 +107,7 @@ fn an_unusable_file_is_rejected_with_the_reason_and_changes_nothing() {
             "deferred",
         ),
     ];
+
     let mut member = Member::with(FILL);
     let digest = member.digest();
     for (file, reason) in cases {

@@ -54,6 +54,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
         (begun, whole.operations())
     };
     assert!(ended - begun > 80, "{begun} to {ended}");
+
     let mut unfinished_found = 0;
     for at in begun..ended {
         let (medium, watermark) = (created(), directory());
@@ -61,6 +62,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
         let mut store = open(&medium, &watermark).unwrap();
         let (acknowledged, unfinished) = run(&mut store, &script);
         drop(store);
+
         for seed in 0..3 {
             let cut = medium.power_cut(at as u64 * 100 + seed);
             let copy = copied(&watermark);
@@ -71,12 +73,14 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
             } else {
                 assert_eq!(found, acknowledged, "operation {at}, seed {seed}");
             }
+
             // The store continues from there, and keeps further commits too.
             let more = [Step::Vote(9), Step::Append { term: 9, count: 2 }];
             let (expected, none) = run(&mut store, &more);
             assert_eq!((State::of(&store).unwrap(), none), (expected, None));
         }
     }
+
     assert!(unfinished_found > 0, "no unfinished commit was ever found");
 }
 

@@ -68,6 +68,7 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
         let added = commit.added();
         let length = added.len();
         assert!(length > 40, "commit {number} wrote {length} bytes");
+
         let places = [0, 1, 6, 7, 12, length / 2, length - 1, length];
         let tears = places.iter().flat_map(|kept| {
             let kept = *kept;
@@ -86,6 +87,7 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
                 assert_eq!(found, commit.had, "commit {number}, {tear:?}");
                 lost += 1;
             }
+
             // The store continues from there, and keeps further commits too.
             let mut expected = found;
             for more in [Step::Vote(9), Step::Append { term: 9, count: 2 }] {
@@ -97,6 +99,7 @@ fn a_power_cut_in_any_commit_loses_nothing_that_was_acknowledged() {
             assert_eq!(State::of(&store).unwrap(), expected, "{number}, {tear:?}");
         }
     }
+
     assert!(lost > 50 && kept > 20, "{lost} lost, {kept} kept");
 }
 

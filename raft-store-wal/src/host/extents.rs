@@ -134,12 +134,14 @@ mod tests {
                 }
                 extents
             });
+
             let new = extent(range.clone(), 99);
             assert_eq!(replaced.insert(new), !range.is_empty());
             assert_eq!(kept.keep(&(new.first..new.end)), range != (1..10));
             assert!(replaced.cover(&(LogIndex::new(1)..LogIndex::new(10))));
             assert!(kept.cover(&(new.first..new.end)));
             assert_eq!(kept.bytes(), kept.iter().count() as u64);
+
             for index in 1..10 {
                 let segment =
                     |it: &Extents| it.find(LogIndex::new(index)).map(|it| it.place.segment);

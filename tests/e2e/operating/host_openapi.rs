@@ -36,9 +36,11 @@ async fn start() -> (Vec<Host>, String) {
         config.election_timeout = config.disk_stall_timeout;
         hosts.push(builder.config(config).start().await.unwrap());
     }
+
     let members = Membership::of_voters([(1, "a"), (2, "b")]).unwrap();
     let created = hosts[0].create(GroupId::new(7), members).within(PATIENCE);
     created.await.unwrap();
+
     let [read, write, operate] = ["read", "write", "operate"].map(String::from);
     let api = host_router(
         hosts[0].clone(),
@@ -128,6 +130,7 @@ async fn the_document_has_the_routes_and_permissions_of_a_host() {
 async fn the_document_has_every_field_of_a_hosts_responses() {
     let (_hosts, url) = start().await;
     let document = ask(&url, ("GET", "/openapi.json"), "").await;
+
     let new =
         r#"{"id": 8, "label": "orders", "voters": [{"id": 1, "address": "a"}], "learners": []}"#;
     let schema = &document["components"]["schemas"]["NewGroup"];
@@ -135,6 +138,7 @@ async fn the_document_has_every_field_of_a_hosts_responses() {
         check(&document, schema, &serde_json::from_str(new).unwrap()),
         Ok(())
     );
+
     for (method, path, group) in [
         ("POST", "/groups", ""),
         ("GET", "/host", ""),
@@ -163,6 +167,7 @@ async fn the_document_has_every_field_of_a_hosts_responses() {
             ""
         };
         let response = ask(&url, (method, &path.replace("{group}", group)), body).await;
+
         let path = path.split('?').next().unwrap();
         let content =
             &document["paths"][path][method.to_lowercase()]["responses"]["200"]["content"];

@@ -100,6 +100,7 @@ fn troubles() -> Vec<String> {
         progress(it, 2).state = "disputed".into();
         progress(it, 3).state = "corrupt".into();
     });
+
     let silent = NodeView {
         id: 3,
         url: Some("http://127.0.0.1:8003/raft".into()),
@@ -116,6 +117,7 @@ fn troubles() -> Vec<String> {
     let foreign = node(2, |it| {
         it.obstacle = Some("its disk is of a different cluster than that of node 1".into());
     });
+
     let groups = [
         vec![unheard, foreign],
         vec![rejects_files],

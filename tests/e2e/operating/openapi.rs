@@ -89,6 +89,7 @@ pub(super) fn check(document: &Value, schema: &Value, value: &Value) -> Result<(
         let results = choices.iter().map(|choice| check(document, choice, value));
         return results.reduce(|first, next| next.or(first)).unwrap();
     }
+
     let is_of = |kind: &Value| match value {
         Value::Null => kind == "null",
         Value::Bool(_) => kind == "boolean",
@@ -107,6 +108,7 @@ pub(super) fn check(document: &Value, schema: &Value, value: &Value) -> Result<(
     {
         return Err(format!("{value} is not {schema}"));
     }
+
     for item in value.as_array().into_iter().flatten() {
         check(document, &schema["items"], item)?;
     }

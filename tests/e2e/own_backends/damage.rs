@@ -108,6 +108,7 @@ fn a_purged_log_gives_its_space_back_and_keeps_what_counts() {
     let directory = TempDir::new().unwrap();
     let mut stores = open(directory.path()).unwrap();
     stores.stable.set(StableKey::Identity, b"me").unwrap();
+
     let mut last = ChainLink::ORIGIN;
     let mut length_max = 0;
     for round in 1..=40 {
@@ -129,6 +130,7 @@ fn a_purged_log_gives_its_space_back_and_keeps_what_counts() {
     }
     // 160 entries of 64 KiB were written. At most 16 are in the log, and as much may be obsolete.
     assert!(length_max < 4 << 20, "{length_max} bytes");
+
     let (bounds, entries) = (stores.log.bounds().unwrap(), read_all(&stores).unwrap());
     drop(stores);
     let stores = open(directory.path()).unwrap();

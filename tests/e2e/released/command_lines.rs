@@ -58,6 +58,7 @@ fn note_help(offered: &mut Offered, path: &str) {
             }
             _ => words.take_while(|word| word.starts_with('-')).collect(),
         };
+
         for name in names {
             let item = format!("{path} {}", name.trim_end_matches(','));
             for alias in listed(&entry, "alias").chain(listed(&entry, "aliases")) {

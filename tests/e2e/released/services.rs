@@ -128,6 +128,7 @@ fn problems_have_their_released_codes() {
         writers: Vec::new(),
         operators: Vec::new(),
     });
+
     let end = Some(raft_core::id::LogId::default());
     for (problem, code) in [
         (refusal(Access::Loopback), "not_local"),

@@ -120,6 +120,7 @@ impl Fixture {
                 }
                 catch_up(&nodes).await;
             }
+
             self.repeat_in_session(&nodes).await;
             catch_up(&nodes).await;
             for state in &states {
@@ -131,6 +132,7 @@ impl Fixture {
                 };
                 assert_eq!(keys(state), keys(&states[0]));
             }
+
             for node in nodes {
                 let membership = node.status().await.unwrap().raft.membership;
                 assert!(membership.founding().is_some());

@@ -46,6 +46,7 @@ async fn replacing_every_disk_gated_on_readiness_loses_no_write_and_causes_no_ou
     let (client, other) = (cluster.client(), cluster.client());
     let value = |number: u64| number.to_string().repeat(1_000);
     let (written, is_over) = (Cell::new(0), Cell::new(false));
+
     let load = async {
         while !is_over.get() {
             let (key, value) = (format!("key-{}", written.get()), value(written.get()));
@@ -53,6 +54,7 @@ async fn replacing_every_disk_gated_on_readiness_loses_no_write_and_causes_no_ou
             written.set(written.get() + 1);
         }
     };
+
     let replacements = async {
         while written.get() < 200 {
             other.put("warm", b"up", PATIENCE).await.unwrap();
@@ -70,6 +72,7 @@ async fn replacing_every_disk_gated_on_readiness_loses_no_write_and_causes_no_ou
         }
         is_over.set(true);
     };
+
     tokio::join!(load, replacements);
     for number in 0..written.get() {
         assert_eq!(

@@ -178,6 +178,7 @@ async fn splits_and_moves_under_partitions_and_crashes_keep_every_key_linearizab
     let store = Store::new(&cluster, 16).await;
     cluster.start(4).await;
     let (balancer, is_done) = (store.balancer(), std::cell::Cell::new(false));
+
     let changes = async {
         for (parent, at) in [(0, 8), (0, 4), (8, 12)] {
             // Two balancers work on the same split.
@@ -196,6 +197,7 @@ async fn splits_and_moves_under_partitions_and_crashes_keep_every_key_linearizab
         }
         is_done.set(true);
     };
+
     let faults = async {
         for (round, host) in (1..=4).cycle().enumerate() {
             if is_done.get() && round >= sampled(4, 40) {
@@ -209,10 +211,12 @@ async fn splits_and_moves_under_partitions_and_crashes_keep_every_key_linearizab
             store.write_every_key().await;
         }
     };
+
     let both = async {
         tokio::join!(changes, faults);
     };
     store.under_load(Box::pin(both)).await;
+
     store.verify(&[0, 2, 4, 8, 12, 14]).await;
     for host in (1..=4).map(NodeId::new) {
         assert_eq!(store.client.count(host).await.unwrap().stopped, 0);

@@ -92,6 +92,7 @@ fn sql_that_could_differ_or_never_end_is_rejected_and_spares_the_rest_of_its_bat
     );
     let many = "SELECT 1;".repeat(100_000);
     let (differs, denied) = ("differs between nodes", "not authorized");
+
     let cases = [
         ("INSERT INTO t(n) VALUES (random())", differs),
         ("SELECT datetime('now')", differs),
@@ -143,6 +144,7 @@ fn sql_that_could_differ_or_never_end_is_rejected_and_spares_the_rest_of_its_bat
         (&many, "one SQL statement"),
         ("SELEKT", "syntax error"),
     ];
+
     let mut machine = Sqlite.open(place.path());
     apply(
         &mut machine,
@@ -152,6 +154,7 @@ fn sql_that_could_differ_or_never_end_is_rejected_and_spares_the_rest_of_its_bat
         ])],
     );
     let (insert, count) = ("INSERT INTO t(n) VALUES (1)", "SELECT count(*) FROM t");
+
     for (done, (sql, expected)) in (1..).zip(cases) {
         let answers = apply(
             &mut machine,
@@ -202,6 +205,7 @@ fn every_value_makes_the_round_trip() {
             [Ok(format!("[[],[[{read}]]]"))]
         );
     };
+
     for value in [
         "null",
         "-9223372036854775808",
@@ -217,11 +221,13 @@ fn every_value_makes_the_round_trip() {
     ] {
         round_trip(value, value);
     }
+
     let mut random = Pcg64::seed_from_u64(0);
     for _ in 0..300 {
         let real = json!(f64::from_bits(random.next_u64())).to_string();
         round_trip(&real, &real);
     }
+
     round_trip(r#"{"$blob": []}"#, "[]");
     round_trip(r#"{"$blob": [0, 255]}"#, "[0,255]");
     round_trip(

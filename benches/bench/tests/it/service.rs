@@ -113,6 +113,7 @@ fn a_request_through_a_service_costs_no_more_than_before() {
     let directory = tempfile::tempdir().unwrap();
     let meter = Meter::new();
     let ports = start(&meter, directory.path());
+
     let counters = async || {
         let mut all = Counters::default();
         for &port in &ports {
@@ -122,6 +123,7 @@ fn a_request_through_a_service_costs_no_more_than_before() {
         }
         all
     };
+
     let put = Costs {
         allocations: 54.0,
         messages: 4.25,
@@ -139,6 +141,7 @@ fn a_request_through_a_service_costs_no_more_than_before() {
         messages: 0.5,
         ..Costs::default()
     };
+
     for (line, body_bytes, expected) in [
         ("PUT /kv/key", PAYLOAD_BYTES, put),
         ("GET /kv/key", 0, get),

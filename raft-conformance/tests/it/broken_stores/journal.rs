@@ -179,6 +179,7 @@ fn open(
     let io = |operation| StoreError::io("journal", operation);
     let content = Bytes::from(journal.content().map_err(io("read"))?);
     let counted = read_floor(&*floor, content.is_empty())?;
+
     let mut stores = MemoryStores::new().open();
     let (end, frames) = replay(&content, &mut stores, fault)?;
     if frames < counted && fault != Some(Fault::TakesDamageForTheEnd) {
@@ -193,6 +194,7 @@ fn open(
             &detail,
         ));
     }
+
     if fault == Some(Fault::RewritesItselfWhileOpening) {
         let whole = journal
             .set_len(0)
@@ -203,6 +205,7 @@ fn open(
         .set_len(end as u64)
         .and_then(|()| journal.sync())
         .map_err(io("cut off what was torn"))?;
+
     let writer = Arc::new(Mutex::new(Writer {
         journal,
         floor,

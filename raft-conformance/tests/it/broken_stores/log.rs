@@ -177,6 +177,7 @@ impl LogReader for BrokenReader {
         if fault == Some(Fault::CallsNewEntriesDamaged) && !knows_all {
             return Err(StoreError::damaged("log", "an entry", &"it is new"));
         }
+
         let read = self.inner.read(range.clone(), bytes_max);
         let mut found = match (fault, read) {
             (Some(Fault::ReturnsPurgedEntries), Err(StoreError::Purged { .. })) => {
@@ -193,6 +194,7 @@ impl LogReader for BrokenReader {
             }
             (_, read) => read?,
         };
+
         match fault {
             Some(Fault::GivesNothingOverTheLimit)
                 if found
@@ -217,6 +219,7 @@ impl LogReader for BrokenReader {
             }
             _ => {}
         }
+
         let is_dirty = self.remembered.get().is_dirty;
         Ok(found
             .into_iter()

@@ -271,6 +271,7 @@ fn every_property_has_its_broken_store() {
             (rest.is_empty() || rest.starts_with("backend: &mut dyn ")).then_some(name)
         })
         .collect();
+
     let tables = [
         of_logs(),
         of_snapshots(),
@@ -281,6 +282,7 @@ fn every_property_has_its_broken_store() {
     ];
     let rows: Vec<Row> = tables.into_iter().flatten().collect();
     let named: BTreeSet<&str> = rows.iter().map(|row| row.property).collect();
+
     assert_eq!(named, properties);
     assert!(rows.len() > 60, "{} rows", rows.len());
 }

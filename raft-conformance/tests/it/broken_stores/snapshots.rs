@@ -204,6 +204,7 @@ impl SnapshotSink for BrokenSink {
             }
             _ => {}
         }
+
         self.sink.finish()
     }
 

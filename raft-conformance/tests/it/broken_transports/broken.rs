@@ -181,6 +181,7 @@ impl Transport for BrokenTransport {
             inner: Arc::clone(&self.inner),
         };
         self.world.start(started.clone());
+
         let keeps = self.fault == Some(Fault::KeepsTheInbox);
         let mut inner_inbox = inbox.clone();
         if keeps {
@@ -206,6 +207,7 @@ impl Transport for BrokenTransport {
                 }
             });
         }
+
         // No test starts a transport twice.
         let _ = self.started.set((started, runtime));
         self.inner.start(local, inner_inbox)
@@ -219,6 +221,7 @@ impl Transport for BrokenTransport {
             self.dropped.fetch_add(1, Ordering::Relaxed);
             return;
         }
+
         let deliver_to = |receivers: Vec<Started>| {
             for receiver in receivers {
                 receiver.inbox.try_deliver(message.clone());
@@ -264,6 +267,7 @@ impl Transport for BrokenTransport {
             Some(Fault::LeaksTasks | Fault::LeaksFiles) => self.leak(runtime, to.id),
             Some(_) | None => {}
         }
+
         for message in self.instead_of(to.id, message) {
             self.inner.send(to, message);
         }
@@ -279,6 +283,7 @@ impl Transport for BrokenTransport {
             memory.snapshots += 1;
             memory.snapshots > 1
         };
+
         match fault {
             Some(Fault::KeepsReaders) => {
                 if is_second || self.world.all_of(me.local.node).is_empty() {
@@ -302,6 +307,7 @@ impl Transport for BrokenTransport {
             }
             Some(_) | None => {}
         }
+
         let Some(fault) = fault.filter(|fault| self.copies_by_hand(*fault, me, to)) else {
             return self.inner.send_snapshot(to, snapshot);
         };
@@ -362,6 +368,7 @@ impl BrokenTransport {
             .or_insert_with(|| to.address.clone());
         let has_moved = *first_address != to.address;
         let peers = memory.addresses.len();
+
         match self.fault {
             Some(Fault::DeliversOverTheLimit) => false,
             Some(Fault::BreaksOverTheLimit) if bytes > LIMIT => {

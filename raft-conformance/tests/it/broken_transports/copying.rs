@@ -45,6 +45,7 @@ fn write(
         snapshot.data.read_to_end(&mut all)?;
         snapshot.data = Box::new(Cursor::new(Bytes::from(all)));
     }
+
     let (node, term, meta) = (from.local.node, snapshot.term, snapshot.meta.clone());
     let answer = receiver.inbox.receive_snapshot(node, term, meta);
     let mut incoming = match answer.map_err(io::Error::other)? {
@@ -56,6 +57,7 @@ fn write(
     if gives_up && !snapshot.data.start_after(kept)? {
         return Err(io::Error::other("it cannot go on in the middle"));
     }
+
     for part in snapshot.parts(kept, 256 << 10)? {
         let part = part?;
         let is_there = |it: &Started| world.all().iter().any(|other| other.number == it.number);
@@ -68,6 +70,7 @@ fn write(
             incoming.discard();
             return Ok(());
         }
+
         incoming.take(part.offset, &part.data)?;
         if fault == Fault::RepeatsParts {
             incoming.write_all(&part.data)?;
@@ -77,6 +80,7 @@ fn write(
             from.inbox.snapshot_progressed(to, term, confirmed);
         }
     }
+
     incoming.finish()
 }
 

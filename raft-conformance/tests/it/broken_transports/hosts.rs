@@ -113,6 +113,7 @@ impl Transport for Faulty {
         let messages = self
             .messages
             .fetch_add(is_message.into(), Ordering::Relaxed);
+
         match (self.fault, &mut envelope) {
             (Fault::ForgetsTheEpoch, Envelope::Message { epoch, .. }) => {
                 *epoch = RecoveryEpoch::new(2);
@@ -146,6 +147,7 @@ impl Transport for Faulty {
             }
             _ => {}
         }
+
         self.inner.send_envelope(to, envelope);
     }
 

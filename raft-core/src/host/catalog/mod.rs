@@ -301,6 +301,7 @@ mod tests {
                 membership_at: log_id(4, 5),
             })),
         ];
+
         let stored = entries.each_ref().map(|entry| entry.encode(GROUP, owner()));
         let expected = [
             "02020100000000000000000000000000000300000000000000000000002200000000000000000000\
@@ -312,6 +313,7 @@ mod tests {
              0000f553468f",
         ];
         assert_eq!(stored.each_ref().map(|it| hex(it)), expected);
+
         for (stored, entry) in stored.iter().zip(entries) {
             assert_eq!(Record::decode(GROUP, stored).unwrap().entry, entry);
         }

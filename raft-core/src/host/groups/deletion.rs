@@ -396,6 +396,7 @@ mod tests {
                 membership: LogIndex::new(10),
                 holds: Some(link(4, 9, 1)),
             };
+
             let expected = (own == OWN && theirs == OWN).then_some(Disposal::Erase);
             assert_eq!(
                 disposal(&replica, Evidence::Removal(removal, source)),
@@ -524,6 +525,7 @@ mod tests {
             at: log_id(4, 10),
             voters: 0,
         };
+
         for (holder, cause, counts) in [
             (2, by(2, 22, 2), true),
             (2, by(2, 21, 2), false),

@@ -226,21 +226,25 @@ fn notices_arrive_once_and_in_order_or_both_ends_leave_their_generation_in_time(
             }
             pair.run(1);
         }
+
         pair.faults = Default::default();
         pair.run(DELAY_MAX + 4 * TIMEOUT);
         let (generations, before) = (pair.generations(), pair.arrived());
         assert!(generations[0].is_some(), "seed {seed}: the link stays down");
         assert_eq!(generations[0], generations[1], "seed {seed}");
+
         (0..2).for_each(|end| pair.notify(end));
         pair.run(4 * TIMEOUT);
         assert_eq!(pair.generations(), generations, "seed {seed}");
         assert!(pair.arrived() >= before + 2, "seed {seed}");
         assert!(pair.links.iter().all(|it| it.backlog() == 0), "seed {seed}");
+
         arrived += pair.arrived();
         lost += (pair.streams.values())
             .filter(|it| it.arrived < it.deadlines.len())
             .count();
     }
+
     assert!(arrived > 1_000 && lost > 100, "{arrived} and {lost}");
 }
 
@@ -327,6 +331,7 @@ fn every_notice() -> HostHeartbeat {
         Notice::Destroyed(founding, RecoveryEpoch::new(16)),
         Notice::Destroyed(None, RecoveryEpoch::new(17)),
     ];
+
     HostHeartbeat {
         boot: 0x0807_0605_0403_0201,
         generation: 2,

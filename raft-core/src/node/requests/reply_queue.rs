@@ -285,6 +285,7 @@ mod tests {
             })
             .collect();
         assert_eq!(other.metrics().num_alive_tasks(), 1);
+
         let (replies, answers): (Vec<_>, Vec<_>) = callers.into_iter().unzip();
         queues.in_turn(|| {
             for (index, reply) in (0..).zip(replies) {
@@ -296,6 +297,7 @@ mod tests {
                 assert_eq!(answer.await.unwrap().unwrap(), point(index));
             }
         });
+
         drop(queues);
         other.block_on(poll_fn(|context| {
             context.waker().wake_by_ref();

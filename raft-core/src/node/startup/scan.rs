@@ -226,6 +226,7 @@ mod tests {
             size: 0,
             checksum: 0,
         };
+
         // The entries that stay in memory may differ, and nothing else.
         let config = Config {
             cached_bytes_max: 1,
@@ -237,6 +238,7 @@ mod tests {
             entries: entries.to_vec(),
             read: 0,
         };
+
         let scanned = scan.read_all(&mut log, &LogBounds { purged, last }, outline);
         let outcome = scanned.map(|()| (scan.recovery, scan.position, scan.gathering));
         (format!("{outcome:?}"), log.read)
@@ -282,6 +284,7 @@ mod tests {
             Payload::restoration(&Restoration::End { begin, time }),
             Payload::Blank,
         ];
+
         let mut last = ChainLink::ORIGIN;
         let entries = payloads.map(|payload| {
             let entry = Entry::new(last, Term::new(1), time, Proposal::new(payload));
@@ -291,6 +294,7 @@ mod tests {
         let purged = entries[0].link();
         let (entries, bounds) = (entries[1..].to_vec(), LogBounds { purged, last });
         let mut log = Log { entries, read: 0 };
+
         let ids = [1, 2].map(|term| (0..9).map(move |at| (term, at)));
         let ids: Vec<(u64, u64)> = ids.into_iter().flatten().collect();
         let id = |(term, at)| LogId::new(Term::new(term), LogIndex::new(at));

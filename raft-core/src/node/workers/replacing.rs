@@ -146,6 +146,7 @@ mod tests {
             }),
             command("c"),
         ];
+
         let mut last = ChainLink::ORIGIN;
         let log = payloads.into_iter().map(|payload| {
             let proposal = Proposal::new(payload);
@@ -154,6 +155,7 @@ mod tests {
             entry
         });
         let log: Vec<Entry> = log.collect();
+
         let mut stores = MemoryStores::new().open();
         stores.log.append(&log).unwrap();
         let text = Text::default();

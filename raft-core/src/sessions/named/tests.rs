@@ -234,10 +234,12 @@ fn requests_of_a_released_client_get_the_released_replies_and_the_released_snaps
         once(8, 9, 1, "c"),
         open,
     ];
+
     let mut machine = Sessions::new(Echo::default());
     let (first, full) = (Reply::Applied("a".into()), Reply::TooManySessions);
     let expected = [first.clone(), first, full.clone(), full];
     assert_eq!(replies(&mut machine, &log(&requests)), expected);
+
     let (one, small_one) = (1_u64.to_le_bytes(), 1_u32.to_le_bytes());
     let record = [
         &one[..],             // The entry.
@@ -268,6 +270,7 @@ async fn a_released_replica_admits_the_same_requests_of_a_new_client() {
     SessionClient::open(group.clone(), limits, WITHIN)
         .await
         .unwrap();
+
     let (machine, log) = &*group.0.lock().unwrap();
     let (mut names, mut entries, mut applied) = (Vec::new(), 0, Vec::new());
     for entry in log {
@@ -287,6 +290,7 @@ async fn a_released_replica_admits_the_same_requests_of_a_new_client() {
             _ => {}
         }
     }
+
     assert_eq!(
         (machine.count(), &machine.machine().0),
         (entries as usize, &applied)
@@ -308,6 +312,7 @@ fn replies_do_not_depend_on_where_batches_end() {
         once(4, 7, compares, "abcd"),
         usage,
     ]);
+
     let whole = replies(&mut Sessions::new(Echo::default()), &log);
     let used = |named_requests, named_bytes| {
         Reply::Usage(SessionUsage {
@@ -320,6 +325,7 @@ fn replies_do_not_depend_on_where_batches_end() {
         [&whole[1], &whole[4], &whole[6]],
         [&Reply::NameReused, &used(3, 605), &used(2, 402)]
     );
+
     for size in 1..log.len() {
         let mut machine = Sessions::new(Echo::default());
         let cut = log

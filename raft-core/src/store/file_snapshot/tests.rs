@@ -291,6 +291,7 @@ fn a_part_is_gone_on_with_only_as_far_as_it_is_intact() {
         (".marks", |bytes| bytes[20] ^= 1, 0),
         (".marks", Vec::clear, 0),
     ];
+
     for (ending, change, left) in cases {
         let (directory, store) = empty_store();
         let mut sink = store.receive(&meta).unwrap();
@@ -299,9 +300,11 @@ fn a_part_is_gone_on_with_only_as_far_as_it_is_intact() {
         }
         drop(sink);
         drop(store);
+
         spoil(directory.path(), ending, change);
         let store = FileSnapshotStore::open(directory.path()).unwrap();
         assert_eq!(kept(&store, &meta), left, "{ending}");
+
         let mut sink = store.receive(&meta).unwrap();
         sink.write_all(&data[left..]).unwrap();
         sink.finish().unwrap();

@@ -209,6 +209,7 @@ fn requests() -> Vec<Request> {
         response_bytes_max: 4,
     };
     let command = Bytes::from("once");
+
     vec![
         Request::Open(limits),
         Request::Open(limits),

@@ -127,6 +127,7 @@ fn check_partial(directory: &Path, bytes: &[u8]) -> bool {
         return false;
     };
     let arrived = &DATA[..usize::from(*arrived).min(DATA.len())];
+
     let mut repaired = marks.to_vec();
     for mark in repaired.chunks_exact_mut(MARK_BYTES) {
         let size = usize::try_from(number(&mark[..8])).ok();
@@ -139,6 +140,7 @@ fn check_partial(directory: &Path, bytes: &[u8]) -> bool {
         }
         put_checksum(mark, 12, 0..12);
     }
+
     let meta = meta();
     let begin = || FileSnapshotStore::open(directory)?.receive(&meta);
     drop(begin().unwrap());
@@ -147,6 +149,7 @@ fn check_partial(directory: &Path, bytes: &[u8]) -> bool {
         let mut file = File::options().append(true).open(path).unwrap();
         file.write_all(bytes).unwrap();
     }
+
     let kept = begin().unwrap().kept().size;
     assert!(kept <= arrived.len() as u64);
     assert!(check_received(directory, &meta, DATA));

@@ -193,6 +193,7 @@ async fn a_call_ends_by_its_deadline_while_the_machine_hangs_and_its_work_goes_o
         let host = succeeds(builder.limits(limits).start()).await;
         let node = create(&host, 1).await;
         write(&node, 0..1).await;
+
         assert_matches!(
             fails(node.snapshot_within(DEADLINE)).await,
             SnapshotError::TimedOut
@@ -201,6 +202,7 @@ async fn a_call_ends_by_its_deadline_while_the_machine_hangs_and_its_work_goes_o
         assert_matches!(fails(host.restart(group(1))).await, GroupError::TimedOut(_));
         assert_matches!(fails(host.discard(group(1))).await, GroupError::TimedOut(_));
         assert_matches!(fails(host.destroy(group(1))).await, GroupError::TimedOut(_));
+
         trap.gate.open();
         until(
             async || succeeds(host.group(group(1))).await,

@@ -67,10 +67,12 @@ async fn a_listed_group_meets_every_condition() {
         let create = hosts.host(on).create(group(number), members(size));
         succeeds(create.label(label).into_future()).await;
     }
+
     hosts.become_idle().await;
     succeeds(hosts.node(1, 4).shutdown()).await;
     hosts.crash(3).await;
     sleep(2 * TIMEOUT).await;
+
     let found = async |set: fn(&mut GroupQuery)| page(hosts.host(1), set).await.0;
     assert_eq!(
         found(|it| it.state = Some(GroupState::Leader)).await,
@@ -83,6 +85,7 @@ async fn a_listed_group_meets_every_condition() {
     assert_eq!(found(|it| it.is_behind = true).await, [1]);
     let both = |it: &mut GroupQuery| (it.label, it.leader) = (Some("o".into()), Some(id(1)));
     assert_eq!(found(both).await, [1]);
+
     let summary = hosts.host(1).group(group(1)).await.unwrap().unwrap();
     assert_eq!(summary.behind, [id(3)]);
 }
@@ -92,6 +95,7 @@ async fn the_status_counts_replicas_and_describes_each_peer() {
     let mut hosts = Hosts::with_groups(3, 4).await;
     hosts.write(1..=4, 0..2).await;
     hosts.become_idle().await;
+
     let (leader, follower) = (hosts.status(1).await, hosts.status(2).await);
     assert_eq!((leader.groups.leader, leader.groups.total()), (4, 4));
     assert_eq!((follower.groups.follower, follower.groups.total()), (4, 4));
@@ -102,6 +106,7 @@ async fn the_status_counts_replicas_and_describes_each_peer() {
         assert_eq!((status.campaigns, status.campaigns_waiting), (0, 0));
         assert_eq!(status.groups.behind, 0);
     }
+
     hosts.crash(3).await;
     sleep(3 * TIMEOUT).await;
     let peers = hosts.status(2).await.peers;
@@ -128,9 +133,11 @@ async fn the_status_counts_replicas_and_describes_each_peer() {
 async fn the_events_of_a_host_follow_a_replica_from_its_creation_to_its_deletion() {
     let mut hosts = Hosts::with_groups(2, 0).await;
     let mut events = hosts.host(1).events();
+
     succeeds(hosts.host(1).create(group(1), members(2)).into_future()).await;
     succeeds(hosts.host(1).destroy(group(1))).await;
     hosts.shut_down(1).await;
+
     let mut seen = Vec::new();
     while let Some(event) = soon(events.next()).await {
         seen.push(match event {

@@ -99,9 +99,11 @@ async fn a_replica_that_knows_of_its_removal_asks_again_as_soon_as_a_link_is_bac
     let inbox = start_stating(&mut hosts, 4).await;
     hosts.change(1, 1, add_voter(4)).await;
     hosts.become_idle().await;
+
     hosts.network.isolate(4);
     hosts.change(1, 1, remove(4)).await;
     sleep(10 * TIMEOUT).await;
+
     // A late rejection tells the replica of its removal, while no link takes its question.
     let leader = hosts.node(1, 1).status().await.unwrap().raft;
     let rejection = Message {
@@ -120,6 +122,7 @@ async fn a_replica_that_knows_of_its_removal_asks_again_as_soon_as_a_link_is_bac
     assert!(inbox.try_deliver_envelope(RecoveryEpoch::default(), rejection));
     sleep(20 * TIMEOUT).await;
     assert_eq!(hosts.state(4, 1).await, Some(GroupState::Leaderless));
+
     hosts.network.heal();
     sleep(2 * TIMEOUT).await;
     assert_eq!(hosts.state(4, 1).await, None);

@@ -101,11 +101,13 @@ async fn lone_nodes_become_hosts_one_by_one() {
     }
     known_leader(&lone[0].0).await;
     sleep(TIMEOUT).await;
+
     for upgraded in 1..=3 {
         let count = usize::try_from(upgraded).unwrap();
         succeeds(lone.remove(0).0.shutdown()).await;
         hosts.start(upgraded).await;
         sleep(5 * TIMEOUT).await;
+
         let first = hosts.node(1, 1);
         let leader = known_leader(&first).await.get();
         if leader != 1 {
@@ -115,6 +117,7 @@ async fn lone_nodes_become_hosts_one_by_one() {
             };
             succeeds(leader.transfer_leadership(TransferTarget::Node(first.id()))).await;
         }
+
         write(&first, count - 1..count).await;
         let term = first.watch().borrow().term;
         sleep(15 * TIMEOUT).await;
@@ -124,12 +127,14 @@ async fn lone_nodes_become_hosts_one_by_one() {
             (is_idle, first.watch().borrow().term),
             (lone.is_empty(), term)
         );
+
         let peers = hosts.status(1).await.peers;
         let lone_peers = peers.iter().filter(|it| it.link == LinkState::Lone);
         assert_eq!(lone_peers.count(), lone.len());
         for (_, book) in &lone {
             book.holds(&lines(0..count)).await;
         }
+
         assert_eq!(succeeds(hosts.host(1).drain()).await, 0);
         succeeds(hosts.host(1).resume()).await;
     }

@@ -35,15 +35,18 @@ async fn a_backup_replaces_a_corrupt_or_missing_snapshot() {
     };
     let (header, data, trailer) = (30, intact.len() - 20, intact.len() - 1);
     let cut = Some(intact[..data].to_vec());
+
     for content in [flipped(header), flipped(data), flipped(trailer), cut, None] {
         let (mut events, is_corrupt) = (node.events(), content.is_some());
         match content {
             Some(corrupt) => fs::write(&file, corrupt).unwrap(),
             None => fs::remove_file(&file).unwrap(),
         }
+
         let (_, mut data) = succeeds(node.create_backup()).await;
         let mut state = String::new();
         data.read_to_string(&mut state).unwrap();
+
         assert_eq!(state, LINE);
         assert_eq!(fs::read(&file).unwrap(), intact);
         if is_corrupt {

@@ -133,6 +133,7 @@ async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
         let member = start_on(&cluster, id, directory.path()).await.unwrap();
         cluster.members.insert(id, member);
     }
+
     let leader = cluster.leader().await;
     let successor = cluster.other_than(leader);
     cluster.write(leader, 0..20).await;
@@ -140,10 +141,12 @@ async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     for id in [1, 2] {
         snapshot(cluster.node(id)).await;
     }
+
     let place = usize::try_from(leader).unwrap() - 1;
     spoil_data(&files(directories[place].path())[0]);
     let mut events = cluster.node(leader).events();
     cluster.start_node(3).await;
+
     let (to, detail) = event(&mut events, |event| match event {
         NodeEvent::SnapshotUnreadable { to, detail } => Some((*to, detail.clone())),
         _ => None,
@@ -153,6 +156,7 @@ async fn a_leader_whose_snapshot_rots_says_so_and_hands_over() {
     assert_says(detail, "corrupt at");
     assert_eq!(cluster.leader_other_than(leader).await, successor);
     cluster.book(3).has(20).await;
+
     // The damaged snapshot was replaced, and the new one is sent like any other.
     next_snapshot(&mut events).await;
 }

@@ -12,6 +12,7 @@ async fn a_listener_that_does_not_read_holds_up_nobody_and_learns_the_end() {
     let node = cluster.node(1);
     let mut events = node.events();
     let mut leadership = node.watch();
+
     for round in 0..600 {
         let successor = 2 + round % 2;
         let leader = cluster.leader().await;
@@ -26,10 +27,12 @@ async fn a_listener_that_does_not_read_holds_up_nobody_and_learns_the_end() {
         let is_told = now.reason == LeadershipReason::HandedOver(id(successor));
         assert!(is_told || leader == successor, "{}", now.reason);
     }
+
     let leader = cluster.leader_other_than(1).await;
     cluster.write(leader, 0..1).await;
     cluster.book(1).has(1).await;
     let now = *leadership.borrow();
+
     succeeds(node.shutdown()).await;
     let mut last = None;
     while let Some(event) = soon(events.next()).await {

@@ -37,6 +37,7 @@ async fn every_future_resolves_on_shutdown() {
     let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
     cluster.network.isolate(leader);
     let node = cluster.node(leader).clone();
+
     let mut proposals = Vec::new();
     let mut reads = Vec::new();
     for _ in 0..50 {
@@ -51,8 +52,10 @@ async fn every_future_resolves_on_shutdown() {
     while node.status().await.unwrap().proposals_waiting < 59 {
         tokio::task::yield_now().await;
     }
+
     let mut events = node.events();
     succeeds(node.shutdown()).await;
+
     for proposal in proposals {
         // While it tries to transfer its leadership, it may lose the leadership before it stops.
         let error = soon(proposal).await.unwrap().unwrap_err();
@@ -64,10 +67,12 @@ async fn every_future_resolves_on_shutdown() {
     for read in reads {
         assert!(soon(read).await.unwrap().is_err());
     }
+
     let error = node.propose("too late").await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NeverApplied);
     assert!(node.status().await.is_err());
     assert!(node.snapshot().await.is_err());
+
     let reason = event(&mut events, stop_reason).await;
     assert_matches!(reason, StopReason::Shutdown);
     assert!(events.next().await.is_none());

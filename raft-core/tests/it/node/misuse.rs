@@ -31,6 +31,7 @@ async fn a_bad_change_or_transfer_names_the_fix() {
     succeeds(node.change_membership(learner)).await;
     let follower = cluster.node(cluster.other_than(leader));
     let elsewhere = format!("ask node {leader}");
+
     for (node, to, fix) in [
         (node, 4, "promote it first, or name a voter"),
         (node, 9, "name one of its voters"),
@@ -39,6 +40,7 @@ async fn a_bad_change_or_transfer_names_the_fix() {
     ] {
         assert_says(not_handed_over(node, to).await, fix);
     }
+
     for (wrong, fix) in [
         (change(), "name a node to add, remove, promote or demote"),
         (change().remove(1).remove(2).remove(3), "keep at least one"),
@@ -54,6 +56,7 @@ async fn a_bad_change_or_transfer_names_the_fix() {
         assert_says(refused(node, wrong).await, fix);
     }
     assert_says(refused(follower, change().remove(4)).await, &elsewhere);
+
     let status = succeeds(node.status()).await;
     assert_eq!(status.raft.membership.voters().len(), 3);
     assert_eq!(status.raft.membership.members().len(), 4);

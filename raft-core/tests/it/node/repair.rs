@@ -47,10 +47,12 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
     let leader = cluster.leader().await;
     let victim = cluster.other_than(leader);
     cluster.write(leader, 0..5).await;
+
     cluster.stop_node(victim).await;
     rebuild(&mut cluster, victim);
     cluster.network.isolate(victim);
     cluster.start_node(victim).await;
+
     // While the node is alone, it reports that it is being rebuilt, and does not found a group.
     let node = cluster.node(victim).clone();
     let mut events = node.events();
@@ -63,6 +65,7 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
     );
     assert_eq!(status.raft.last, LogId::ORIGIN);
     cluster.write(leader, 5..10).await;
+
     cluster.network.heal();
     let reason = event(&mut events, |event| match event {
         NodeEvent::Rebuilding { reason } => Some(reason.clone()),
@@ -74,6 +77,7 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
         matches!(event, NodeEvent::Rebuilt)
     })
     .await;
+
     let status = node.status().await.unwrap();
     assert_eq!(
         (status.raft.rebuilding, status.raft.superseded_by),
@@ -81,11 +85,13 @@ async fn a_damaged_voter_says_so_abstains_and_is_a_voter_again() {
     );
     let own = status.identity.incarnation;
     assert!(status.raft.membership.admits(NodeId::new(victim), own));
+
     // Now the group needs the disk and the vote of this node.
     let other = (1..=3).find(|id| *id != leader && *id != victim).unwrap();
     cluster.stop_node(other).await;
     cluster.write(leader, 10..15).await;
     cluster.book(victim).reaches(&lines(0..15)).await;
+
     // After a restart the node has nothing to repair.
     cluster.stop_node(victim).await;
     cluster.start_node(victim).await;
@@ -194,6 +200,7 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     let mut cluster = Cluster::start_with(3, config, Book::new).await;
     let victim = 1;
     cluster.stop_node(victim).await;
+
     let rotten = Arc::new(AtomicBool::new(false));
     let is_rotten = Arc::clone(&rotten);
     let hook = move |stores| rotting(stores, Arc::clone(&is_rotten));
@@ -201,6 +208,7 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
         .start_by(victim, |it, book| it.builder(victim, book).stores(hook))
         .await;
     has_all(cluster.node(victim)).await;
+
     let leader = cluster.leader().await;
     if leader != victim {
         let to = TransferTarget::Node(NodeId::new(victim));
@@ -208,12 +216,14 @@ async fn damage_that_a_running_node_reads_stops_it_and_it_comes_back() {
     }
     cluster.stop_node(2).await;
     cluster.write(victim, 0..20).await;
+
     rotten.store(true, Ordering::SeqCst);
     cluster.start_node(2).await;
     let node = cluster.members.remove(&victim).unwrap().node().clone();
     let reason = soon(node.stopped()).await;
     assert!(reason.is_damage(), "{reason}");
     drop(node);
+
     cluster.write_at_leader(20..25).await;
     rebuild(&mut cluster, victim);
     cluster.start_node(victim).await;

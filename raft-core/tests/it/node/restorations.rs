@@ -380,11 +380,13 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
         config.snapshot_entries = 10;
         let cluster = Cluster::start_with(3, config, Book::new).await;
         let leader = cluster.leader().await;
+
         let halted = Halted::begin(cluster.node(leader), &meta, &bytes, 3).await;
         // The core also requests snapshots.
         cluster.write(leader, 0..30).await;
         cluster.all_hold(&lines(0..30)).await;
         let begun = cluster.node(leader).status().await.unwrap().raft;
+
         for member in cluster.members.values() {
             let refused: Result<SnapshotMeta, SnapshotError> = soon(member.node().snapshot()).await;
             assert_matches!(refused, Err(SnapshotError::Restoring));
@@ -394,6 +396,7 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
                 .snapshot
                 .is_none_or(|last| last.index < begun.applied.minus(25))
         );
+
         let go_on = match is_complete {
             true => Ok(()),
             false => Err(io::Error::other("no tape in the drive")),
@@ -401,6 +404,7 @@ async fn a_snapshot_in_the_middle_is_refused_to_callers_and_delayed_for_the_core
         halted.go_on.send(go_on).unwrap();
         let ended = soon(halted.outcome).await.unwrap();
         assert_eq!(ended.is_ok(), is_complete);
+
         for member in cluster.members.values() {
             let taken = snapshot_of(member.node()).await;
             assert!(taken.id().index >= begun.applied, "{taken}");
@@ -426,12 +430,14 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
     config.cached_bytes_max = 2_048;
     config.snapshot_bytes = 4_096;
     config.trailing_entries = 0;
+
     for book in BOOKS {
         let cluster = Cluster::start_with(3, config.clone(), book).await;
         let leader = cluster.leader().await;
         let node = cluster.node(leader).clone();
         let (meta, data) = (meta.clone(), Cursor::new(bytes.clone()));
         let restoring = tokio::spawn(async move { node.restore(meta, data).await });
+
         // There is always room for a write.
         let mut written = 0;
         while !restoring.is_finished() {
@@ -442,6 +448,7 @@ async fn a_backup_larger_than_every_limit_of_the_log_is_restored() {
                 tokio::time::sleep(config.heartbeat_interval).await;
             }
         }
+
         restoring.await.unwrap().unwrap();
         for member in cluster.members.values() {
             member.book.begins_with(&lines(10_000..15_000)).await;

@@ -49,10 +49,12 @@ async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on
     let mut cluster = Cluster::start_with(3, config, Book::new).await;
     let leader = cluster.leader().await;
     let follower = cluster.other_than(leader);
+
     cluster.stop_node(follower).await;
     let mut events = cluster.node(leader).events();
     cluster.write(leader, 0..40).await;
     next_snapshot(&mut events).await;
+
     let open = Arc::new(AtomicUsize::new(0));
     for start in 0..4 {
         let count = Arc::clone(&open);
@@ -78,12 +80,14 @@ async fn a_machine_that_does_not_restore_stops_the_node_and_a_better_one_goes_on
             }
             Err(error) => error.to_string(),
         };
+
         assert!(
             said.contains("told not to restore"),
             "start {start}: {said}"
         );
         assert_eq!(open.load(Ordering::SeqCst), 0, "start {start}");
     }
+
     cluster.start_node(follower).await;
     cluster.book(follower).has(40).await;
     assert_eq!(cluster.book(follower).lines(), cluster.book(leader).lines());

@@ -70,6 +70,7 @@ async fn each_command_is_applied_once_across_a_change_of_leaders() {
         let response = client.execute(format!("line {line}"), PATIENCE).await;
         assert_eq!(response.unwrap(), (line + 1).to_string());
     }
+
     // The followers store the entries, but the leader does not learn this and gives up.
     lose_answers_to(&cluster, first);
     let under_way = lines(10..20).into_iter();
@@ -82,10 +83,12 @@ async fn each_command_is_applied_once_across_a_change_of_leaders() {
     let mut answers: Vec<Bytes> = answers.into_iter().map(Result::unwrap).collect();
     answers.sort_unstable();
     assert_eq!(answers, Vec::from_iter((11..=20).map(|it| it.to_string())));
+
     for line in 20..30 {
         let response = client.execute(format!("line {line}"), PATIENCE).await;
         assert_eq!(response.unwrap(), (line + 1).to_string());
     }
+
     let expected = BTreeSet::from_iter(lines(0..30));
     for (id, member) in &cluster.members {
         member.book.has(30).await;
@@ -107,6 +110,7 @@ async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_s
     succeeds(cluster.node(first).barrier()).await;
     let status = succeeds(cluster.node(first).status()).await;
     let now = status.raft.time;
+
     lose_answers_to(&cluster, first);
     let (nodes, limits) = (nodes(&cluster), SessionLimits::default());
     let healed = async {
@@ -116,6 +120,7 @@ async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_s
     let answer = execute_once(&nodes, "a", limits, now, PATIENCE);
     let (answer, ()) = soon(async { tokio::join!(answer, healed) }).await;
     assert_eq!(answer.unwrap(), "1");
+
     let another = execute_once(&nodes, "b", limits, now, PATIENCE);
     assert_eq!(succeeds(another).await, "2");
     for (id, member) in &cluster.members {
@@ -124,6 +129,7 @@ async fn a_single_command_is_applied_once_across_a_change_of_leaders_without_a_s
         let count = committed[id].load(Ordering::Relaxed);
         assert!(count > 2, "nothing was proposed twice: {count}");
     }
+
     let limits = SessionLimits {
         lifetime: Duration::from_micros(1),
         ..limits

@@ -45,6 +45,7 @@ async fn every_setting_changes_at_once_or_is_refused_by_name() {
     let leader = cluster.leader().await;
     let mut events = cluster.node(leader).events();
     let mut first_changed = None;
+
     for setting in Config::default().settings() {
         for node in [leader, cluster.other_than(leader)] {
             let node = cluster.node(node);
@@ -53,6 +54,7 @@ async fn every_setting_changes_at_once_or_is_refused_by_name() {
             let expected = before.changes_to(&wanted);
             assert_eq!(expected.len(), 1, "{expected:?}");
             assert_eq!(expected[0].name, setting.name);
+
             match soon(node.set_config(wanted.clone())).await {
                 Ok(changes) => {
                     assert!(!setting.needs_restart, "{}", setting.name);
@@ -74,6 +76,7 @@ async fn every_setting_changes_at_once_or_is_refused_by_name() {
             }
         }
     }
+
     let first = event(&mut events, |event| match event {
         NodeEvent::SettingsChanged(changes) => Some(changes.clone()),
         _ => None,

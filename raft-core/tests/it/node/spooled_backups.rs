@@ -82,6 +82,7 @@ impl Group {
         cluster.config.trailing_entries = 0;
         cluster.config.snapshots_retained = 1;
         cluster.config.disk_reserve = 0;
+
         let mut group = Self {
             cluster,
             ids: [1, 2, 3],
@@ -91,6 +92,7 @@ impl Group {
             group.disk(rank).set_free_bytes(1 << 40);
             group.start_node(rank).await;
         }
+
         let leader = group.cluster.leader().await;
         group.ids.sort_by_key(|id| *id != leader);
         let is_founded = |it: &Status| {
@@ -272,18 +274,21 @@ async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     let restore = group.begin_restore().await;
     group.purges_within(1, &restore).await;
     group.is_at_pause(1, &restore).await;
+
     // No further snapshot removes that placeholder.
     let mut config = group.node(1).config();
     config.snapshot_bytes = 1 << 30;
     succeeds(group.node(1).shutdown()).await;
     group.cluster.config = config;
     group.start_node(1).await;
+
     // Once the leader replicates to it again, it cannot fall behind the purged log, and receive a checkpoint.
     let is_back = |it: &Status| it.raft.peers.iter().all(|peer| peer.state == "replicate");
     known_leader(group.node(1)).await;
     succeeds(group.node(1).read_barrier(ReadMode::Linearizable)).await;
     succeeds(group.node(0).wait_for(is_back)).await;
     assert_eq!(group.checkpoints(1), 1);
+
     drop(restore.resume);
     assert_matches!(
         soon(restore.result).await.unwrap(),
@@ -292,6 +297,7 @@ async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     let abort = snapshot_of(group.node(0)).await.id().index;
     succeeds(group.node(1).wait_for(|it| it.raft.applied >= abort)).await;
     assert_eq!(group.checkpoints(1), 0);
+
     succeeds(group.node(1).shutdown()).await;
     group.start_node(1).await;
     succeeds(group.node(1).wait_for(|it| it.raft.applied >= abort)).await;

@@ -185,6 +185,7 @@ async fn an_empty_machine_on_disk_needs_room_for_its_new_database_too() {
                 .start_by(member, |it, _| it.builder(member, machine))
                 .await;
         }
+
         let leader = cluster.leader().await;
         let follower = cluster.other_than(leader);
         let needed = copies * size;
@@ -197,6 +198,7 @@ async fn an_empty_machine_on_disk_needs_room_for_its_new_database_too() {
             }
             false
         });
+
         let error = succeeds(begin_restore(&cluster, leader)).await.unwrap_err();
         let member = id(follower);
         let expected = BackupRejection::NoSpace {
@@ -253,6 +255,7 @@ async fn shut_down(cluster: &mut Cluster, member: u64) {
 async fn kill_at(step: usize, rank: u64, index: LogIndex) -> bool {
     let (mut cluster, leader) = group().await;
     let victim = (leader + rank - 1) % 3 + 1;
+
     let (dies, mut is_dead) = watch::channel(false);
     let disk = cluster.disks[&victim].clone();
     let steps = Mutex::new(0..);
@@ -268,6 +271,7 @@ async fn kill_at(step: usize, rank: u64, index: LogIndex) -> bool {
         }
         is_its_own && *dies.borrow()
     });
+
     let mut call = restore_from(&cluster, leader, index);
     let ended = tokio::select! {
         ended = succeeds(&mut call) => Some(ended),
@@ -279,6 +283,7 @@ async fn kill_at(step: usize, rank: u64, index: LogIndex) -> bool {
         Some(result) => result,
         None => succeeds(call).await,
     };
+
     // The other two serve without it.
     let next = cluster.leader_other_than(victim).await;
     succeeds(cluster.node(next).read_barrier(ReadMode::Linearizable)).await;
@@ -295,6 +300,7 @@ async fn kill_at(step: usize, rank: u64, index: LogIndex) -> bool {
         is_allowed,
         "step {step}, rank {rank}: {result:?}, {state:?}"
     );
+
     cluster.disks[&victim].crash();
     shut_down(&mut cluster, victim).await;
     cluster.network.heal();
@@ -389,6 +395,7 @@ pub(super) async fn stop_members_and_undo(index: LogIndex) {
         let build = |it: &Cluster, book| it.builder(member, unable_to_restore(book));
         cluster.start_by(member, build).await;
     }
+
     let leader = cluster.write_at_leader(0..2).await;
     succeeds(cluster.node(leader).snapshot()).await;
     cluster.write(leader, 2..3).await;
@@ -398,12 +405,14 @@ pub(super) async fn stop_members_and_undo(index: LogIndex) {
     for member in 1..=3 {
         shut_down(&mut cluster, member).await;
     }
+
     // A start that fails leaves the way back open.
     let again = cluster.builder(leader, unable_to_restore(Book::new()));
     assert_says(fails(again.start()).await, "could not be restored");
     if let Some(host) = cluster.host_of(leader) {
         drop(soon(host.shutdown()).await);
     }
+
     let mut stores = cluster.disks[&leader].open_replica();
     let end = stores.snapshots.list().unwrap()[0].id().index;
     for wrong in [LogIndex::ZERO, end.previous()] {
@@ -413,6 +422,7 @@ pub(super) async fn stop_members_and_undo(index: LogIndex) {
         );
     }
     drop(stores);
+
     for member in 1..=3 {
         let mut stores = cluster.disks[&member].open_replica();
         undo_restore(&mut stores, end).unwrap();
@@ -426,6 +436,7 @@ pub(super) async fn stop_members_and_undo(index: LogIndex) {
             .unwrap()
             .unwrap();
     }
+
     for member in 1..=3 {
         cluster.start_node(member).await;
     }

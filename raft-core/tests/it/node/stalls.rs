@@ -46,6 +46,7 @@ async fn start_three(
     cluster.book = Book::that_may_block;
     cluster.config.disk_stall_timeout = cluster.config.election_timeout;
     cluster.config.blocking_sync_timeout = blocking_sync_timeout;
+
     let mut disks = BTreeMap::new();
     for id in 1..=3 {
         let disk = Arc::new(Device::default());
@@ -62,6 +63,7 @@ async fn start_three(
             .start_by(id, |it, book| it.builder(id, book).stores(hook))
             .await;
     }
+
     if blocking_sync_timeout.is_some() {
         for _ in 0..20 {
             write(&cluster, NOBODY, "early").await;
@@ -200,17 +202,20 @@ async fn a_machine_that_hangs_costs_no_leadership() {
     let old = cluster.leader().await;
     let slow = if old == 1 { 2 } else { 1 };
     cluster.stop_node(slow).await;
+
     let (book, gate) = (Book::that_may_block(), Gate::default());
     let (mut machine, at_gate) = (Altered::new(book.clone()), gate.clone());
     machine.before_apply = Box::new(move |_| at_gate.pass());
     let node = cluster.builder(slow, machine).start().await.unwrap();
     let member = Member::new(node.clone(), book.clone());
     cluster.members.insert(slow, member);
+
     let old = cluster.leader_other_than(slow).await;
     cluster.write(old, 0..1).await;
     book.has(1).await;
     let to = TransferTarget::Node(node.id());
     succeeds(cluster.node(old).transfer_leadership(to)).await;
+
     gate.close();
     let term = succeeds(node.status()).await.raft.leadership.term;
     let writers: Vec<_> = (0..20)
@@ -219,6 +224,7 @@ async fn a_machine_that_hangs_costs_no_leadership() {
             tokio::spawn(async move { node.propose(format!("{line:100}")).await })
         })
         .collect();
+
     // For twenty election timeouts, followers serve reads that the leader confirms.
     for _ in 0..20 {
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -227,6 +233,7 @@ async fn a_machine_that_hangs_costs_no_leadership() {
     }
     let leadership = succeeds(node.status()).await.raft.leadership;
     assert_eq!((leadership.role, leadership.term), (RoleName::Leader, term));
+
     gate.open();
     let mut applied = 0;
     for writer in writers {

@@ -132,6 +132,7 @@ async fn retries_and_rejected_commands_are_left_out_from_every_index_also_after_
     let session = open(&node).await;
     execute(&node, session, 1, "before the snapshot").await;
     let from = snapshot_of(&node).await.id().index.next();
+
     execute(&node, session, 1, "retry across the snapshot").await;
     let a = execute(&node, session, 2, "a").await;
     execute(&node, session, 2, "retry").await;
@@ -140,9 +141,11 @@ async fn retries_and_rejected_commands_are_left_out_from_every_index_also_after_
     propose(&node, Request::Close(session).encode()).await;
     execute(&node, session, 3, "expired").await;
     let c = propose(&node, "c".into()).await;
+
     drop(node);
     let applied = cluster.stop_node(1).await;
     assert_eq!(applied, ["before the snapshot", "a", "b", "c"]);
+
     let node = start_with_sessions(&mut cluster).await;
     assert_eq!(first_index(&node).await, from);
     for from in (from.get()..=c.get()).map(LogIndex::new) {
@@ -245,18 +248,21 @@ async fn a_restore_ends_the_subscriptions_from_before_it_and_from_within_it() {
             true => Some(open(&node).await),
             false => None,
         };
+
         let lost = propose(&node, "lost".into()).await;
         // The backup is empty, so the restore has only a begin and an end.
         let end = lost.plus(2);
         let mut early = node.subscribe(lost, MUCH);
         let mut future = node.subscribe(end.next(), MUCH);
         has_no_more(&mut future).await;
+
         let restored = soon(node.restore_backup(backup, Cursor::new(bytes))).await;
         assert_eq!(restored.unwrap().id.index, end);
         if let Some(session) = session {
             execute(&node, session, 1, "not in the backup").await;
         }
         cluster.write(1, 0..1).await;
+
         assert_eq!(lines(&mut early, 1).await, ["lost"]);
         for subscription in [node.subscribe(end, MUCH), early] {
             let error = end_of(subscription).await;

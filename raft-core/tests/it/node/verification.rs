@@ -432,6 +432,7 @@ async fn correct_members_never_differ_under_faults_and_load() {
         for _ in 0..sampled(25, 500) {
             let leader = cluster.node(cluster.leader().await).clone();
             let victim = 1 + random.next_u64() % 3;
+
             // Any of these calls may fail.
             let load = async |count| {
                 for line in lines(0..count) {
@@ -450,6 +451,7 @@ async fn correct_members_never_differ_under_faults_and_load() {
                     _ => {}
                 }
             };
+
             let (first, second, (), ()) = tokio::join!(
                 leader.verify(HOUR),
                 leader.verify(Duration::ZERO),
@@ -462,6 +464,7 @@ async fn correct_members_never_differ_under_faults_and_load() {
                 agreed += usize::from(agreements(&found).contains(&Agreement::Agrees));
             }
         }
+
         assert!(agreed > 0);
         until(async || verify(&cluster).await, Verification::is_unanimous).await;
     }

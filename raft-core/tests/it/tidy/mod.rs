@@ -26,6 +26,7 @@ mod workspace {
         let root = root();
         let mut findings = Vec::new();
         let (mut sources, mut seen_rules) = (Vec::new(), false);
+
         for path in folders(root).iter().flat_map(|folder| files(folder)) {
             let name = relative(root, &path);
             let Ok(text) = fs::read_to_string(&path) else {
@@ -55,6 +56,7 @@ mod workspace {
                 Some(_) | None => {}
             }
         }
+
         findings.extend(loops::check(&sources));
         findings.extend(style::check_declared(&sources));
         let seen = sources.len();
@@ -67,6 +69,7 @@ mod workspace {
             let text = fs::read_to_string(root.join(name)).unwrap_or_default();
             findings.extend(words::check_markdown(name, &text));
         }
+
         assert!(seen > 15, "only {seen} sources found below {root:?}");
         assert!(seen_rules, "{RULES} is not there");
         assert!(

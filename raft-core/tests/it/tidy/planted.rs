@@ -216,8 +216,10 @@ fn a_table_of_rules_with_a_gap_or_an_empty_promise_is_found() {
         assert!(end.is_some_and(|end| end.starts_with("m.md: the list ends with")));
         findings
     };
+
     let good = "| 1 | x | `a.rs::runs` |\n| 2 | x | cannot be broken: y |\n| 3 | x | `raft-sim/src/check/a.rs::writes`, `raft-sim/tests/faults/a.txt::VotesTwice` |";
     assert_eq!(check(good), [""; 0]);
+
     assert_eq!(
         check("| 2 | x | `a.rs::runs` |\n| 2 | x | does not apply: y |"),
         [

@@ -79,6 +79,7 @@ pub(crate) fn check(source: &Source) -> Vec<String> {
     let Some(allowed) = allowed else {
         return Vec::new();
     };
+
     let mut findings = Vec::new();
     for line in source.lines.iter().filter(|line| !line.is_test) {
         for name in crate_paths(&line.code) {

@@ -32,10 +32,12 @@ pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String
         let (Some(Ok(number)), [_, _, held]) = (number, cells.as_slice()) else {
             continue;
         };
+
         if number != last + 1 {
             find(format!("rule {number} follows rule {last}"));
         }
         last = number;
+
         let mut holds = 0;
         for name in held.split('`').skip(1).step_by(2) {
             if runs(name, read) {
@@ -48,6 +50,7 @@ pub(crate) fn check(path: &str, text: &str, read: &dyn Fn(&str) -> Option<String
             find(format!("nothing holds rule {number}"));
         }
     }
+
     if last != RULES {
         findings.push(format!(
             "{path}: the list ends with rule {last}, not {RULES}"

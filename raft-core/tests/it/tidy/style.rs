@@ -52,6 +52,7 @@ fn forbidden<'a>(path: &str, line: &Line, is_paused: bool) -> impl Iterator<Item
             "name what is ignored here, and say why",
         ),
     ];
+
     rules
         .into_iter()
         .filter(|(found, _)| *found)

@@ -70,6 +70,7 @@ pub(crate) fn with_faults(
     if !problems.is_empty() {
         return Err(problems);
     }
+
     let module = match file.starts_with("raft-core/") {
         true => "crate::planted",
         false => "raft_core::planted",
@@ -195,6 +196,7 @@ fn function_around(lines: &[&str], at: usize) -> Option<Function> {
         });
         words.next() == Some("fn")
     };
+
     for start in (0..at).rev().filter(|start| begins(lines[*start])) {
         let level = indentation(lines[start]);
         let at_level = |line: &str| indentation(line) == level && !line.trim().is_empty();

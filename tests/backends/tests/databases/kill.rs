@@ -112,6 +112,7 @@ fn commit(stores: &mut Stores, chance: &mut Pcg64, step: u64) -> Result<(), Stor
     let held = bounds.last.id.index.distance_from(bounds.purged.id.index);
     let mut hard_state = stores.stable.get(StableKey::HardState)?;
     let kind = chance.next_u64() % 10;
+
     if kind == 0 {
         let value = format!("{}-{step}", bounds.last.id.index);
         hard_state = Some(value.clone().into_bytes());
@@ -120,6 +121,7 @@ fn commit(stores: &mut Stores, chance: &mut Pcg64, step: u64) -> Result<(), Stor
         say("done", "");
         return Ok(());
     }
+
     let mut term = bounds.last.id.term.get().max(1);
     if kind == 1 && held > 20 {
         let back = chance.next_u64() % 12;
@@ -131,12 +133,14 @@ fn commit(stores: &mut Stores, chance: &mut Pcg64, step: u64) -> Result<(), Stor
         let entries = stores.log.reader()?.read(through..through.next(), 1)?;
         stores.log.purge_prefix(entries[0].link())?;
     }
+
     let last = stores.log.bounds()?.last;
     let count = usize::try_from(chance.next_u64() % 12).expect("a small number");
     let mut entries = entries_after(last, term, count);
     let last = entries.last().map_or(last, Entry::link);
     entries.push(sized(last, term, below(chance, 4_000)));
     stores.log.append(&entries)?;
+
     say("next", &state(stores, hard_state.as_deref())?);
     stores.log.sync()?;
     say("done", "");

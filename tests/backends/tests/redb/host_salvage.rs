@@ -45,6 +45,7 @@ fn corrupt(text: &[u8]) -> TempDir {
         }
     }
     host.commit().expect("commit");
+
     let mut bytes = fs::read(place.path().join(MAIN)).expect("read");
     drop(host);
     while let Some(at) = bytes.windows(text.len()).position(|it| it == text) {

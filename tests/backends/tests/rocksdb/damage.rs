@@ -21,11 +21,13 @@ fn small() -> Flips {
     let mut entries = entries_after(old[7].link(), 2, 6);
     identity().save(&mut *stores.stable).expect("save");
     append(&mut stores, &old);
+
     // Writes to table files that RocksDB has no reason to merge. A merge that finds a flipped byte
     // waits for a second, and closing the database waits for the merge.
     drop(stores);
     compact(directory.path(), &config()).expect("compact");
     let mut stores = open(directory.path()).expect("open");
+
     vote().save(&mut *stores.stable).expect("save");
     let (from, purged) = (entries[0].index(), old[3].link());
     stores.log.truncate_suffix(from).expect("truncate");
@@ -35,6 +37,7 @@ fn small() -> Flips {
     append(&mut stores, &entries[6..]);
     entries.splice(..0, old[4..8].iter().cloned());
     drop(stores);
+
     Flips::of(
         Filled {
             directory,
@@ -145,9 +148,11 @@ mod modes {
             DBRecoveryMode::TolerateCorruptedTailRecords,
             DBRecoveryMode::PointInTime,
         ];
+
         let (directory, log) = written();
         let bytes = fs::read(&log).expect("read");
         let last = records(&bytes).last().expect("a record");
+
         let mut table = Vec::new();
         for (name, damage) in damages {
             let mut damaged = bytes.clone();
@@ -162,6 +167,7 @@ mod modes {
             });
             table.push(format!("{name}: {}", found.join(", ")));
         }
+
         let expected = [
             "cut: refused, 299, 299",
             "zeros: refused, refused, 299",

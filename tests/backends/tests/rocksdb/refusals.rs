@@ -30,6 +30,7 @@ fn a_file_of_the_database_that_is_cut_short_or_missing_is_damage() {
         let tables = name.ends_with(".sst") || name.ends_with(".log");
         tables || name.ends_with("CURRENT") || name.contains("MANIFEST")
     };
+
     let mut tried = 0;
     for (name, bytes) in whole.iter().filter(|(name, _)| needed(name)) {
         for length in [
@@ -57,6 +58,7 @@ fn a_file_of_the_database_that_is_cut_short_or_missing_is_damage() {
         }
     }
     assert!(tried >= 5 * 5, "{tried} cuts");
+
     restore(&path, &whole);
     filled.verify().expect("it is intact");
 }

@@ -47,6 +47,7 @@ fn whatever_is_corrupt_the_stores_are_rebuilt_and_nothing_is_deleted() {
             corrupt(&filled);
             assert_corrupt(path, "");
             let before = contents(&filled.main());
+
             let rebuilt = if is_explicit {
                 rebuild(path, "rot")
             } else {
@@ -59,6 +60,7 @@ fn whatever_is_corrupt_the_stores_are_rebuilt_and_nothing_is_deleted() {
                 (!is_readable, false),
                 "{at}"
             );
+
             let kept = contents(&path.join("damaged-1").join(MAIN));
             assert_eq!(kept.is_empty(), before.is_empty(), "{at}");
             // A rebuild reads the corrupt store without changing it. A failed opening may write to it.
@@ -66,6 +68,7 @@ fn whatever_is_corrupt_the_stores_are_rebuilt_and_nothing_is_deleted() {
                 !is_explicit || (kept == before && former.reason == "rot"),
                 "{at}"
             );
+
             // From here on they behave like any other stores.
             assert_eq!(remembered(&filled.open()), former);
             assert!(!path.join("damaged-2").exists());

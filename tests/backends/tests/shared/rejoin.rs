@@ -139,8 +139,10 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
     for (id, directory) in (1..).zip(&directories) {
         nodes.insert(id, start(&network, id, directory.path()).await);
     }
+
     let mut attempts = Vec::new();
     write(&nodes, &mut attempts).await;
+
     // The incarnations are recorded, so from here on any node may lose its disk.
     for (node, _) in nodes.values() {
         let mut events = node.events();
@@ -155,6 +157,7 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
             .await;
         }
     }
+
     let leads = leader(&nodes).await;
     let victim = if leads == 3 { 2 } else { 3 };
     let (node, _) = nodes.remove(&victim).expect("it runs");
@@ -167,6 +170,7 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
     });
     write(&nodes, &mut attempts).await;
     assert_corrupt(directories[place].path(), "");
+
     let (node, book) = start(&network, victim, directories[place].path()).await;
     let mut events = node.events();
     let status = soon(node.status()).await.expect("it runs");
@@ -178,6 +182,7 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
     let own = status.identity.incarnation;
     assert!(status.raft.membership.admits(NodeId::new(victim), own));
     nodes.insert(victim, (node, book));
+
     // The vote and the disk of the rebuilt node count in full: the group needs them now.
     let other = *nodes
         .keys()
@@ -186,6 +191,7 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
     let (node, _) = nodes.remove(&other).expect("it runs");
     soon(node.shutdown()).await.expect("stopped");
     write(&nodes, &mut attempts).await;
+
     let (node, book) = &nodes[&victim];
     soon(async {
         while node.read_barrier(ReadMode::Linearizable).await.is_err() {
@@ -198,6 +204,7 @@ async fn a_group_writes_on_while_one_of_its_logs_rots_and_gets_the_voter_back() 
     found.retain(|line| !attempts.contains(&(line.clone(), false)));
     let written = attempts.into_iter().filter(|(_, is_written)| *is_written);
     assert_eq!(found, Vec::from_iter(written.map(|(line, _)| line)));
+
     // RocksDB must be closed before the process ends.
     for (node, _) in nodes.values() {
         soon(node.shutdown()).await.expect("stopped");

@@ -103,6 +103,7 @@ fn what_a_torn_commit_left_never_completes_the_next_one() {
     let watermark = fs::read(used.watermark()).expect("read");
     let config = raft_store_wal::WalConfig::default();
     drop(stores);
+
     let write = |used: &mut Used, term| {
         let mut stores = raft_store_wal::open_with(used.path(), &config).expect("open");
         used.append(&mut stores, term, 4, LARGE);
@@ -110,6 +111,7 @@ fn what_a_torn_commit_left_never_completes_the_next_one() {
         used.entries.truncate(2);
         fs::read(used.newest()).expect("read")
     };
+
     let first = write(&mut used, 1);
     let lost = frames(&first);
     let [.., second_last, last] = &lost[..] else {
@@ -123,6 +125,7 @@ fn what_a_torn_commit_left_never_completes_the_next_one() {
     fs::write(used.newest(), found.concat()).expect("write");
     fs::write(used.watermark(), &watermark).expect("write");
     used.verify().expect("the first torn commit never was");
+
     let second = write(&mut used, 2);
     assert_eq!(frames(&second), lost, "the frames lie in the same places");
     let found = [&second[..last.start], &first[last.start..]];
@@ -140,6 +143,7 @@ fn names_that_a_crash_brought_back_change_nothing() {
         .into_iter()
         .map(|path| (fs::read(&path).expect("read"), path))
         .collect();
+
     let mut stores = used.open();
     used.purge(&mut stores, 90);
     drop(stores);
@@ -149,6 +153,7 @@ fn names_that_a_crash_brought_back_change_nothing() {
         .filter(|(_, path)| !left.contains(path))
         .collect();
     assert!(gone.len() > 3, "{} segments were given back", gone.len());
+
     for skipped in 0..=gone.len() {
         for (at, (bytes, path)) in gone.iter().enumerate() {
             if at == skipped {
@@ -159,6 +164,7 @@ fn names_that_a_crash_brought_back_change_nothing() {
         }
         used.verify().expect("it opens");
     }
+
     // The next purge removes them again.
     let mut stores = used.open();
     used.purge(&mut stores, 1);

@@ -30,6 +30,7 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
         let frames = frames(&whole);
         let is_sampled = |at: &usize| at.is_multiple_of(stride());
         let framed = frames.iter().cloned().flatten().filter(is_sampled).count();
+
         let mut noticed = 0;
         for at in (0..whole.len()).filter(is_sampled) {
             // Bytes outside the frames do not count.
@@ -44,6 +45,7 @@ fn a_flipped_bit_anywhere_in_the_log_is_damage_or_harmless() {
                 assert_names(&error, "raft.wal", at);
             }
         }
+
         // All but the last bytes of a header, and the padding of frames.
         assert!(
             noticed * 100 > framed * 95,

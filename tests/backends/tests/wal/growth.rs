@@ -246,6 +246,7 @@ fn child() {
     let mut used = Used::new(1);
     let config = WalConfig::default();
     let mut stores = open_with(used.path(), &config).expect("open");
+
     let (refused, entry) = loop {
         let last = used.entries.last().expect("an entry").link();
         let entry = raft_conformance::sized(last, 1, 5_000);
@@ -263,6 +264,7 @@ fn child() {
         "{refused}"
     );
     drop(stores);
+
     // A failed commit may have left the entry, or nothing.
     let stores = open_with(used.path(), &config).expect("it starts");
     let last = stores.log.bounds().expect("the bounds").last;
@@ -270,6 +272,7 @@ fn child() {
         .extend(Some(entry).filter(|entry| entry.link() == last));
     drop(stores);
     assert!(used.entries.len() > 50);
+
     for _ in 0..5 {
         let mut stores = open_with(used.path(), &config).expect("it starts");
         for _ in 0..20 {

@@ -17,6 +17,7 @@ fn a_store_after_a_crash_is_shown_and_no_byte_changes() {
     vote().save(&mut *stores.stable).expect("save");
     used.purge(&mut stores, 20);
     drop(stores);
+
     let watermark = fs::read(used.watermark()).expect("read");
     let mut stores = used.open();
     used.append(&mut stores, 1, 1, 10);
@@ -32,6 +33,7 @@ fn a_store_after_a_crash_is_shown_and_no_byte_changes() {
     fs::write(log.join("spare"), "unfinished").expect("write");
     fs::write(log.join("0000000000000001.segment"), "old").expect("write");
     let before = contents(used.path());
+
     let mut looked = open_read_only(used.path()).expect("look");
     let bounds = looked.bounds();
     assert_eq!(bounds.purged, used.purged);
@@ -39,6 +41,7 @@ fn a_store_after_a_crash_is_shown_and_no_byte_changes() {
     assert_eq!(found, used.entries);
     assert_eq!(looked.record().expect("readable"), Some(vote()));
     drop(looked);
+
     assert!(before == contents(used.path()), "something changed");
     drop(open_small(used.path()).expect("it still opens"));
 }

@@ -50,6 +50,7 @@ fn a_log_that_changes_under_a_reader_is_not_damaged() {
     let mut used = Used::new(30);
     let mut stores = used.open();
     let mut reader = stores.log.reader().expect("a reader");
+
     let (stop, stopped) = std::sync::mpsc::channel::<()>();
     let read = move || {
         let (mut whole, mut first) = (0, LogIndex::new(1));
@@ -68,6 +69,7 @@ fn a_log_that_changes_under_a_reader_is_not_damaged() {
         whole
     };
     let reading = thread::Builder::new().spawn(read).expect("a thread");
+
     for term in 2..600 {
         used.truncate(&mut stores, used.entries.len() - 12);
         used.append(&mut stores, term, 20, 30);
@@ -75,6 +77,7 @@ fn a_log_that_changes_under_a_reader_is_not_damaged() {
             used.purge(&mut stores, 30);
         }
     }
+
     drop(stop);
     let whole = reading.join().expect("the reader found no damage");
     assert!(whole > 10, "{whole} readings");

@@ -97,11 +97,13 @@ impl Passage {
             self.held_back.clear();
             return Vec::new();
         }
+
         for (others, _) in &mut self.held_back {
             *others = others.saturating_sub(1);
         }
         let due = self.held_back.extract_if(.., |(others, _)| *others == 0);
         let mut passing: Vec<Vec<u8>> = due.map(|(_, datagram)| datagram).collect();
+
         let mut datagram = datagram.to_vec();
         let drawn = self
             .weather

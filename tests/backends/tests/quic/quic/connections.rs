@@ -109,10 +109,12 @@ async fn a_snapshot_that_is_given_up_is_reset() {
     // Another stream keeps the connection open.
     one.beat(&peer, 1);
     let _control = listener.accept().await;
+
     let bytes = state(1 << 20);
     let data = Failing(Cursor::new(bytes[..600_000].to_vec()));
     one.transport
         .send_snapshot(&peer, outbound(meta(&bytes), data));
+
     let mut raw = Raw::over(listener.accept().await);
     let asked = raw.frame().await.hello().unwrap();
     let answer = asked.answer(identity(2, "test", 0)).unwrap();
@@ -123,6 +125,7 @@ async fn a_snapshot_that_is_given_up_is_reset() {
             .unwrap();
     })
     .await;
+
     let mut buffer = vec![0; 1 << 16];
     let ended = loop {
         match raw.stream.read(&mut buffer).await {

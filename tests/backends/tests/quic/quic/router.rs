@@ -103,6 +103,7 @@ async fn route(
     let mut outer = outside().await.unwrap();
     let mut caller = None;
     let (mut out, mut back) = (vec![0; DATAGRAM_BYTES_MAX], vec![0; DATAGRAM_BYTES_MAX]);
+
     loop {
         tokio::select! {
             received = inner.recv_from(&mut out) => {

@@ -92,6 +92,7 @@ async fn carry(
         if read == 0 {
             return to.shutdown().await;
         }
+
         let (bytes, _) = buffer.split_at_mut(read);
         let drawn = weather.disturbed(|chance| trouble.take().unwrap_or_else(|| draw(chance)));
         trouble = drawn;
@@ -102,6 +103,7 @@ async fn carry(
             to.write_all(bytes).await?;
             continue;
         };
+
         let (before, rest) = bytes.split_at_mut(due.after);
         match due.kind {
             Kind::Breaks => {

@@ -127,6 +127,7 @@ async fn lone_nodes_become_hosts_one_at_a_time_while_their_group_commits() {
             .initial_membership(members.clone());
         nodes.push(builder.start().await.unwrap());
     }
+
     let (mut hosts, mut last) = (Vec::new(), count(&nodes[0]).await);
     for (at, id) in (0..3).zip(1..) {
         nodes[at].shutdown().await.unwrap();
@@ -135,6 +136,7 @@ async fn lone_nodes_become_hosts_one_at_a_time_while_their_group_commits() {
         let host = start_host(id, &disks[at], transport).await;
         nodes[at] = replica(&host, group).await;
         hosts.push(host);
+
         // Each member leads once, so that entries pass in both directions between hosts and lone nodes.
         for node in &nodes {
             eventually("the member leads", async || {
@@ -153,6 +155,7 @@ async fn lone_nodes_become_hosts_one_at_a_time_while_their_group_commits() {
             }
         }
     }
+
     for host in &hosts {
         host.shutdown().await.unwrap();
     }

@@ -152,6 +152,7 @@ async fn an_empty_node_joins_a_group_and_leads_it() {
     // Long enough for a stall of the test machine. A leader repeats some lost messages only after this time.
     let election_timeout = Duration::from_secs(5);
     let nodes = group(&transports, election_timeout).await;
+
     let joined = async {
         let leader = &nodes[0];
         leader.propose("a").await.unwrap();
@@ -159,6 +160,7 @@ async fn an_empty_node_joins_a_group_and_leads_it() {
         let port = transport.listen_address().port();
         let fourth = start(4, transport, None, election_timeout).await;
         let mut events = fourth.events();
+
         let change = MembershipChange::new().add_voter(4, format!("127.0.0.1:{port}"));
         // The leader may still be recording the incarnations of the voters.
         let not_ready = |changed: &Result<LogId, _>| {
@@ -170,6 +172,7 @@ async fn an_empty_node_joins_a_group_and_leads_it() {
             changed = leader.change_membership(change.clone()).await;
         }
         changed.unwrap();
+
         let led = leader.transfer_leadership(TransferTarget::Node(NodeId::new(4)));
         assert_eq!(led.await.unwrap(), NodeId::new(4));
         while !matches!(events.next().await, Some(NodeEvent::LeadershipChanged(now)) if now.role == RoleName::Leader)
@@ -179,6 +182,7 @@ async fn an_empty_node_joins_a_group_and_leads_it() {
         assert_eq!(applied.response, "2");
         fourth.shutdown().await.unwrap();
     };
+
     timeout(PATIENCE, joined).await.expect("it never joined");
     stop(&nodes).await;
 }

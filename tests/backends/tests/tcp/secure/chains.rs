@@ -158,10 +158,12 @@ async fn a_node_neither_starts_with_nor_reloads_a_chain_that_its_peers_would_rej
         (&good, with(root.revoke(&[7])), "it is revoked"),
         (&good, with(namesake.revoke(&[])), "cannot be verified"),
     ];
+
     let files = Files::new(&good, &root.pem);
     // The second is what an HTTPS server has.
     let (one, beside) = (node(1, &files), Credentials::load(files.config()).unwrap());
     let mut two = node(2, &proper(&root, 2));
+
     for (issued, authorities, reason) in faults {
         files.put(issued);
         files.trust(&authorities);
@@ -176,6 +178,7 @@ async fn a_node_neither_starts_with_nor_reloads_a_chain_that_its_peers_would_rej
             );
         }
     }
+
     files.trust(&root.pem);
     files.put(&root.issue(&[&name(3)]));
     let text = beside.reload().unwrap_err().to_string();

@@ -161,6 +161,7 @@ async fn files_that_cannot_be_used_change_nothing_and_are_named() {
     let one = node(1, &files);
     let mut two = node(2, &proper(&authority, 2));
     one.reaches(&mut two, 1).await;
+
     let spoil: [(&str, &str); 4] = [
         ("node.pem", &authority.issue(&[&name(1)]).certificate),
         ("node.key", "not a key"),
@@ -177,6 +178,7 @@ async fn files_that_cannot_be_used_change_nothing_and_are_named() {
         );
         files.write(file, &before);
     }
+
     files.put(&authority.issue(&[&name(3)]));
     let error = one.transport.reload().unwrap_err().to_string();
     assert!(
@@ -188,9 +190,11 @@ async fn files_that_cannot_be_used_change_nothing_and_are_named() {
         (stats.reloads, stats.reloads_failed, stats.renewed),
         (0, 5, 0)
     );
+
     // New connections use the old files.
     one.append(&two.peer(), 10);
     two.bulk().await;
+
     files.put(&authority.issue(&[&name(1)]));
     one.transport.reload().unwrap();
     one.counts(|stats| (stats.reloads, stats.renewed) == (1, 2))
@@ -234,6 +238,7 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
     // No stall of the test machine may cause an election.
     let nodes = group(&transports, PATIENCE).await;
     let term = nodes[0].watch().borrow().term;
+
     for number in 0..changes {
         let of_nodes: Vec<(u64, &Files)> = (1_u64..).zip(&files).collect();
         rotation.step(number, &of_nodes);
@@ -246,6 +251,7 @@ async fn a_cluster_loses_no_proposal_and_no_leader_while_its_certificates_change
             applied.unwrap();
         }
     }
+
     let last = nodes[0].propose("last").await.unwrap();
     assert_eq!(last.response, (3 * changes + 1).to_string());
     assert_eq!(nodes[0].watch().borrow().term, term, "no election");

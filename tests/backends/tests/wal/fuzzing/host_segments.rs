@@ -42,6 +42,7 @@ fn check(directory: &Path) -> Result<bool, StoreError> {
         Remains::read_group(directory, &reader, group)?.into_stores()?;
     }
     drop(reader);
+
     assert_eq!(open_host(directory, &config()).is_ok(), is_intact);
     let mut host = open_host_or_rebuild(directory, &config())?;
     let mut expected = Vec::new();
@@ -57,10 +58,12 @@ fn check(directory: &Path) -> Result<bool, StoreError> {
         write_more(&mut stores, &mut found)?;
         expected.push((group, found));
     }
+
     let mut space = SpaceUse::default();
     space.is_disk_full = true;
     while host.reclaim(space)? {}
     drop(host);
+
     let mut host = open_host(directory, &config()).unwrap();
     for (group, expected) in expected {
         assert_eq!(contents(&host.open(group).unwrap()), expected);

@@ -56,15 +56,18 @@ fn affected(model: &mut Model) -> Vec<u64> {
     let before = read_files(model.path()).expect("the files");
     let error = open_host(model.path(), &model.config).expect_err("it is corrupt");
     assert!(error.is_damage(), "{error}");
+
     let reader = open_host_read_only(model.path()).expect("open");
     assert!(reader.damage().is_some());
     let mut unreadable: Vec<u64> = model.groups.keys().copied().collect();
     unreadable.retain(|group| reader.open(GroupId::new(*group)).is_err());
     drop(reader);
     assert!(read_files(model.path()).expect("the files") == before);
+
     let log = read_files(&model.path().join("raft.wal")).expect("the log");
     drop(open_host_or_rebuild(model.path(), &model.config).expect("rebuild"));
     assert!(read_files(&model.path().join("damaged-1/raft.wal")).expect("it is kept") == log);
+
     let (found, mut affected) = (contents(model.store()), Vec::new());
     for (group, expected) in model.groups.clone() {
         let stores = model.store().open(GroupId::new(group)).expect("open");
@@ -84,6 +87,7 @@ fn affected(model: &mut Model) -> Vec<u64> {
         }
     }
     assert_eq!(unreadable, affected, "a reader foretells the rebuild");
+
     model.groups = found;
     model.append(BUSY, 9, 1, 10);
     model.verify();

@@ -68,6 +68,7 @@ async fn hosts_keep_their_groups_through_a_restart_and_repair_a_corrupt_one() {
                 soon(created.into_future()).await.expect("created");
             }
         }
+
         for group in 1..=4 {
             for host in &hosts {
                 assert_eq!(propose(host, group, command).await, expected);
@@ -77,6 +78,7 @@ async fn hosts_keep_their_groups_through_a_restart_and_repair_a_corrupt_one() {
                     .await;
             }
         }
+
         let node = hosts[0].node(GroupId::new(1)).expect("it runs");
         soon(node.snapshot()).await.expect("a snapshot");
         for host in hosts {
@@ -86,6 +88,7 @@ async fn hosts_keep_their_groups_through_a_restart_and_repair_a_corrupt_one() {
             std::fs::remove_file(directories[2].path().join("floor")).expect("remove");
         }
     }
+
     assert!(directories[2].path().join("damaged-1").exists());
 }
 

@@ -68,9 +68,11 @@ fn child() {
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
         kib.expect("a number") << 10
     };
+
     let (mut model, count) = (Model::new(16 << 20), sampled(6_000, 100_000));
     let entries = raft_conformance::entries_after(Default::default(), 1, 2);
     let (mut open, mut before) = (Vec::with_capacity(104_000), 0);
+
     // The first groups pay for the buffers.
     for group in (0..count + 4_000).map(GroupId::new) {
         if group.get() == 4_000 {
@@ -92,6 +94,7 @@ fn child() {
         }
         open.push(stores);
     }
+
     let each = (memory() - before) / count;
     println!("{each} bytes for each group");
     assert!(each < 1_200, "{each} bytes");

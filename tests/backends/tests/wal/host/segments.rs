@@ -177,6 +177,7 @@ fn random_calls_of_many_groups_agree_with_a_model() {
             usize::try_from(random >> 40).expect("small") % end
         };
         let mut model = Model::new([SMALL / 2, 0][below(2)]);
+
         for step in 1..=1_200 {
             // Most groups are idle for long.
             let among = 1 + below(12);
@@ -200,6 +201,7 @@ fn random_calls_of_many_groups_agree_with_a_model() {
                 _ => model.commit(),
             }
         }
+
         model.verify();
         assert!(model.segments()[0] > 10, "{:?}", model.segments());
     }
