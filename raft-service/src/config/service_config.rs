@@ -143,14 +143,17 @@ impl ServiceConfig {
     ) -> Result<Self, Failure> {
         let read = Self::deserialize(text, variables, take_app);
         let (mut config, others) = read.map_err(|error| Failure::of(&error))?;
+
         if members == Members::Hosts {
             config.check_host().map_err(Failure::new)?;
             return Ok(config);
         }
+
         let server = &mut config.server;
         if members == Members::Optional && server.peers.is_empty() && server.join.is_empty() {
             config.founders.get_or_insert_default();
         }
+
         let checked = match config.founders {
             None => server.check(),
             Some(_) if !server.peers.is_empty() || !server.join.is_empty() => Err(
@@ -165,6 +168,7 @@ impl ServiceConfig {
             }
         };
         checked.map_err(Failure::new)?;
+
         Ok(config)
     }
 
@@ -211,6 +215,7 @@ impl ServiceConfig {
             let path = name.split("__").skip(1).map(str::to_ascii_lowercase);
             file.set(name, path, value);
         }
+
         let raw = file.clone().take_section("app")?;
         take_app(&mut file)?;
         let backup = file.take_section("backup")?;
@@ -219,9 +224,11 @@ impl ServiceConfig {
         let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
-        let server = match is_first_release {
-            true => file.finish().map(first_release::File::upgrade)?,
-            false => file.finish()?,
+
+        let server = if is_first_release {
+            file.finish().map(first_release::File::upgrade)?
+        } else {
+            file.finish()?
         };
         let config = Self {
             server,

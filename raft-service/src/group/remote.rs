@@ -63,12 +63,14 @@ pub(super) async fn submit(
         has_fallback: submission.has_fallback,
     };
     let envelope = serde_json::to_string(&envelope).expect("an envelope has no map");
+
     let retries = Retry::within(within).left().as_secs_f64().ceil();
     let request = Request::post(PATH)
         .header(ENVELOPE, envelope)
         .header("prefer", format!("wait={retries}"))
         .body(Body::from(submission.command.clone()))
         .expect("the path and the headers are ASCII");
+
     let exchange = async {
         let answer = replicas.admin().send_to_replica(group, request).await?;
         read_answer(answer).await
@@ -124,6 +126,7 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Bytes, Failed>
                 format!("only hosts use this route, and the header {ENVELOPE} is invalid: {error}");
             Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
         })?;
+
     let group = envelope.group;
     let is_own = envelope.cluster == replicas.host().identity().cluster.to_string();
     let replica = replicas
@@ -135,6 +138,7 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Bytes, Failed>
             ))
         })?;
     replicas.admin().fence(group).check()?;
+
     let bytes_max = replica.node().config().entry_bytes_max;
     let command = to_bytes(request.into_body(), bytes_max)
         .await
@@ -143,6 +147,7 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Bytes, Failed>
                 format!("cannot read the command, which may have {bytes_max} bytes: {error}");
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &text)
         })?;
+
     let mut limits = NamedLimits::default();
     limits.lifetime = envelope.lifetime;
     limits.response_bytes_max = envelope.response_bytes_max;

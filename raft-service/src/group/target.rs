@@ -63,15 +63,18 @@ impl Target {
         let began = Instant::now();
         let mut left = self.timeout;
         let mut earlier = None;
+
         loop {
             let failed = match self.attempt(&mut submission, left).await {
                 Ok(response) => return Ok(response),
                 Err(failed) => failed,
             };
+
             let is_passing = self.is_passing(&failed.problem) && !failed.needs_fallback;
             // A fallback is a different command, so nothing would recognise it as a repetition.
             let is_in_doubt = earlier.as_ref().is_some_and(is_unknown);
             let problem = of_both(earlier, failed.problem);
+
             let time_for_retries = match is_unknown(&problem) {
                 // A name protects a repetition only while the group remembers it.
                 true if submission.is_repeatable() => self.timeout.min(self.limits.lifetime / 2),
@@ -85,6 +88,7 @@ impl Target {
                     needs_fallback: failed.needs_fallback && !is_in_doubt,
                 });
             }
+
             left = retry.left();
             earlier = Some(problem);
         }

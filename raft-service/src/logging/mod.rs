@@ -51,10 +51,13 @@ impl Log {
     /// `RUST_LOG` chooses the events by module and level, such as `info,raft_core=debug`. By default these are the events
     /// for operators: changes of the leader with their reasons, and nodes that cannot be reached or are back.
     pub fn start(format: LogFormat) -> Self {
-        let chosen = std::env::var("RUST_LOG").ok();
-        let chosen = chosen.and_then(|levels| levels.parse::<Targets>().ok());
-        let filter = chosen.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
-        let (queue, repeats) = (Arc::new(Queue::default()), Repeats::default());
+        let filter = std::env::var("RUST_LOG")
+            .ok()
+            .and_then(|levels| levels.parse::<Targets>().ok())
+            .unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+
+        let queue = Arc::new(Queue::default());
+        let repeats = Repeats::default();
         let log = match format {
             LogFormat::Text => tracing_subscriber::fmt::layer()
                 .with_ansi(stderr().is_terminal())
@@ -68,6 +71,7 @@ impl Log {
             .with(repeats.clone())
             .with(log)
             .try_init();
+
         if format == LogFormat::Json {
             std::panic::set_hook(Box::new(|panic| {
                 let backtrace = Backtrace::capture();
@@ -76,6 +80,7 @@ impl Log {
                 tracing::error!(backtrace, "{panic}");
             }));
         }
+
         let written = Arc::clone(&queue);
         let writer = std::thread::Builder::new().name("stderr".into());
         if let Err(error) = writer.spawn(move || write(&written, &repeats)) {
@@ -83,6 +88,7 @@ impl Log {
                 "cannot start the thread that writes the log: {error}"
             ));
         }
+
         Self { queue, format }
     }
 

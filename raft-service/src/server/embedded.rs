@@ -50,6 +50,7 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
         let (reloads, asked) = mpsc::channel(1);
         let (stop, mut told) = watch::channel(());
         let (end, ended) = watch::channel(None);
+
         tokio::spawn(async move {
             // Also ready when the handle is dropped.
             let told_to_stop = async { drop(told.changed().await) };
@@ -61,6 +62,7 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
             }
             end.send_replace(Some(served.map_err(|failure| failure.to_string())));
         });
+
         let first = serving.wait_for(Option::is_some).await.map(|it| it.clone());
         let Ok(Some(Serving { config, api, .. })) = first else {
             result_of(ended).await?;
@@ -68,6 +70,7 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
                 "the application has stopped the node during its start",
             ));
         };
+
         Ok(Embedded {
             config,
             api,

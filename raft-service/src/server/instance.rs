@@ -64,6 +64,7 @@ impl Instance {
                 None => corrupt_stores_or(parts, config, reason.is_damage(), stopped),
             });
         }
+
         tracing::info!("node {} stops", config.id);
         let stopped = match self {
             Self::Node(node) => node.shutdown().await,
@@ -74,6 +75,7 @@ impl Instance {
             }
         };
         stopped.or_fail(|| format!("node {} did not stop cleanly", config.id))?;
+
         match cause {
             Cause::LaterEpoch(epoch) => Err(End::LaterEpoch(epoch)),
             Cause::Stop | Cause::NodeStopped(_) => Ok(()),

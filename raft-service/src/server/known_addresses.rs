@@ -17,6 +17,7 @@ pub(super) fn difference(config: &ServerConfig, membership: &Membership) -> Opti
         // The file of a node that has joined says nothing of the others.
         all = [config.id].into();
     }
+
     let own_address = config.own().raft;
     let mut own = None;
     let mut others = Vec::new();
@@ -43,6 +44,7 @@ pub(super) fn difference(config: &ServerConfig, membership: &Membership) -> Opti
             (Some(_), Some(_)) | (None, None) => {}
         }
     }
+
     let others = (!others.is_empty()).then(|| {
         format!(
             "[peers] differs from the cluster's membership, which takes precedence: {}. To move a node, \

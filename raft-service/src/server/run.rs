@@ -46,7 +46,14 @@ pub(super) struct Serving {
     pub(super) routes: Router,
 }
 
-/// The things that outlast a restart.
+/// The contents of a configuration file.
+struct ConfigFile<A> {
+    config: ServiceConfig,
+    /// The section `[app]`.
+    settings: A,
+}
+
+/// The state that outlasts a restart.
 struct Lasting<'a> {
     path: &'a Path,
     front: Front,
@@ -64,7 +71,7 @@ impl<A: DeserializeOwned> Service<A> {
     /// # Errors
     /// [`Failure`] says what to correct.
     pub fn check(&self, path: &Path) -> Result<(), Failure> {
-        let (config, _) = self.read(path)?;
+        let config = self.read(path)?.config;
         warn_of(&self.parts, &config);
         let is_lone = matches!(self.open, Open::Node(_));
         if is_lone && config.membership()?.is_none() && config.join.is_empty() {
@@ -103,6 +110,8 @@ impl<A: DeserializeOwned> Service<A> {
         .await
     }
 
+    /// Serves until `told_to_stop` is ready. If the node ends by itself for a reason that can be repaired, this repairs it and
+    /// starts it again.
     pub(super) async fn supervise(
         &self,
         path: &Path,
@@ -112,7 +121,8 @@ impl<A: DeserializeOwned> Service<A> {
     ) -> Result<(), Failure> {
         let mut told_to_stop = pin!(told_to_stop);
         let mut file = self.read(path)?;
-        warn_of(&self.parts, &file.0);
+        warn_of(&self.parts, &file.config);
+
         let mut lasting = Lasting {
             path,
             front,
@@ -124,24 +134,25 @@ impl<A: DeserializeOwned> Service<A> {
         };
         let mut retries = Retries::default();
 
-        // A directory or a state is rebuilt only a few times, and each epoch is joined once. Only a full disk is retried without end.
+        // Only a full disk is retried without limit: the number of repairs is bounded, and each recovery epoch is joined once.
         loop {
             let served = self.serve_once(&file, &mut lasting, told_to_stop.as_mut());
             let Err(end) = Box::pin(served).await else {
                 return Ok(());
             };
-            if let Some(pause) = retries.pause_after(&end, &file.0) {
+
+            if let Some(pause) = retries.pause_after(&end, &file.config) {
                 if timeout(pause, told_to_stop.as_mut()).await.is_ok() {
                     return Ok(());
                 }
-                await_closed(&self.parts, &file.0).await;
+                await_closed(&self.parts, &file.config).await;
                 continue;
             }
 
             if let End::LaterEpoch(later) = end {
                 lasting.epoch = later;
             }
-            end.repair(&self.parts, &file.0, &mut lasting.repairs)
+            end.repair(&self.parts, &file.config, &mut lasting.repairs)
                 .await?;
             // The file may have changed since the start. If it cannot be used now, the former settings stay.
             file = self.read(path).unwrap_or(file);
@@ -151,7 +162,7 @@ impl<A: DeserializeOwned> Service<A> {
     /// Starts the node or host, and serves until it is told to stop, or ends by itself.
     async fn serve_once(
         &self,
-        (config, settings): &(ServiceConfig, A),
+        ConfigFile { config, settings }: &ConfigFile<A>,
         lasting: &mut Lasting<'_>,
         told_to_stop: impl Future<Output = ()>,
     ) -> Result<(), End> {
@@ -159,6 +170,7 @@ impl<A: DeserializeOwned> Service<A> {
         let credentials = prepare(config)?;
         let port = lasting.front.open(config).await?;
         let api = Api::new(parts, config, credentials, lasting.limits.clone());
+
         let start = Start {
             parts,
             config,
@@ -172,8 +184,9 @@ impl<A: DeserializeOwned> Service<A> {
             started => started?,
         };
         announce(parts, config);
+
         let reload = Reload {
-            read: &|| Ok(self.read(lasting.path)?.0),
+            read: &|| Ok(self.read(lasting.path)?.config),
             parts,
             config: config.clone(),
             instance: &instance,
@@ -187,32 +200,35 @@ impl<A: DeserializeOwned> Service<A> {
                 () = Box::pin(reload.at_each(&mut lasting.reloads)) => {} // It never ends.
             }
         };
+
         let serving = Serving {
             config: Arc::new(config.clone()),
             api,
             routes,
         };
         port.serve(serving, Box::pin(stop)).await;
+
         if let Some(handles) = &lasting.handles {
             handles.suspend();
         }
         instance.stop(cause, parts, config).await
     }
 
-    fn read(&self, path: &Path) -> Result<(ServiceConfig, A), Failure> {
+    fn read(&self, path: &Path) -> Result<ConfigFile<A>, Failure> {
         let parts = &self.parts;
         let members = match self.open {
             Open::Node(_) => parts.members,
             Open::Host(_) => Members::Hosts,
         };
         parts.check(members)?;
+
         let text = parts.configuration.as_deref().unwrap_or(&read_text)(path)?;
-        let file = ServiceConfig::read_for(path, &text, parts.name, members)?;
+        let (config, settings) = ServiceConfig::read_for(path, &text, parts.name, members)?;
         if members != Members::Hosts {
             let in_file = |error| Failure::new(format!("{}: {error}", path.display()));
-            file.0.check_lone().map_err(in_file)?;
+            config.check_lone().map_err(in_file)?;
         }
-        Ok(file)
+        Ok(ConfigFile { config, settings })
     }
 }
 

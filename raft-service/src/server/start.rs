@@ -44,6 +44,7 @@ impl Start<'_> {
         let config = self.config;
         config.backup.check().map_err(|error| Failure::of(&error))?;
         let transport = self.parts.bind_transport(config)?;
+
         let unused = UnusedDirectory::at(&config.raft.directory);
         let started = match open {
             Open::Node(open) => {
@@ -59,6 +60,7 @@ impl Start<'_> {
                 self.host(store, transport, open(config, settings)).await
             }
         };
+
         if let Err(End::Failed(_)) = started
             && let Some(unused) = unused.filter(|_| self.parts.has_configured_store())
         {
@@ -123,6 +125,7 @@ impl Start<'_> {
                 None => corrupt_stores_or(self.parts, config, error.is_damage(), failure),
             }
         })?;
+
         // The configuration counts until the cluster has begun.
         if config.founders.is_none()
             && let Ok(status) = node.status().await
@@ -131,6 +134,7 @@ impl Start<'_> {
         {
             tracing::warn!("node {}: {difference}", config.id);
         }
+
         let replica = Replica::with_limits(node.clone(), self.parts.sessions);
         let routes = (app.routes)(replica.clone());
         let routes = self.api.of_node(self.parts, config, &replica, routes);
@@ -146,6 +150,7 @@ impl Start<'_> {
         let config = self.config;
         let app = app?;
         Attachment::renew(self.handles, app.link)?;
+
         let directory = DirectoryOptions::new(config.backends().network.advertise)
             .peers(config.other_raft_addresses())
             .placement(config.placement.clone());
@@ -156,6 +161,7 @@ impl Start<'_> {
             .limits(config.raft.host.clone());
         let host = directory.install(builder).start().await;
         let host = host.or_fail(|| format!("node {} cannot start", config.id))?;
+
         let tuning = Arc::new(Tuning::of(&host));
         let replicas = self.api.replicas(self.parts, config, host, directory);
         let routes = (app.routes)(replicas.clone());
