@@ -33,14 +33,14 @@ impl App {
     /// state machine, and may block.
     ///
     /// # Errors
-    /// [`Failure`] if the machine cannot be opened, or if `group` is not from [`Group::in_memory`] or [`Group::on_disk`].
+    /// [`Failure`] if the machine cannot be opened, or if `group` is from [`Group::of_node`] or from [`Groups`](crate::Groups).
     pub fn of<S>(
         config: &ServiceConfig,
         group: &Group<S>,
         routes: Router,
     ) -> Result<Self, Failure> {
         let link = group.link().ok_or_else(|| {
-            Failure::new("this Group belongs to a different node or host: make one with Group::in_memory or Group::on_disk")
+            Failure::new("this Group belongs to a different node or host: make one with Group::in_memory, Group::of_machine or Group::on_disk")
         })?;
         let machines = link.machines(&config.raft.directory);
         let machine = machines.open(&GroupInfo::new(GroupId::default(), ""));

@@ -78,7 +78,9 @@ mod wrappers;
 
 pub use app::App;
 pub use config::ServiceConfig;
-pub use group::{Group, Groups, IdempotencyKey, OnDisk, Opening, Subscription, TypedState};
+pub use group::{
+    Group, Groups, IdempotencyKey, Machine, OnDisk, Opening, Subscription, TypedState,
+};
 pub use host_app::HostApp;
 pub use replica::{NamedRequests, Replica};
 pub use replicas::Replicas;

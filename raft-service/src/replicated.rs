@@ -2,7 +2,8 @@
 
 use std::any::Any;
 use std::io::{BufRead as _, BufReader, Read};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::ops::Deref;
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
@@ -17,7 +18,7 @@ use crate::digest::digest_of;
 /// `#[serde(default)]`. The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types. Commands
 /// wait while a snapshot is encoded, and while the state is hashed for a [verification](raft_core::Node::verify).
 ///
-/// For a large state, or one on disk, implement [`DurableStateMachine`](raft_core::DurableStateMachine) and use
+/// To write the snapshots yourself, use [`Group::of_machine`](crate::Group::of_machine). For a state in a database, use
 /// [`Group::on_disk`](crate::Group::on_disk).
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. They are stored in the log: add variants to an enum at its end, and never change or remove one.
@@ -110,8 +111,17 @@ impl<S> InMemory<S> {
         Arc::clone(&self.0) as _
     }
 
-    /// Only a panic in `apply` poisons the lock, and that stops the node.
-    fn read(&self) -> RwLockReadGuard<'_, S> {
+    /// The state after the commands that this machine has applied so far. Further commands wait until the result is dropped.
+    ///
+    /// This is for tests and for the simulator's workloads. It does not ask the leader, so the state of a running node may be
+    /// stale: use [`Group::read`](crate::Group::read) there.
+    ///
+    /// ```
+    /// let machine = raft_service::InMemory::new(vec![7]);
+    /// assert_eq!(machine.read().len(), 1);
+    /// ```
+    pub fn read(&self) -> impl Deref<Target = S> + '_ {
+        // Only a panic in `apply` poisons the lock, and that stops the node.
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 

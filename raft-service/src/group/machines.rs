@@ -12,11 +12,14 @@ use raft_core::id::GroupId;
 use raft_core::sessions::Sessions;
 use raft_core::store::{file_bytes, sync_directory};
 use raft_core::typed::{Durable, DurableError};
-use raft_core::{DurableStateMachine, StateMachine, StateMachineError, TypedAdapter};
+use raft_core::{
+    DurableStateMachine, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
+};
 
 use crate::replicated::{InMemory, Replicated};
 
-/// The replica whose database is being opened. See [`Group::on_disk`](crate::Group::on_disk).
+/// The replica whose machine is being opened. See [`Group::on_disk`](crate::Group::on_disk) and
+/// [`Group::of_machine`](crate::Group::of_machine).
 #[derive(Clone, Copy, Debug)]
 pub struct Opening<'a> {
     group: &'a GroupInfo,
@@ -30,7 +33,8 @@ pub(crate) type View = Arc<dyn Any + Send + Sync>;
 #[derive(Clone)]
 pub(super) struct Opener {
     open: Arc<Open>,
-    is_on_disk: bool,
+    /// Whether the application opens the machine. It may then create files, and the view is a reader of its own.
+    is_custom: bool,
 }
 
 type Open = dyn Fn(Opening<'_>) -> Result<Opened, StateMachineError> + Send + Sync;
@@ -48,8 +52,8 @@ struct Shared {
 
 enum KeptView {
     /// The machine owns the state, so a stopped replica frees it.
-    InMemory(Weak<dyn Any + Send + Sync>),
-    OnDisk(View),
+    State(Weak<dyn Any + Send + Sync>),
+    Reader(View),
 }
 
 /// The folder in the data directory that has a folder for each group.
@@ -116,7 +120,20 @@ impl Opener {
                 let view = state.view();
                 Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
             }),
-            is_on_disk: false,
+            is_custom: false,
+        }
+    }
+
+    pub(super) fn of_machine<M: TypedStateMachine, R: Send + Sync + 'static>(
+        open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            open: Arc::new(move |opening| {
+                let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
+                let machine = Sessions::new(TypedAdapter(machine));
+                Ok((Box::new(machine), Arc::new(reader)))
+            }),
+            is_custom: true,
         }
     }
 
@@ -128,7 +145,7 @@ impl Opener {
                 let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
                 Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
             }),
-            is_on_disk: true,
+            is_custom: true,
         }
     }
 
@@ -145,8 +162,8 @@ impl Machines {
     /// The view of the machine that was opened last for a group.
     pub(crate) fn view(&self, group: GroupId) -> Option<View> {
         match self.views().get(&group)? {
-            KeptView::InMemory(state) => state.upgrade(),
-            KeptView::OnDisk(reader) => Some(Arc::clone(reader)),
+            KeptView::State(state) => state.upgrade(),
+            KeptView::Reader(reader) => Some(Arc::clone(reader)),
         }
     }
 
@@ -179,7 +196,7 @@ impl StateMachines for Machines {
         self.close_view(group.id);
         let opener = &self.0.opener;
         let opening = self.opening(group);
-        let is_new = opener.is_on_disk && matches!(opening.path().try_exists(), Ok(false));
+        let is_new = opener.is_custom && matches!(opening.path().try_exists(), Ok(false));
 
         let (machine, view) = (opener.open)(opening).inspect_err(|_| {
             // A host declines such a replica, and so never deletes it.
@@ -188,9 +205,10 @@ impl StateMachines for Machines {
             }
         })?;
 
-        let kept = match opener.is_on_disk {
-            true => KeptView::OnDisk(view),
-            false => KeptView::InMemory(Arc::downgrade(&view)),
+        let kept = if opener.is_custom {
+            KeptView::Reader(view)
+        } else {
+            KeptView::State(Arc::downgrade(&view))
         };
         self.views().insert(group.id, kept);
         Ok(machine)
@@ -198,7 +216,7 @@ impl StateMachines for Machines {
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
         self.close_view(group.id);
-        if self.0.opener.is_on_disk {
+        if self.0.opener.is_custom {
             self.opening(group).remove_directory()?;
         }
         Ok(())
@@ -240,7 +258,7 @@ mod tests {
                     .directory()
                     .and(Err(StateMachineError::new("no space")))
             }),
-            is_on_disk: true,
+            is_custom: true,
         };
         let machines = opener.machines(place.path());
         fs::create_dir_all(directory_of(place.path(), GroupId::new(1))).unwrap();

@@ -11,20 +11,20 @@ use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::GroupId;
-use raft_core::typed::{DurableError, DurableStateMachine};
+use raft_core::typed::{DurableError, DurableStateMachine, TypedStateMachine};
 use tokio::time::timeout;
 
 use super::link::Link;
 use super::machines::{Opener, Opening};
 use super::one::Group;
-use super::state::{OnDisk, TypedState};
+use super::state::{Machine, OnDisk, TypedState};
 use super::target::Target;
 use crate::replicas::Replicas;
 use crate::replicated::Replicated;
 
 /// Finds and creates the [`Group`]s of a cluster of hosts by their names. The cluster places and moves their replicas.
 ///
-/// Make one with [`Groups::in_memory`] or [`Groups::on_disk`], and give it to
+/// Make one with [`Groups::in_memory`], [`Groups::of_machine`] or [`Groups::on_disk`], and give it to
 /// [`Service::many_groups`](crate::Service::many_groups). Clone it freely. Every call works on any host, and waits for the
 /// start of the service.
 ///
@@ -41,6 +41,15 @@ impl<S: Replicated> Groups<S> {
     /// every host.
     pub fn in_memory(initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static) -> Self {
         Self::opened_by(Opener::in_memory(initial))
+    }
+}
+
+impl<M: TypedStateMachine, R: Send + Sync + 'static> Groups<Machine<M, R>> {
+    /// Groups with a [`TypedStateMachine`] each. See [`Group::of_machine`].
+    pub fn of_machine(
+        open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_machine(open))
     }
 }
 

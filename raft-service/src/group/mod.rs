@@ -21,5 +21,5 @@ pub(crate) use machines::{Machines, state_bytes};
 pub use many::Groups;
 pub use one::Group;
 pub(crate) use remote::routes as remote_routes;
-pub use state::{OnDisk, TypedState};
+pub use state::{Machine, OnDisk, TypedState};
 pub use subscription::Subscription;

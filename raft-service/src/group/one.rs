@@ -10,13 +10,13 @@ use raft_admin::server::Problem;
 use raft_core::id::{GroupId, LogIndex, Term};
 use raft_core::node::{Node, ReadMode, ReadPoint};
 use raft_core::sessions::NamedLimits;
-use raft_core::typed::{DurableError, DurableStateMachine};
+use raft_core::typed::{DurableError, DurableStateMachine, TypedStateMachine};
 
 use super::key::IdempotencyKey;
 use super::leader::{LeaderTask, Work};
 use super::link::{Link, Local};
 use super::machines::{Opener, Opening};
-use super::state::{OnDisk, TypedState};
+use super::state::{Machine, OnDisk, TypedState};
 use super::subscription::Subscription;
 use super::target::Target;
 use crate::replica::{Replica, decode, encode};
@@ -25,7 +25,7 @@ use crate::submission::{Submission, of_both};
 
 /// The handle through which a program uses a Raft group: commands, reads, leader tasks and subscriptions.
 ///
-/// Make one with [`Group::in_memory`] or [`Group::on_disk`], and give it to
+/// Make one with [`Group::in_memory`], [`Group::of_machine`] or [`Group::on_disk`], and give it to
 /// [`Service::one_group`](crate::Service::one_group). With many groups, get it from [`Groups`](crate::Groups).
 ///
 /// Clone it freely, and keep it as long as you like: each call finds the current replica. A call works on any member. It
@@ -51,6 +51,20 @@ impl<S: Replicated> Group<S> {
             replica: Replica::new(node),
             view: state.view(),
         })
+    }
+}
+
+impl<M: TypedStateMachine, R: Send + Sync + 'static> Group<Machine<M, R>> {
+    /// A group whose state is in memory, in a machine that writes and reads its own snapshots.
+    ///
+    /// `open` is called at each start of the replica, and may block. It returns a new machine with the state before the first
+    /// command, and the value through which [reads](Group::read) reach that state, such as an `Arc<RwLock<_>>` that the machine
+    /// shares. The replica then restores its latest snapshot and applies its log. A machine whose state survives a restart
+    /// needs [`Group::on_disk`] instead.
+    pub fn of_machine(
+        open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_machine(open))
     }
 }
 

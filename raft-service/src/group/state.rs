@@ -5,20 +5,20 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::{PoisonError, RwLock};
 
-use raft_core::DurableStateMachine;
+use raft_core::{DurableStateMachine, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::replicated::Replicated;
 
-/// The state of a [`Group`](crate::Group): any [`Replicated`] type, or [`OnDisk`]. You cannot implement this trait; it is a
-/// bound for code that works with both.
+/// The state of a [`Group`](crate::Group): any [`Replicated`] type, [`Machine`] or [`OnDisk`]. You cannot implement this
+/// trait; it is a bound for code that works with all three.
 pub trait TypedState: sealed::Sealed + 'static {
     /// The commands.
     type Command: Serialize + DeserializeOwned;
     /// The responses.
     type Response: DeserializeOwned;
-    /// The argument of a [read](crate::Group::read): the state in memory, or the reader of the database.
+    /// The argument of a [read](crate::Group::read): the [`Replicated`] state, or the reader that was opened with the machine.
     type View;
 
     /// Whether a command may exceed 1 MiB.
@@ -35,6 +35,10 @@ pub trait TypedState: sealed::Sealed + 'static {
     #[doc(hidden)]
     fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&Self::View) -> T) -> T;
 }
+
+/// The state of a [`Group`](crate::Group) whose machine `M` is a [`TypedStateMachine`]. Reads get the `R` that was opened with
+/// the machine. See [`Group::of_machine`](crate::Group::of_machine).
+pub struct Machine<M, R>(PhantomData<fn() -> (M, R)>);
 
 /// The state of a [`Group`](crate::Group) whose machine `M` keeps it in a database. Reads get the `R` that was opened with
 /// the machine, such as a pool of connections.
@@ -63,6 +67,23 @@ impl<S: Replicated> TypedState for S {
     }
 }
 
+impl<M: TypedStateMachine, R: 'static> TypedState for Machine<M, R> {
+    type Command = M::Command;
+    type Response = M::Response;
+    type View = R;
+
+    const HAS_LARGE_COMMANDS: bool = M::LARGE_COMMANDS_SINCE.is_some();
+    const USES_SESSIONS_FROM: Option<u16> = Some(0);
+
+    fn older_command(_: M::Command) -> Option<M::Command> {
+        None
+    }
+
+    fn with_view<T>(shared: &dyn Any, read: impl FnOnce(&R) -> T) -> T {
+        read(shared.downcast_ref().expect(SAME_TYPE))
+    }
+}
+
 impl<M: DurableStateMachine, R: 'static> TypedState for OnDisk<M, R> {
     type Command = M::Command;
     type Response = M::Response;
@@ -80,6 +101,12 @@ impl<M: DurableStateMachine, R: 'static> TypedState for OnDisk<M, R> {
     }
 }
 
+impl<M, R> fmt::Debug for Machine<M, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Machine")
+    }
+}
+
 impl<M, R> fmt::Debug for OnDisk<M, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("OnDisk")
@@ -93,4 +120,5 @@ mod sealed {
 }
 
 impl<S: Replicated> sealed::Sealed for S {}
+impl<M, R> sealed::Sealed for Machine<M, R> {}
 impl<M, R> sealed::Sealed for OnDisk<M, R> {}

@@ -5,12 +5,13 @@ use std::future::{Ready, ready};
 use axum::Router;
 use raft_core::consensus::TransferTarget;
 use raft_core::id::{LogIndex, NodeId};
+use raft_core::typed::DurableError;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
 use super::application::{Application, Counter, CounterFile};
 use super::{Cluster, DEADLINE, until};
-use crate::{Group, Groups, IdempotencyKey, Service, TypedState};
+use crate::{Group, Groups, IdempotencyKey, InMemory, Opening, Service, TypedState};
 
 /// Three nodes with a replica of one group.
 struct Members<S> {
@@ -44,6 +45,23 @@ async fn many_groups_in_memory_have_every_call() {
 async fn many_groups_on_disk_have_every_call() {
     let members = Members::hosted(|| Groups::on_disk(CounterFile::open)).await;
     members.check(|path| CounterFile::count(path)).await;
+}
+
+#[tokio::test]
+async fn one_group_with_a_typed_machine_has_every_call() {
+    let members = Members::lone(|| Group::of_machine(typed_machine)).await;
+    members.check(|machine| machine.read().0).await;
+}
+
+#[tokio::test]
+async fn many_groups_with_typed_machines_have_every_call() {
+    let members = Members::hosted(|| Groups::of_machine(typed_machine)).await;
+    members.check(|machine| machine.read().0).await;
+}
+
+fn typed_machine(_: Opening<'_>) -> Result<(InMemory<Counter>, InMemory<Counter>), DurableError> {
+    let machine = InMemory::new(Counter(0));
+    Ok((machine.share(), machine))
 }
 
 impl<S: TypedState<Command = u64, Response = u64>> Members<S> {
