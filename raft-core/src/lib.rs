@@ -1,6 +1,10 @@
 //! An implementation of the Raft consensus algorithm, for services that replicate their state.
 //!
-//! Implement a state machine, choose stores and a transport, and start a [`Node`] on each machine. This example
+//! **To write a service, start with the crate `raft-service`** (`cargo doc --open -p raft-service`). It turns your state and
+//! its HTTP routes into a server, with configuration, TLS, retries, self-repair and an admin API. Use this crate directly to
+//! write a backend, or to run Raft without that server.
+//!
+//! For the latter, implement a state machine, choose stores and a transport, and start a [`Node`] on each machine. This example
 //! runs three nodes in one process, with stores and a network in memory:
 //!
 //! ```

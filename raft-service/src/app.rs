@@ -6,19 +6,16 @@ use std::sync::Arc;
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::server::Problem;
+use raft_core::StateMachine;
 use raft_core::host::{GroupInfo, StateMachines as _};
 use raft_core::id::GroupId;
 use raft_core::internal::BadState;
 use raft_core::node::ReadError;
 use raft_core::sessions::Sessions;
-use raft_core::typed::Durable;
-use raft_core::{DurableStateMachine, StateMachine, TypedAdapter};
 
 use crate::config::ServiceConfig;
 use crate::group::{Group, Link};
 use crate::replica::Replica;
-use crate::replicated::{InMemory, Replicated};
-use crate::wrappers::{DurableReplica, TypedReplica};
 
 /// A state machine and the HTTP routes that use it, for one run of a node. See
 /// [`Service::open`](crate::Service::open).
@@ -67,31 +64,6 @@ impl App {
             machine: Box::new(machine),
             routes: Box::new(routes),
         }
-    }
-
-    /// An application whose state is in memory. `initial` is the state before the first command, and must be the same
-    /// on every node.
-    pub fn in_memory<S: Replicated>(
-        initial: S,
-        routes: impl FnOnce(TypedReplica<S>) -> Router + Send + 'static,
-    ) -> Self {
-        let state = InMemory::new(initial);
-        let machine = Sessions::new(TypedAdapter(state.share()));
-        Self::new(machine, |replica| routes(TypedReplica::new(replica, state)))
-    }
-
-    /// An application whose state is in a database. Blocks while it reads the machine's records.
-    ///
-    /// # Errors
-    /// [`Failure`] for the errors of [`Durable::open`].
-    pub fn durable<M: DurableStateMachine>(
-        machine: M,
-        routes: impl FnOnce(DurableReplica<M>) -> Router + Send + 'static,
-    ) -> Result<Self, Failure> {
-        let machine = Durable::open(machine).or_fail(|| "cannot open the state machine".into())?;
-        Ok(Self::new(machine, |replica| {
-            routes(DurableReplica::new(replica))
-        }))
     }
 
     /// Takes the place of an application whose state is being repaired.

@@ -1,17 +1,14 @@
 //! The part of a service with many groups that its author writes.
 
 use std::fmt;
-use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
-use raft_core::host::{GroupInfo, StateMachines};
+use raft_core::host::StateMachines;
 
 use crate::config::ServiceConfig;
 use crate::group::{Groups, Link};
 use crate::replicas::Replicas;
-use crate::replicated::Replicated;
-use crate::wrappers::TypedReplicas;
 
 /// The state machines of a host, and the HTTP routes that use them. See
 /// [`Service::open_host`](crate::Service::open_host).
@@ -49,19 +46,6 @@ impl HostApp {
             link: None,
             routes: Box::new(routes),
         }
-    }
-
-    /// An application whose states are in memory. `initial` makes a group's state before its first command, which must be
-    /// the same on every host.
-    pub fn in_memory<S: Replicated>(
-        initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
-        routes: impl FnOnce(TypedReplicas<S>) -> Router + Send + 'static,
-    ) -> Self {
-        // States in memory use no directory.
-        let machines = Groups::in_memory(initial).link().machines(Path::new(""));
-        Self::new(machines.clone(), |replicas| {
-            routes(TypedReplicas::new(replicas, machines))
-        })
     }
 }
 

@@ -29,15 +29,35 @@
 //! }
 //! ```
 //!
-//! A program uses its data through one handle, [`Group`]. These three choices are independent:
+//! # Start here
 //!
-//! | choice | either | or |
-//! |---|---|---|
-//! | the state | [`Group::in_memory`] | [`Group::on_disk`] |
-//! | the groups | [`Service::one_group`] | [`Service::many_groups`], with [`Groups`] |
-//! | the owner of `main`, the port and the signals | the library: [`Service::run`] | your application: [`Service::start`] |
+//! | to | use |
+//! |---|---|
+//! | define the state and its commands | [`Replicated`] |
+//! | write and read, on any node | [`Group::execute`], [`Group::read`] |
+//! | let clients retry safely | [`Group::execute_keyed`] with an [`IdempotencyKey`] |
+//! | return an error from a handler | [`Problem`] |
+//! | run the server | [`Service::one_group`], then [`Service::run`] |
 //!
-//! [`Service::open`] and [`Service::open_host`] add a configuration section of your own, or take commands as bytes.
+//! The manual is the folder `docs` of the repository.
+//!
+//! # Grow the service
+//!
+//! A program always uses its data through a [`Group`], so you can make each of these changes independently.
+//!
+//! | to | use |
+//! |---|---|
+//! | keep the state in a database | [`Group::on_disk`], or the crate `raft-sqlite` |
+//! | write the snapshots of a state in memory yourself | [`Group::of_machine`] |
+//! | have a group for each tenant or shard | [`Groups`] and [`Service::many_groups`] |
+//! | run a task only on the leader | [`Group::while_leader`] |
+//! | follow the applied commands | [`Group::subscribe`] |
+//! | keep your own `main`, HTTP server and signals | [`Service::start`] |
+//! | add your own section to the configuration | [`Service::open`] with [`App::of`], or [`Service::open_host`] with [`HostApp::of`] |
+//!
+//! [`Replica`], [`Replicas`], [`NamedRequests`] and [`session`] are only for state machines that take their commands as bytes.
+//!
+//! # Replace a default
 //!
 //! | part | default | to replace it |
 //! |---|---|---|
@@ -61,6 +81,7 @@
 mod app;
 mod cli;
 pub mod config;
+mod deprecated;
 mod digest;
 mod gather;
 mod group;
@@ -74,10 +95,11 @@ mod server;
 mod service;
 pub mod session;
 mod submission;
-mod wrappers;
 
 pub use app::App;
 pub use config::ServiceConfig;
+#[expect(deprecated, reason = "released programs import them from here")]
+pub use deprecated::{DurableReplica, TypedReplica, TypedReplicas};
 pub use group::{
     Group, Groups, IdempotencyKey, Machine, OnDisk, Opening, Subscription, TypedState,
 };
@@ -87,7 +109,6 @@ pub use replicas::Replicas;
 pub use replicated::{InMemory, Replicated};
 pub use server::Embedded;
 pub use service::Service;
-pub use wrappers::{DurableReplica, TypedReplica, TypedReplicas};
 
 pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right};

@@ -8,7 +8,6 @@ use axum::Router;
 use axum::extract::Request;
 use raft_admin::failure::Failure;
 use raft_admin::server::{Access, AdminOptions, Right};
-use raft_core::host::GroupInfo;
 use raft_core::id::GroupId;
 use raft_core::sessions::SessionLimits;
 use raft_core::store::HostStore;
@@ -19,9 +18,7 @@ use crate::config::{Members, NoSettings, ServiceConfig};
 use crate::group::{Group, Groups};
 use crate::host_app::HostApp;
 use crate::replica::SESSION_LIMITS;
-use crate::replicated::Replicated;
 use crate::routing::Routing;
-use crate::wrappers::{TypedReplica, TypedReplicas};
 
 /// A replicated service, ready to [run](Service::run) as the whole program, or to [start](Service::start) within yours. `A`
 /// is the type of the section `[app]` in its configuration.
@@ -106,36 +103,6 @@ impl Service {
             Ok(HostApp::of(config, &groups, routes.clone()))
         })
     }
-
-    /// As [`Service::one_group`] with [`Group::in_memory`], for routes that take a [`TypedReplica`].
-    pub fn new<S: Replicated>(
-        name: &'static str,
-        initial: impl Fn() -> S + Send + Sync + 'static,
-        routes: impl Fn(TypedReplica<S>) -> Router + Send + Sync + 'static,
-    ) -> Self {
-        let routes = Arc::new(routes);
-        Self::open(name, move |_, _| {
-            let routes = Arc::clone(&routes);
-            Ok(App::in_memory(initial(), move |replica| routes(replica)))
-        })
-    }
-
-    /// As [`Service::many_groups`] with [`Groups::in_memory`], for routes that take [`TypedReplicas`], and choose the ids and
-    /// the hosts of their groups.
-    pub fn host<S: Replicated>(
-        name: &'static str,
-        initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
-        routes: impl Fn(TypedReplicas<S>) -> Router + Send + Sync + 'static,
-    ) -> Self {
-        let shared = Arc::new((initial, routes));
-        Self::open_host(name, move |_, _| {
-            let (one, other) = (Arc::clone(&shared), Arc::clone(&shared));
-            Ok(HostApp::in_memory(
-                move |group| one.0(group),
-                move |replicas| other.1(replicas),
-            ))
-        })
-    }
 }
 
 impl<A> Service<A> {
@@ -147,25 +114,20 @@ impl<A> Service<A> {
     /// are removed with the stores.
     ///
     /// ```no_run
-    /// # use raft_core::sessions::DurableSessions;
-    /// # fn example<Database: DurableSessions + Clone>(
-    /// #     open_database: fn(&std::path::Path, u64) -> std::io::Result<Database>,
-    /// #     routes: fn(raft_service::Replica, Database) -> axum::Router,
+    /// # fn example<Orders: raft_service::Replicated + Default>(
+    /// #     routes: fn(raft_service::Group<Orders>, usize) -> axum::Router,
     /// # ) {
-    /// use raft_core::sessions::Sessions;
-    /// use raft_service::{App, OrFail, Service};
+    /// use raft_service::{App, Group, Service};
     ///
     /// #[derive(serde::Deserialize)]
     /// #[serde(deny_unknown_fields)]
     /// struct Settings {
-    ///     cache_pages: u64,
+    ///     page_size: usize,
     /// }
     ///
+    /// let orders = Group::in_memory(Orders::default);
     /// let service = Service::open("orders", move |config, settings: &Settings| {
-    ///     let file = config.raft.directory.join("orders.db");
-    ///     let database = open_database(&file, settings.cache_pages).or_fail(|| "cannot open orders.db".into())?;
-    ///     let machine = Sessions::durable(database.clone()).or_fail(|| "cannot read the sessions".into())?;
-    ///     Ok(App::new(machine, move |replica| routes(replica, database)))
+    ///     App::of(config, &orders, routes(orders.clone(), settings.page_size))
     /// });
     /// # }
     /// ```

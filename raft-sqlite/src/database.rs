@@ -22,8 +22,10 @@ const CANNOT_LOAD: &str = "cannot load the new database";
 
 /// A SQLite database that commands of type `C` change. The proposer of a command gets its response or its [`Rejection`].
 ///
-/// Pass it to [`Durable::open`](raft_core::typed::Durable::open), or to `raft_service::App::durable`. The node purges its log
-/// behind [placeholders](SnapshotView::placeholder), so the files are the node's only copy of the state.
+/// A service opens it through `raft_sqlite::group` or `raft_sqlite::groups`. For a node that you start yourself, pass
+/// it to [`Durable::open`](raft_core::typed::Durable::open).
+///
+/// The node purges its log behind [placeholders](SnapshotView::placeholder), so the files are the node's only copy of the state.
 pub struct Database<C> {
     writer: Writer,
     commands: PhantomData<fn(C)>,

@@ -26,15 +26,7 @@ use crate::writer::draft::Draft;
 /// ([`NodeBuilder::group`](raft_core::node::NodeBuilder::group)). Groups that write at the same time share
 /// one fsync (group commit), so a hundred groups on one disk are not a hundred times slower than one.
 ///
-/// ```no_run
-/// use raft_core::id::GroupId;
-/// use raft_store_wal::{WalConfig, open_groups};
-///
-/// let groups = open_groups("data/node-1", &WalConfig::default())?;
-/// let orders = groups.open(GroupId::new(1))?;
-/// let customers = groups.open(GroupId::new(2))?;
-/// # Ok::<(), raft_core::store::StoreError>(())
-/// ```
+/// New programs use [`open_host`](crate::open_host), which also adopts such a directory.
 ///
 /// The directory is in use as long as this value or any of the stores exists. A failed write ends the use of
 /// all groups. A corrupt log is not rebuilt if it holds more than the group zero.
@@ -51,11 +43,18 @@ pub struct WalGroups {
 ///
 /// # Errors
 /// As [`open`](crate::open).
+#[deprecated(note = "use `open_host` and a `Host`, which adopts the existing directory")]
 pub fn open_groups(
     directory: impl AsRef<Path>,
     config: &WalConfig,
 ) -> Result<WalGroups, StoreError> {
-    let directory = directory.as_ref();
+    open_directory(directory.as_ref(), config)
+}
+
+pub(crate) fn open_directory(
+    directory: &Path,
+    config: &WalConfig,
+) -> Result<WalGroups, StoreError> {
     let open = || open_log(directory, config);
     Ok(WalGroups {
         wal: Arc::new(with_reserve(directory, WriteSize::Small, open)?),

@@ -6,8 +6,8 @@
 //! # Ok::<(), raft_core::store::StoreError>(())
 //! ```
 //!
-//! [`open_host`] opens the store of a [`Host`](raft_core::host::Host): one log for many groups, with group commit. A few lone
-//! nodes can share a log too ([`open_groups`]). Every opening verifies the whole log; if it is corrupt,
+//! [`open_host`] opens the store of a [`Host`](raft_core::host::Host): one log for many groups, with group commit.
+//! Every opening verifies the whole log; if it is corrupt,
 //! [`rebuild`] puts new stores in its place. On Linux even a new log takes 33 MiB of disk space, so that it can go on when the
 //! disk is full.
 //!
@@ -30,6 +30,10 @@ mod wal;
 mod writer;
 
 pub use config::WalConfig;
+#[expect(
+    deprecated,
+    reason = "released programs import `open_groups` from here"
+)]
 pub use groups::{WalGroups, open_groups};
 pub use host::open::{open_host, open_host_or_rebuild};
 pub use host::read_only::open_host_read_only;

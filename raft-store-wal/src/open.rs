@@ -6,7 +6,7 @@ use raft_core::store::{StoreError, Stores};
 
 use crate::config::WalConfig;
 use crate::directory::Segments;
-use crate::groups::open_groups;
+use crate::groups::open_directory;
 use crate::state::FIRST_GROUP;
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
@@ -25,7 +25,7 @@ pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
 /// # Errors
 /// As [`open`].
 pub fn open_with(directory: impl AsRef<Path>, config: &WalConfig) -> Result<Stores, StoreError> {
-    open_groups(directory, config)?.open(FIRST_GROUP)
+    open_directory(directory.as_ref(), config)?.open(FIRST_GROUP)
 }
 
 raft_storage_common::rebuild_functions!(

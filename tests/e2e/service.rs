@@ -1,5 +1,7 @@
 //! Services on `raft-service` in this process, with stores and a network in memory.
 
+#![expect(deprecated, reason = "the released calls must keep working")]
+
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;

@@ -28,7 +28,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{interval, timeout};
 
-use crate::{Failure, Replicated, Service, TypedReplicas};
+use crate::{Failure, Replicated, Service};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const GROUP: GroupId = GroupId::new(7);
@@ -49,7 +49,8 @@ impl Replicated for Tickets {
     }
 }
 
-type Queues = TypedReplicas<Tickets>;
+#[expect(deprecated, reason = "the released calls must keep working")]
+type Queues = crate::TypedReplicas<Tickets>;
 
 fn routes(queues: Queues) -> Router {
     let create = async |State(queues): State<Queues>, Path(id): Path<GroupId>| {
@@ -133,6 +134,7 @@ impl Cluster {
             started.send_replace(Some(queues.clone()));
             routes(queues)
         };
+        #[expect(deprecated, reason = "the released calls must keep working")]
         let service = change(Service::host("test-queues", |_| Tickets(0), routes));
         let (file, (stop, told)) = (self.file(id), oneshot::channel());
         let served =
@@ -302,6 +304,7 @@ async fn a_host_reloads_its_access_rule_and_applies_it_to_the_routes() {
 }
 
 #[tokio::test]
+#[expect(deprecated, reason = "the released calls must keep working")]
 async fn keys_and_parts_of_the_other_kind_of_service_are_rejected_with_the_fix() {
     let host = || Service::host("test-queues", |_| Tickets(0), routes);
     let lone = || Service::new("test-queues", Tickets::default, |_| Router::new());

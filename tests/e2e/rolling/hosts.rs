@@ -1,5 +1,7 @@
 //! Every disk of three hosts with 500 groups is replaced in turn under load.
 
+#![expect(deprecated, reason = "the released calls must keep working")]
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs;

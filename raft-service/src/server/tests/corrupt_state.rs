@@ -13,6 +13,7 @@ use super::{Cluster, DEADLINE, Tickets, until};
 use crate::{App, Failure, Group, GroupId, Groups, Service};
 
 #[tokio::test]
+#[expect(deprecated, reason = "the released calls must keep working")]
 async fn a_state_that_is_corrupt_at_the_start_or_later_is_moved_aside() {
     for self_repair in [true, false] {
         let cluster = Cluster::new(3, &format!("self_repair = {self_repair}"));

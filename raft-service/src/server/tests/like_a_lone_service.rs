@@ -174,9 +174,8 @@ async fn a_replica_that_a_recovery_has_given_up_rejects_writes_and_the_other_gro
 
 #[test]
 fn a_service_with_one_group_rejects_group_of() {
-    let lone = Service::new("test-queues", super::Tickets::default, |_| {
-        axum::Router::new()
-    });
+    let group = crate::Group::in_memory(super::Tickets::default);
+    let lone = Service::one_group("test-queues", group, axum::Router::new());
     let error = by_path(lone)
         .check(&Cluster::new(1, "").file(1))
         .unwrap_err();

@@ -1,5 +1,7 @@
 //! Several groups in one log.
 
+#![expect(deprecated, reason = "`open_groups` must keep working")]
+
 use std::path::Path;
 
 use raft_conformance::{command, directory, entries_after, sized, store_snapshot};

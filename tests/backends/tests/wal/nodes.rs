@@ -1,5 +1,7 @@
 //! Nodes that keep their data in the log.
 
+#![expect(deprecated, reason = "`open_groups` must keep working")]
+
 use std::path::Path;
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! The stores of one group keep the contracts while another group writes to the same log.
 
+#![expect(deprecated, reason = "`open_groups` must keep working")]
+
 use std::path::Path;
 
 use raft_conformance::{OnDirectory, directory, entries_after};

@@ -6,6 +6,8 @@
 //!
 //! All checksums are repaired. Then the bits are flipped at the position, as a crash or a disk would do.
 
+#![expect(deprecated, reason = "`open_groups` must keep working")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! A host adopts the directory of lone nodes, and they no longer open it.
 
+#![expect(deprecated, reason = "`open_groups` must keep working")]
+
 use std::collections::BTreeMap;
 use std::fs;
 

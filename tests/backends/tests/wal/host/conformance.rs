@@ -1,5 +1,7 @@
 //! The stores of a host's group keep the contracts, and the idle groups beside it lose nothing, whichever call fails.
 
+#![expect(deprecated, reason = "`open_groups` must keep working")]
+
 use std::path::Path;
 
 use raft_conformance::{HostStoreBackend, directory, entries_after, sized};

@@ -17,6 +17,8 @@ use crate::submission::Submission;
 /// A [`Replica`] with the typed commands of a [`DurableStateMachine`]. New code uses [`Group`](crate::Group).
 ///
 /// To read, await [`Replica::read_point`], and then query the database through a connection of your own.
+#[cfg_attr(not(api_check), doc(hidden))]
+#[deprecated(note = "use `Group::on_disk`")]
 pub struct DurableReplica<M> {
     replica: Replica,
     limits: NamedLimits,
@@ -24,7 +26,7 @@ pub struct DurableReplica<M> {
 }
 
 impl<M: DurableStateMachine> DurableReplica<M> {
-    pub(crate) fn new(replica: Replica) -> Self {
+    pub(super) fn new(replica: Replica) -> Self {
         Self {
             replica,
             limits: NamedLimits::default(),

@@ -11,6 +11,8 @@ use crate::replica::Replica;
 use crate::replicated::{InMemory, Replicated};
 
 /// A [`Replica`] with typed commands, and with the node's copy of a [`Replicated`] state. New code uses [`Group`].
+#[cfg_attr(not(api_check), doc(hidden))]
+#[deprecated(note = "use `Group::in_memory` or `Group::of_node`")]
 pub struct TypedReplica<S> {
     local: Local,
     state: PhantomData<fn() -> S>,

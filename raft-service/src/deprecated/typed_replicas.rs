@@ -15,6 +15,8 @@ use crate::replicated::Replicated;
 
 /// [`Replicas`] with typed commands, and with the host's copies of the groups' [`Replicated`] states. New code uses
 /// [`Groups`](crate::Groups).
+#[cfg_attr(not(api_check), doc(hidden))]
+#[deprecated(note = "use `Groups::in_memory`")]
 pub struct TypedReplicas<S> {
     replicas: Replicas,
     machines: Machines,
@@ -22,7 +24,7 @@ pub struct TypedReplicas<S> {
 }
 
 impl<S: Replicated> TypedReplicas<S> {
-    pub(crate) fn new(replicas: Replicas, machines: Machines) -> Self {
+    pub(super) fn new(replicas: Replicas, machines: Machines) -> Self {
         Self {
             replicas,
             machines,
