@@ -1,8 +1,10 @@
 //! The settings of a node, their defaults with the reasons, and the relations between them.
 
 mod changes;
+mod threshold;
 
 pub use changes::{Setting, SettingChange};
+pub(crate) use threshold::Threshold;
 
 use std::time::Duration;
 
@@ -125,13 +127,18 @@ pub struct Config {
     ///
     /// The default, 99,999, is only a minimum: the node also waits until its log has grown by 60 to 100 % of the size of
     /// its last snapshot. So the work for snapshots is proportional to the bytes logged. Every other value is exact.
+    /// A configuration file may write the default as `"auto"`.
+    #[serde(deserialize_with = "threshold::deserialize_entries")]
     #[doc(alias("SnapshotThreshold", "snapshot_policy"))]
     pub snapshot_entries: u64,
     /// A snapshot is also taken when entries of this many bytes were applied since the last one. Default
     /// 255 MiB, which is only a minimum, like the default of [`Config::snapshot_entries`]. Every other value is exact:
     /// together with [`Config::trailing_bytes`] and [`Config::snapshots_retained`] it bounds the log on disk, and with it
-    /// the time that a start takes.
-    #[serde(with = "size")]
+    /// the time that a start takes. A configuration file may write the default as `"auto"`.
+    #[serde(
+        serialize_with = "size::serialize",
+        deserialize_with = "threshold::deserialize_bytes"
+    )]
     pub snapshot_bytes: u64,
     /// A disk with less free space than this counts as full. Its node purges as much of the log as it can, and as a
     /// leader hands over to a node with more space. The leader rejects commands while the running voters with space do
@@ -204,8 +211,8 @@ impl Default for Config {
             cached_bytes_max: 32 * MIB,
             applying_bytes_max: 8 * MIB,
             reads_max: 65_536,
-            snapshot_entries: DEFAULT_SNAPSHOT_ENTRIES,
-            snapshot_bytes: DEFAULT_SNAPSHOT_BYTES,
+            snapshot_entries: threshold::AUTO_ENTRIES,
+            snapshot_bytes: threshold::AUTO_BYTES,
             disk_reserve: 256 << 20,
             snapshot_interval: None,
             trailing_entries: 10_000,
@@ -320,11 +327,19 @@ impl Config {
         let entries = one_entry.max(self.append_bytes_max);
         entries.saturating_add(MESSAGE_BYTES)
     }
-}
 
-// These two adapt to the size of the state. They are not round, so that no number that a user has chosen is taken for them.
-pub(crate) const DEFAULT_SNAPSHOT_ENTRIES: u64 = 99_999;
-pub(crate) const DEFAULT_SNAPSHOT_BYTES: u64 = 255 << 20;
+    /// The meaning of [`Config::snapshot_entries`].
+    #[inline]
+    pub(crate) fn entries_threshold(&self) -> Threshold {
+        Threshold::decode(self.snapshot_entries, threshold::AUTO_ENTRIES)
+    }
+
+    /// The meaning of [`Config::snapshot_bytes`].
+    #[inline]
+    pub(crate) fn bytes_threshold(&self) -> Threshold {
+        Threshold::decode(self.snapshot_bytes, threshold::AUTO_BYTES)
+    }
+}
 
 /// The largest command that any configuration may allow: 1 GiB.
 pub const ENTRY_BYTES_LIMIT: usize = 1 << 30;
@@ -363,6 +378,26 @@ mod tests {
             assert!(!value.is_object(), "{name} lacks #[serde(with = ..)]");
         }
         assert_eq!(serde_json::from_value::<Config>(written).unwrap(), config);
+    }
+
+    #[test]
+    fn a_snapshot_threshold_is_auto_or_exact() {
+        let read = serde_json::from_str::<Config>;
+
+        let auto = read(r#"{"snapshot_entries": "auto", "snapshot_bytes": "auto"}"#).unwrap();
+        assert_eq!(auto, Config::default());
+
+        let exact = read(r#"{"snapshot_entries": 7, "snapshot_bytes": "1KiB"}"#).unwrap();
+        assert_eq!(exact.entries_threshold(), Threshold::Exact(7));
+        assert_eq!(exact.bytes_threshold(), Threshold::Exact(1024));
+
+        for invalid in [
+            r#"{"snapshot_entries": -1}"#,
+            r#"{"snapshot_entries": "often"}"#,
+        ] {
+            let error = read(invalid).unwrap_err().to_string();
+            assert!(error.contains(r#"entries, or "auto""#), "{error}");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //!
 //! A node runs each of them as a [`StateMachine`], so the rules of that trait hold for all.
 
+mod capabilities;
 mod digest;
 pub(crate) mod meter;
 mod replay;
@@ -27,6 +28,7 @@ use crate::membership::Membership;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
 
+pub(crate) use self::capabilities::Capabilities;
 pub use self::digest::{DigestView, StateHasher};
 pub(crate) use self::replay::{BeginReplay, Replay};
 pub(crate) use self::view::Body;
@@ -161,7 +163,7 @@ pub trait StateMachine: Send + 'static {
     /// that returns the [check](StateMachine::restore_check) of `Sessions`, and otherwise leaves the command as it is.
     fn upgrade_first_format(&self, command: Bytes) -> Bytes {
         match self.restore_check() {
-            Some(check) => (check.upgrade_first_format)(command),
+            Some(check) => (check.capabilities.upgrade_first_format)(command),
             None => command,
         }
     }
@@ -221,19 +223,9 @@ pub struct Committed {
 #[derive(Clone)]
 pub struct RestoreCheck {
     check: Arc<Check>,
-    /// Reads the first bytes of a backup from a different log, and returns those that take their place.
-    rewrite_head: RewriteHead,
-    /// Whether the machine is known to keep its state on disk, even while it has applied nothing.
-    pub(crate) is_on_disk: bool,
-    /// Set if the machine has sessions. It travels here because every wrapper passes this check on.
-    pub(crate) replay: Option<BeginReplay>,
-    /// Set if the machine has sessions.
-    pub(crate) session_meter: Option<meter::SessionMeter>,
-    /// The machine's [`StateMachine::upgrade_first_format`], for a wrapper that is older than that method.
-    pub(crate) upgrade_first_format: fn(Bytes) -> Bytes,
+    pub(crate) capabilities: Capabilities,
 }
 
-type RewriteHead = fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>;
 type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineError> + Send + Sync;
 
 /// The versions of commands that a program's state machine knows. Versions are counted up as the program
@@ -271,25 +263,8 @@ impl RestoreCheck {
     {
         Self {
             check: Arc::new(check),
-            rewrite_head: |_| Ok(Vec::new()),
-            is_on_disk: false,
-            replay: None,
-            session_meter: None,
-            upgrade_first_format: |command| command,
+            capabilities: Capabilities::default(),
         }
-    }
-
-    /// The same check, with a function that changes the first bytes of a backup from a different log.
-    pub(crate) fn rewriting_head(self, rewrite_head: RewriteHead) -> Self {
-        Self {
-            rewrite_head,
-            ..self
-        }
-    }
-
-    /// Reads the first bytes of a backup from a different log, and returns those that take their place.
-    pub(crate) fn rewrite_head(&self, from: &mut dyn Read) -> Result<Vec<u8>, StateMachineError> {
-        (self.rewrite_head)(from)
     }
 
     /// Checks the bytes of `from`. The check need not read all of them.

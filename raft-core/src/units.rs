@@ -118,13 +118,13 @@ impl fmt::Display for ByteSize {
 }
 
 /// Reads the text of a quantity. For a value that is not a string, such as a bare number, the error shows the right form.
-struct Quoted(&'static str);
+pub(crate) struct Quoted(&'static str);
 
 impl Quoted {
     const DURATION: Self = Self(r#"a duration in quotes with its unit, for example "150ms""#);
-    const SIZE: Self = Self(r#"a size in quotes with its unit, for example "64MiB""#);
+    pub(crate) const SIZE: Self = Self(r#"a size in quotes with its unit, for example "64MiB""#);
 
-    fn read<'de, D: Deserializer<'de>>(self, from: D) -> Result<String, D::Error> {
+    pub(crate) fn read<'de, D: Deserializer<'de>>(self, from: D) -> Result<String, D::Error> {
         from.deserialize_string(self)
     }
 }

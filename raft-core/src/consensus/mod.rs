@@ -59,7 +59,6 @@ pub use reasons::{LeadershipReason, Obstacle};
 #[cfg_attr(not(api_check), doc(hidden))]
 pub use snapshot::restore::{Backup, Gathered, Gathering};
 pub(crate) use state::Integrity;
-pub(crate) use state::findings::{Findings, Suspect, VerificationEntry};
 pub(crate) use state::quorum::has_majority;
 pub use status::{PeerStatus, RaftStatus};
 pub use stored_state::{Recovery, RecoveryError};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::state::findings::{Findings, VerificationEntry};
 use super::state::log_view::LogView;
 use super::state::memberships::Memberships;
 use super::state::{Integrity, Jump};
 use crate::config::Config;
-use crate::entry::{Entry, OutlinedEntry, Payload};
+use crate::entry::kind::{EntryKind, VerificationEntry};
+use crate::entry::{Entry, Findings, OutlinedEntry, Payload};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogId, LogIndex, RecoveryEpoch};
@@ -155,7 +155,9 @@ impl Recovery {
         }
         self.jump = Jump::of(&entry).or(self.jump);
         // Findings concern a committed entry, so they are true even if their own entry is never committed.
-        if let Some(VerificationEntry::Findings(findings)) = VerificationEntry::of(&entry) {
+        if let EntryKind::Verification(VerificationEntry::Findings(findings)) =
+            EntryKind::of(&entry)
+        {
             findings.update(&mut self.findings);
         }
 

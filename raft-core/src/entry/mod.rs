@@ -33,7 +33,9 @@
 mod batches;
 mod entries;
 mod error;
+mod findings;
 mod first_format;
+pub(crate) mod kind;
 mod layout;
 mod outline;
 mod proposal;
@@ -42,6 +44,7 @@ pub use crate::deprecated::entry::*;
 pub(crate) use batches::Batches;
 pub use entries::Entries;
 pub use error::RecordError;
+pub(crate) use findings::{Findings, Suspect};
 pub(crate) use first_format::SHORT_HEADER_BYTES;
 pub(crate) use first_format::current_size;
 pub use layout::{HEADER_BYTES, RECORD_VERSION};

@@ -22,6 +22,7 @@ pub(crate) mod error;
 pub(crate) mod events;
 pub(crate) mod handle;
 pub(crate) mod latency;
+pub(crate) mod peer_request;
 mod propose;
 pub(crate) mod replica;
 pub(crate) mod requests;

@@ -76,7 +76,7 @@ impl Node {
     pub fn subscribe(&self, from: LogIndex, held_bytes_max: u64) -> Subscription {
         let next = from.max(LogIndex::FIRST);
         let check = self.shared.loan.restore_check();
-        let begin = check.and_then(|check| check.replay);
+        let begin = check.and_then(|check| check.capabilities.replay);
         let hold = Hold::new(next.previous(), begin.is_some(), held_bytes_max);
         // If the node has stopped, the first call of `next` says so.
         self.send(Request::Hold(Arc::downgrade(&hold)));

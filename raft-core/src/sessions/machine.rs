@@ -16,7 +16,7 @@ use crate::membership::Membership;
 use crate::node::SessionMeter;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
-    CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
+    Capabilities, CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
     StateMachineError,
 };
 
@@ -179,11 +179,14 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
                 None => Ok(()),
             }
         });
-        check.is_on_disk = self.keeping.is_on_disk;
-        check.replay = Some(super::replay::begin);
-        check.session_meter = Some(self.meter());
-        check.upgrade_first_format = upgrade_first_format;
-        Some(check.rewriting_head(saved::without_client_sessions))
+        check.capabilities = Capabilities {
+            is_on_disk: self.keeping.is_on_disk,
+            replay: Some(super::replay::begin),
+            session_meter: Some(self.meter()),
+            rewrite_head: saved::without_client_sessions,
+            upgrade_first_format,
+        };
+        Some(check)
     }
 
     /// The kind of the wrapped machine.

@@ -4,9 +4,9 @@
 //! entries. Then it has to win the election, and hands the leadership over as soon as a different voter has them.
 
 use crate::consensus::Raft;
-use crate::consensus::state::findings::{Findings, Suspect};
 use crate::consensus::state::progress::Replication;
 use crate::consensus::state::{Integrity, NodeState};
+use crate::entry::{Findings, Suspect};
 use crate::id::{LogIndex, NodeId};
 
 impl NodeState {

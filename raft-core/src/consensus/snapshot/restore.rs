@@ -18,6 +18,7 @@
 use bytes::Bytes;
 
 use crate::entry::Entry;
+use crate::entry::kind::EntryKind;
 use crate::id::{LogId, LogIndex};
 use crate::restoration::{Restoration, Unfinished};
 use crate::snapshot::ContentDigest;
@@ -63,7 +64,7 @@ impl Gathering {
         // told the caller that the restoration has failed.
         self.open.take_if(|open| open.begin.term != entry.term());
 
-        let Some(part) = entry.payload().as_restoration() else {
+        let EntryKind::Restore(part) = EntryKind::of(entry) else {
             return Gathered::Other;
         };
         match part {

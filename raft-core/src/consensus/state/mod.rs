@@ -5,7 +5,6 @@
 
 mod dedup;
 pub(super) mod disk_speed;
-pub(super) mod findings;
 pub(super) mod log_view;
 pub(super) mod memberships;
 pub(super) mod pending;
@@ -23,7 +22,6 @@ use std::time::Duration;
 
 use self::dedup::Seen;
 use self::disk_speed::SlowHistory;
-use self::findings::Findings;
 use self::log_view::LogView;
 use self::memberships::Memberships;
 use self::pending::Pending;
@@ -32,7 +30,7 @@ use self::snapshot_cost::SnapshotCost;
 use self::timer::Timers;
 use super::reasons::{LeadershipReason, Obstacle};
 use crate::config::Config;
-use crate::entry::Entry;
+use crate::entry::{Entry, Findings};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};

@@ -5,7 +5,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::config::{Config, DEFAULT_SNAPSHOT_BYTES, DEFAULT_SNAPSHOT_ENTRIES};
+use crate::config::{Config, Threshold};
 use crate::id::NodeId;
 
 /// A commit takes at least one sector of the log, however small its entries are.
@@ -46,11 +46,12 @@ impl SnapshotCost {
     /// Whether node `id` should take a snapshot, after it has applied this much since the last one.
     #[inline]
     pub(crate) fn is_due(&self, config: &Config, id: NodeId, entries: u64, bytes: u64) -> bool {
-        let reaches = |amount, threshold, default| {
-            amount >= threshold && (threshold != default || self.is_covered(id, bytes))
+        let reaches = |amount, threshold| match threshold {
+            Threshold::Auto { minimum } => amount >= minimum && self.is_covered(id, bytes),
+            Threshold::Exact(limit) => amount >= limit,
         };
-        reaches(entries, config.snapshot_entries, DEFAULT_SNAPSHOT_ENTRIES)
-            || reaches(bytes, config.snapshot_bytes, DEFAULT_SNAPSHOT_BYTES)
+
+        reaches(entries, config.entries_threshold()) || reaches(bytes, config.bytes_threshold())
     }
 
     fn is_covered(&self, id: NodeId, bytes: u64) -> bool {

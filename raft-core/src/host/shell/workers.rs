@@ -110,7 +110,14 @@ impl Driver for Shell {
     fn attach(&mut self, key: ReplicaKey, replica: &Replica, parts: Parts) -> Workers {
         let identity = parts.identity;
         let host = Arc::clone(&self.common.surroundings);
-        let of_machine = || parts.restore_check.as_ref()?.session_meter.clone();
+        let of_machine = || {
+            parts
+                .restore_check
+                .as_ref()?
+                .capabilities
+                .session_meter
+                .clone()
+        };
         let shared = Arc::new(Shared {
             session_meter: self.session_meter.clone().or_else(of_machine),
             is_internal: self.internal.contains(&identity.group),

@@ -63,7 +63,7 @@ impl Replica {
             }
             Effect::Refused { count, .. } => self.counters.proposals_refused += count as u64,
             Effect::Forwarded { count, .. } => self.counters.proposals_forwarded += count as u64,
-            Effect::ForwardResponded { responses } => self.hear_restore_notice(&responses),
+            Effect::ForwardResponded { responses } => self.on_responses_accepted(&responses),
             // These need only an answer to their callers.
             Effect::ForwardAnswered { .. }
             | Effect::ForwardLost { .. }

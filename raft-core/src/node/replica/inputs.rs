@@ -9,7 +9,7 @@ use crate::id::{LogId, NodeId, Term};
 use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
-use crate::node::verification::message::DigestMessage;
+use crate::node::peer_request::PeerRequest;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::jobs::Progress;
 use crate::transport::Inbound;
@@ -95,9 +95,9 @@ impl Replica {
         }
 
         if let Body::Responses { responses } = &message.body
-            && let Some(content) = DigestMessage::decode(responses)
+            && let Some(request) = PeerRequest::decode(responses)
         {
-            return self.on_digest_message(&message, content);
+            return self.receive_peer_request(message, request);
         }
         if self.verifying.is_some() && self.intercept_diverged(&message) {
             return;

@@ -33,6 +33,7 @@ mod hosted;
 mod inputs;
 mod lineage;
 pub(crate) mod output;
+mod peer_requests;
 pub(crate) mod peers;
 pub(crate) mod published;
 mod remedies;

@@ -13,11 +13,13 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::Replica;
-use crate::consensus::{Findings, Integrity, RoleName};
+use crate::consensus::{Integrity, RoleName};
+use crate::entry::Findings;
 use crate::id::{LogIndex, NodeId};
 use crate::message::{Body, Message};
 use crate::node::error::{ReadError, SnapshotError, StopReason};
-use crate::node::verification::message::{DigestMessage, Need, RemedyMessage};
+use crate::node::peer_request::PeerRequest;
+use crate::node::verification::message::{Need, RemedyMessage};
 use crate::node::verification::remedies::{Remedies, Work};
 use crate::node::verification::report::{Agreement, Verification};
 use crate::node::workers::jobs::Delivery;
@@ -277,7 +279,7 @@ impl Replica {
     }
 
     fn tell_remedy(&mut self, to: NodeId, message: RemedyMessage) {
-        self.tell_of_digest(to, DigestMessage::Remedy(message));
+        self.tell_peer(to, PeerRequest::Remedy(message));
     }
 
     fn leads(&self) -> bool {

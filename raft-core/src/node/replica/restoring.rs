@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Replica;
 use super::output::Output;
 use super::restore::OwnTrial;
 use super::restore::attempt::{Attempt, Busy, Step};
-use super::restore::notice::{Notice, Question, Readiness};
 use super::restore::parts::{Answer, Parts, has_room};
 use crate::consensus::{Conditions, Event, RoleName};
-use crate::id::{LogId, NodeId};
+use crate::id::NodeId;
 use crate::node::error::RestoreError;
+use crate::node::peer_request::PeerRequest;
+use crate::node::peer_request::restore::{Notice, Question, Readiness};
 use crate::node::requests::pending_proposals::Responder;
 use crate::node::requests::restore_order::RestoreOrder;
 use crate::node::status::{RestorePhase, RestoreStatus};
@@ -210,14 +210,7 @@ impl Replica {
         self.send_restore_notice(leader, answer);
     }
 
-    /// Handles the notice in a member's responses, if there is one.
-    pub(super) fn hear_restore_notice(&mut self, responses: &[(LogId, Bytes)]) {
-        if let Some(notice) = Notice::in_responses(responses) {
-            self.on_restore_notice(notice);
-        }
-    }
-
-    fn on_restore_notice(&mut self, notice: Notice) {
+    pub(super) fn on_restore_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Question(question) => self.on_restore_question(question),
             Notice::JumpQuestion { leader } => {
@@ -287,20 +280,12 @@ impl Replica {
     }
 
     fn send_restore_notice(&mut self, to: NodeId, notice: Notice) {
-        if to == self.identity.node {
-            return self.on_restore_notice(notice);
-        }
-        match notice.to_response() {
-            Ok(response) => {
-                let responses = vec![response];
-                self.push_event(Event::Responded { to, responses });
-            }
-            // Only the description of a backup can be too large.
-            Err(error) => {
-                let error = RestoreError::Data(error.to_string());
-                let restoring = self.restoring.get_or_insert_default();
-                restoring.end_attempt(Err(error));
-            }
+        // Only the description of a backup can be too large.
+        if let Err(error) = self.try_tell_peer(to, PeerRequest::Restore(notice)) {
+            let error = RestoreError::Data(error.to_string());
+            self.restoring
+                .get_or_insert_default()
+                .end_attempt(Err(error));
         }
     }
 }

@@ -8,12 +8,13 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Replica;
 use super::output::Output;
-use crate::consensus::{Conditions, Event, Findings, Integrity, RoleName, VerificationEntry};
-use crate::entry::Proposal;
+use crate::consensus::{Conditions, Integrity, RoleName};
+use crate::entry::kind::VerificationEntry;
+use crate::entry::{Findings, Proposal};
 use crate::id::{Incarnation, LogId, LogIndex, NodeId};
-use crate::message::Message;
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
+use crate::node::peer_request::PeerRequest;
 use crate::node::requests::pending_proposals::Responder;
 use crate::node::results::ProposeResult;
 use crate::node::verification::Verifying;
@@ -146,7 +147,7 @@ impl Replica {
 
     fn ask_for_digests(&mut self, at: LogId, members: Vec<NodeId>) {
         for member in members {
-            self.tell_of_digest(member, DigestMessage::Question(at));
+            self.tell_peer(member, PeerRequest::Digest(DigestMessage::Question(at)));
         }
     }
 
@@ -157,30 +158,17 @@ impl Replica {
         } else {
             self.verifying().digesting.reply(at, applied)
         };
-        self.tell_of_digest(to, reply);
+        self.tell_peer(to, PeerRequest::Digest(reply));
     }
 
-    pub(super) fn tell_of_digest(&mut self, to: NodeId, message: DigestMessage) {
-        if to == self.identity.node {
-            return self.hear_of_digest(to, self.identity.incarnation, message);
-        }
-        let responses = message.encode();
-        self.push_event(Event::Responded { to, responses });
-    }
-
-    /// Handles the `content` of a message, unless that comes from outside the group.
-    pub(super) fn on_digest_message(&mut self, message: &Message, content: DigestMessage) {
-        let membership = self.raft.membership_in_force().1;
-        if membership.contains(message.from) && message.founding == membership.founding() {
-            self.hear_of_digest(message.from, message.incarnation, content);
-        }
-    }
-
-    fn hear_of_digest(&mut self, from: NodeId, incarnation: Incarnation, message: DigestMessage) {
+    pub(super) fn on_digest_message(
+        &mut self,
+        from: NodeId,
+        incarnation: Incarnation,
+        message: DigestMessage,
+    ) {
         if let DigestMessage::Question(at) = message {
             self.answer_with_digest(from, at);
-        } else if let DigestMessage::Remedy(message) = message {
-            self.on_remedy_message(from, message);
         } else if let Some(round) = &mut self.verifying().round {
             round.hear(from, incarnation, message);
         }

@@ -30,7 +30,7 @@ pub(super) fn without_sessions(
     data: &mut Box<dyn Read + Send>,
 ) -> Result<(), StateMachineError> {
     let mut former = Digesting::new(data.as_mut());
-    let head = check.rewrite_head(&mut former)?;
+    let head = (check.capabilities.rewrite_head)(&mut former)?;
     let former = former.digest;
     let rest = meta.size.checked_sub(former.size).map(usize::try_from);
     let Some(Ok(rest)) = rest else {

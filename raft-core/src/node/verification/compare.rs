@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::message::{Answer, Digest};
 use super::report::{Agreement, Verification, VerifiedMember};
-use crate::consensus::{Findings, Suspect, has_majority};
+use crate::consensus::has_majority;
+use crate::entry::{Findings, Suspect};
 use crate::id::{Incarnation, LogIndex, NodeId};
 use crate::membership::Membership;
 

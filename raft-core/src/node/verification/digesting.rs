@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicBool;
 
 use super::message::{Answer, Digest, DigestMessage};
-use crate::consensus::Findings;
+use crate::entry::Findings;
 use crate::id::{LogId, LogIndex};
 use crate::node::error::panic_message;
 use crate::state_machine::{DigestView, StateMachineError};

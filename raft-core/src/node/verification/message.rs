@@ -1,21 +1,17 @@
-//! The messages of a verification. Each travels as the response to the entry zero, for which no release waits.
+//! The messages of a verification. `node/peer_request.rs` encodes them.
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
-use crate::consensus::Findings;
+use crate::entry::Findings;
 use crate::id::{LogId, LogIndex};
 
-/// A message about the digest at an entry, or about a state that is in doubt. Add variants only at the end.
+/// A message about the digest at an entry. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DigestMessage {
     Question(LogId),
     /// The sender has not reached the entry, or still computes the digest.
     Working(LogId),
     Answer(LogId, Answer),
-    /// Since release 0.1.4.
-    Remedy(RemedyMessage),
 }
 
 /// A message between a leader and a member whose state is in doubt. Add variants only at the end.
@@ -58,23 +54,6 @@ pub(crate) struct Digest {
     /// The version of the view.
     pub(crate) version: u32,
     pub(crate) sum: u128,
-}
-
-const MAGIC: &[u8] = b"\xffverify";
-
-impl DigestMessage {
-    pub(crate) fn encode(&self) -> Vec<(LogId, Bytes)> {
-        let encoded = codec::encode("digest", self).expect("its texts are short");
-        vec![(LogId::ORIGIN, [MAGIC, &encoded].concat().into())]
-    }
-
-    /// `None` for any other responses, and for a message of a later release.
-    pub(crate) fn decode(responses: &[(LogId, Bytes)]) -> Option<Self> {
-        let [(LogId::ORIGIN, bytes)] = responses else {
-            return None;
-        };
-        codec::decode("digest", bytes.strip_prefix(MAGIC)?).ok()
-    }
 }
 
 impl Digest {

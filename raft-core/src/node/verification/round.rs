@@ -7,7 +7,8 @@ use tokio::sync::oneshot;
 use super::compare::{Answers, compare, findings};
 use super::message::DigestMessage;
 use super::report::Verification;
-use crate::consensus::{Raft, RoleName, VerificationEntry};
+use crate::consensus::{Raft, RoleName};
+use crate::entry::kind::VerificationEntry;
 use crate::id::{Incarnation, LogId, NodeId};
 use crate::node::error::ProposeError;
 use crate::node::results::ProposeResult;
@@ -96,10 +97,7 @@ impl Round {
                 answers.insert(from, (incarnation, answer));
             }
             // It is repeated, or belongs to an earlier verification.
-            DigestMessage::Question(_)
-            | DigestMessage::Working(_)
-            | DigestMessage::Answer(..)
-            | DigestMessage::Remedy(_) => {}
+            DigestMessage::Question(_) | DigestMessage::Working(_) | DigestMessage::Answer(..) => {}
         }
     }
 

@@ -14,6 +14,7 @@ use super::trial::{SharedLog, Staged, Trial, TrialRequest};
 use crate::checkpoint::store::NodeSnapshots;
 use crate::checkpoint::stub::{Spooled, store_error};
 use crate::consensus::{Backup, Fault, Gathered, Gathering};
+use crate::entry::kind::EntryKind;
 use crate::entry::{Entry, Payload};
 use crate::id::{ChainLink, LogId, LogIndex};
 use crate::membership::Membership;
@@ -224,7 +225,9 @@ impl Applier {
     #[cold]
     fn is_on_disk(&mut self) -> Result<bool, StopReason> {
         Ok(self.has_directory
-            || self.restore_check()?.is_some_and(|it| it.is_on_disk)
+            || self
+                .restore_check()?
+                .is_some_and(|check| check.capabilities.is_on_disk)
             || self.call(|machine| Ok(machine.last_applied()))?.is_some())
     }
 
@@ -321,15 +324,12 @@ impl Applier {
             self.must_know(entry.command_version(), entry.id())?;
 
             match self.gathering.take(entry) {
-                Gathered::Other => self.take_one(entry, progress)?,
+                Gathered::Other => self.take_one(entry, entries, progress)?,
                 Gathered::Part => {
                     self.pass(entry, "", progress)?;
                     self.spool(entry, progress)?;
                 }
-                Gathered::Incomplete(reason) => {
-                    self.pass(entry, reason, progress)?;
-                    self.take_verification(entry, entries, progress)?;
-                }
+                Gathered::Incomplete(reason) => self.pass(entry, reason, progress)?,
                 // A jump needs its snapshot, whatever the machine has.
                 Gathered::Whole(_) if entry.landing().is_none() && self.has_kept(entry)? => {
                     self.pass(entry, "", progress)?;
@@ -389,8 +389,8 @@ impl Applier {
         }
     }
 
-    /// Takes a part of a restoration, which changes nothing yet. Its proposer is told if the restoration
-    /// cannot complete.
+    /// Takes an entry that changes no state, and answers its proposer. For a part of a restore, a `response` that is not
+    /// empty says why the restore cannot complete.
     fn pass(
         &mut self,
         entry: &Entry,
@@ -450,22 +450,32 @@ impl Applier {
         }
     }
 
-    fn take_one(&mut self, entry: &Entry, progress: &mut Progress) -> Result<(), StopReason> {
+    /// Takes `entry`, which is one of `entries` and belongs to no restore.
+    fn take_one(
+        &mut self,
+        entry: &Entry,
+        entries: &[Entry],
+        progress: &mut Progress,
+    ) -> Result<(), StopReason> {
         self.position.advance(entry);
         progress.through = Some(entry.id());
-        match entry.payload() {
-            Payload::Blank | Payload::Restoration { .. } => {}
-            Payload::Command(_) if self.has_kept(entry)? => self.changed_at = entry.index(),
-            Payload::Command(command) => {
+        match EntryKind::of(entry) {
+            EntryKind::Blank | EntryKind::Restore(_) | EntryKind::Unknown => {}
+            EntryKind::Command(_) if self.has_kept(entry)? => self.changed_at = entry.index(),
+            EntryKind::Command(command) => {
                 let (id, time, mut command) = (entry.id(), entry.time(), command.clone());
                 if entry.is_of_first_format() {
                     command = self.call(|machine| Ok(machine.upgrade_first_format(command)))?;
                 }
                 self.batch.push(Committed { id, time, command });
             }
-            Payload::Membership { .. } => {
+            EntryKind::Membership(_) => {
                 self.flush(progress)?;
                 self.tell_membership()?;
+            }
+            EntryKind::Verification(step) => {
+                self.pass(entry, "", progress)?;
+                self.take_verification(step, entry, entries, progress)?;
             }
         }
         Ok(())

@@ -2,22 +2,23 @@
 
 use super::applier::Applier;
 use super::jobs::Progress;
-use crate::consensus::VerificationEntry;
 use crate::entry::Entry;
+use crate::entry::kind::{EntryKind, VerificationEntry};
 use crate::node::error::StopReason;
 use crate::node::verification::digesting::{DigestJob, catching_panic};
 
 impl Applier {
-    /// Handles `entry`, which is one of `batch`, if it belongs to a verification. The machine has every command before it.
+    /// Takes the `step` in `entry`, which is one of `batch`. The machine has every command before it.
     #[cold]
     pub(super) fn take_verification(
         &mut self,
+        step: VerificationEntry,
         entry: &Entry,
         batch: &[Entry],
         progress: &mut Progress,
     ) -> Result<(), StopReason> {
-        match VerificationEntry::of(entry) {
-            Some(VerificationEntry::Digest) if !self.is_ahead() && !is_over(entry, batch) => {
+        match step {
+            VerificationEntry::Digest if !self.is_ahead() && !is_over(entry, batch) => {
                 let job = DigestJob {
                     at: entry.id(),
                     command_version: self.command_version,
@@ -25,12 +26,12 @@ impl Applier {
                 };
                 progress.verification.get_or_insert_default().job = Some(Box::new(job));
             }
-            Some(VerificationEntry::Findings(findings)) => {
+            VerificationEntry::Findings(findings) => {
                 let applied = progress.verification.get_or_insert_default();
                 findings.update(&mut applied.findings);
                 applied.recorded = entry.index();
             }
-            Some(VerificationEntry::Digest) | None => {}
+            VerificationEntry::Digest => {} // Nobody can use this digest.
         }
         Ok(())
     }
@@ -42,9 +43,11 @@ fn is_over(entry: &Entry, batch: &[Entry]) -> bool {
     batch
         .iter()
         .skip(first)
-        .any(|later| match VerificationEntry::of(later) {
-            Some(VerificationEntry::Findings(findings)) => findings.at >= entry.index(),
-            Some(VerificationEntry::Digest) => true,
-            None => later.term() > entry.term(),
+        .any(|later| match EntryKind::of(later) {
+            EntryKind::Verification(VerificationEntry::Findings(findings)) => {
+                findings.at >= entry.index()
+            }
+            EntryKind::Verification(VerificationEntry::Digest) => true,
+            _ => later.term() > entry.term(),
         })
 }

@@ -3,9 +3,9 @@
 use std::str::FromStr;
 
 use bytes::Bytes;
-use raft_core::entry::{Entry, Payload};
+use raft_core::entry::Entry;
 use raft_core::id::LogIndex;
-use raft_core::internal::is_of_verification;
+use raft_core::internal::cluster::EntryKind;
 use raft_core::sessions::machine_command;
 use raft_core::store::ReadOnlyStores;
 use serde::Serialize;
@@ -100,12 +100,12 @@ pub(super) fn say_entries(
 }
 
 fn line(entry: &Entry, describe: DescribeCommand) -> Line {
-    let (kind, what) = match entry.payload() {
-        Payload::Blank => ("blank", String::new()),
-        Payload::Membership { membership, .. } => ("membership", membership.to_string()),
-        Payload::Command(bytes) => ("command", told(bytes, describe)),
-        _ if is_of_verification(entry) => ("verification", "a comparison of the states".to_owned()),
-        Payload::Restoration { .. } => ("restoration", "a part of a backup".to_owned()),
+    let (kind, what) = match EntryKind::of(entry) {
+        EntryKind::Blank => ("blank", String::new()),
+        EntryKind::Membership(membership) => ("membership", membership.to_string()),
+        EntryKind::Command(bytes) => ("command", told(bytes, describe)),
+        EntryKind::Verification(_) => ("verification", "a comparison of the states".to_owned()),
+        EntryKind::Restore(_) => ("restoration", "a part of a backup".to_owned()),
         _ => ("unknown", "of a later version".to_owned()),
     };
     Line {

@@ -3,9 +3,9 @@
 use std::io::{self, BufReader};
 
 use indicatif::ProgressBar;
-use raft_core::entry::{Entry, Payload};
+use raft_core::entry::Entry;
 use raft_core::id::ChainLink;
-use raft_core::internal::is_of_verification;
+use raft_core::internal::cluster::EntryKind;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{ReadOnlyStores, StoreError};
 
@@ -100,12 +100,12 @@ impl Scan {
         counts.entries += 1;
         counts.bytes += bytes;
         counts.largest_bytes = counts.largest_bytes.max(bytes);
-        match entry.payload() {
-            Payload::Command(_) => counts.commands += 1,
-            Payload::Blank => counts.blanks += 1,
-            _ if is_of_verification(entry) => counts.verifications += 1,
-            Payload::Restoration { .. } => counts.restorations += 1,
-            Payload::Membership { membership, .. } => {
+        match EntryKind::of(entry) {
+            EntryKind::Command(_) => counts.commands += 1,
+            EntryKind::Blank => counts.blanks += 1,
+            EntryKind::Verification(_) => counts.verifications += 1,
+            EntryKind::Restore(_) => counts.restorations += 1,
+            EntryKind::Membership(membership) => {
                 counts.memberships += 1;
                 self.membership = Some(Members::of(entry.id(), membership));
             }

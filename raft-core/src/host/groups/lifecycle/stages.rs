@@ -215,7 +215,7 @@ impl<D: Driver> Groups<D> {
         if recovered
             .restore_check
             .as_ref()
-            .is_some_and(|it| it.is_on_disk)
+            .is_some_and(|check| check.capabilities.is_on_disk)
         {
             replica.raft_mut().snapshot_cost().room.is_on_disk = true;
             recovered.snapshots.note_state_on_disk();

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::gap::{Crossing, Gap};
-use super::notice::{Notice, Question, Readiness};
 use super::parts::{Answer, Parts, chunk_bytes, failed_at_end, failed_before_end, has_room};
 use super::poll::Poll;
 use crate::consensus::{Raft, RaftStatus};
 use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::node::backup::BackupRejection;
 use crate::node::error::{ProposeError, RestoreError};
+use crate::node::peer_request::restore::{Notice, Question, Readiness};
 use crate::node::requests::restore_order::{Demand, OpenedBackup, RestoreOrder, Restored};
 use crate::node::results::Applied;
 use crate::node::status::{RestorePhase, RestoreStatus};

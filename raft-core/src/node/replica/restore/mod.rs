@@ -2,17 +2,16 @@
 
 pub(super) mod attempt;
 mod gap;
-pub(super) mod notice;
 pub(super) mod parts;
 mod poll;
 
 use std::sync::Arc;
 
 use self::attempt::{Attempt, Placeholders};
-use self::notice::Readiness;
 use self::parts::Answer;
 use crate::id::{LogId, NodeId};
 use crate::node::error::{Outcome, RestoreError, StopReason};
+use crate::node::peer_request::restore::Readiness;
 use crate::node::requests::restore_order::RestoreResult;
 use crate::restoration::Unfinished;
 use crate::time::Timestamp;

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use super::notice::{Question, Readiness};
 use crate::config::Config;
 use crate::consensus::{RaftStatus, has_majority};
 use crate::id::{LogIndex, NodeId};
 use crate::node::backup::BackupRejection;
 use crate::node::error::RestoreError;
+use crate::node::peer_request::restore::{Question, Readiness};
 use crate::node::workers::trial::Objection;
 use crate::time::Timestamp;
 

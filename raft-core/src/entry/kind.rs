@@ -1,0 +1,162 @@
+//! Classifies log entries by their meaning. A [`Payload`] only tells how an entry is stored.
+//!
+//! An entry that earlier releases must skip is stored as a chunk of a restore that begins at index zero. No restore
+//! begins there, so every release replicates such an entry and changes no state for it. The chunk's offset is the number
+//! of its kind. Only this file knows that: give a new kind the next number.
+
+use bytes::Bytes;
+
+use super::findings::Findings;
+use super::{Entry, Payload};
+use crate::codec;
+use crate::id::LogIndex;
+use crate::membership::Membership;
+use crate::restoration::Restoration;
+
+/// The meaning of a log entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EntryKind<'a> {
+    /// A new leader's first entry.
+    Blank,
+    /// A command for the state machine.
+    Command(&'a Bytes),
+    /// A new membership.
+    Membership(&'a Membership),
+    /// A part of a restore.
+    Restore(&'a Restoration),
+    /// A step in a comparison of the members' states.
+    Verification(VerificationEntry),
+    /// An entry of a later release, which changes no state in this one.
+    Unknown,
+}
+
+/// An entry of a verification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum VerificationEntry {
+    /// Every member digests the state that it has at this entry.
+    Digest,
+    /// The leader has compared the digests.
+    Findings(Findings),
+}
+
+const DIGEST: u64 = 1;
+const FINDINGS: u64 = 2;
+
+impl<'a> EntryKind<'a> {
+    /// Classifies `entry`.
+    #[inline]
+    pub fn of(entry: &'a Entry) -> Self {
+        match entry.payload() {
+            Payload::Blank => Self::Blank,
+            Payload::Command(command) => Self::Command(command),
+            Payload::Membership { membership, .. } => Self::Membership(membership),
+            Payload::Restoration { part, .. } => Self::of_stored_part(part),
+        }
+    }
+
+    #[cold]
+    fn of_stored_part(part: &'a Restoration) -> Self {
+        let Restoration::Chunk {
+            begin: LogIndex::ZERO,
+            offset: number,
+            data,
+        } = part
+        else {
+            return Self::Restore(part);
+        };
+
+        match *number {
+            DIGEST => Self::Verification(VerificationEntry::Digest),
+            FINDINGS => codec::decode("findings", data)
+                .map(VerificationEntry::Findings)
+                .map_or(Self::Unknown, Self::Verification),
+            _ => Self::Unknown,
+        }
+    }
+}
+
+impl VerificationEntry {
+    pub(crate) fn payload(&self) -> Payload {
+        match self {
+            Self::Digest => skippable_payload(DIGEST, Bytes::new()),
+            Self::Findings(findings) => {
+                let data = codec::encode_within("findings", findings, usize::MAX)
+                    .expect("numbers can be encoded");
+                skippable_payload(FINDINGS, data.into())
+            }
+        }
+    }
+}
+
+fn skippable_payload(number: u64, data: Bytes) -> Payload {
+    Payload::restoration(&Restoration::Chunk {
+        begin: LogIndex::ZERO,
+        offset: number,
+        data,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::{Proposal, Suspect};
+    use crate::id::{ChainLink, Incarnation, NodeId, Term};
+    use crate::time::ClusterTime;
+
+    fn entry(payload: Payload) -> Entry {
+        Entry::new(
+            ChainLink::default(),
+            Term::new(1),
+            ClusterTime::ZERO,
+            Proposal::new(payload),
+        )
+    }
+
+    #[test]
+    fn only_a_chunk_with_a_real_beginning_belongs_to_a_restore() {
+        let chunk = Restoration::Chunk {
+            begin: LogIndex::FIRST,
+            offset: DIGEST,
+            data: Bytes::new(),
+        };
+
+        for (payload, kind) in [
+            (Payload::restoration(&chunk), EntryKind::Restore(&chunk)),
+            (
+                VerificationEntry::Digest.payload(),
+                EntryKind::Verification(VerificationEntry::Digest),
+            ),
+            (
+                skippable_payload(FINDINGS, Bytes::new()),
+                EntryKind::Unknown,
+            ),
+            (
+                skippable_payload(u64::MAX, Bytes::new()),
+                EntryKind::Unknown,
+            ),
+        ] {
+            assert_eq!(EntryKind::of(&entry(payload)), kind);
+        }
+    }
+
+    #[test]
+    fn the_format_is_pinned() {
+        let chunk = |kind: u64| [&[1][..], &[0; 8], &kind.to_le_bytes()].concat();
+        assert_eq!(VerificationEntry::Digest.payload().bytes(), chunk(1));
+        let findings = VerificationEntry::Findings(Findings {
+            at: LogIndex::new(9),
+            suspects: vec![Suspect {
+                node: NodeId::new(3),
+                incarnation: Incarnation::new(7),
+                has_diverged: true,
+            }],
+        });
+        let numbers = [9, 1, 3, 7].map(u64::to_le_bytes);
+        assert_eq!(
+            findings.payload().bytes(),
+            [&chunk(2), numbers.as_flattened(), &[1]].concat()
+        );
+    }
+}

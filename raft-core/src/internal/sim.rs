@@ -1,0 +1,107 @@
+//! The parts of a node and a host, for the simulators, the conformance suites and the fuzz targets, which drive them
+//! without threads.
+
+use std::io;
+
+use crate::config::Config;
+use crate::host::link::notice::HostHeartbeat;
+use crate::id::LogIndex;
+use crate::node::restore::InitialState;
+use crate::node::startup::stores::{self, Process};
+use crate::node::workers::log_reader::{self, ReadJob};
+use crate::node::{BackupMeta, StartError};
+use crate::snapshot::SnapshotMeta;
+use crate::state_machine::{SnapshotView, StateMachine};
+use crate::store::{LogReader, Stores};
+use crate::transport::IncomingSnapshot;
+
+pub use crate::checkpoint::store::NodeSnapshots;
+pub use crate::consensus::checker_view::{Belief, Brief};
+pub use crate::consensus::hosted::Contact;
+pub use crate::host::builder::start_without_threads;
+pub use crate::host::catalog::Catalog;
+pub use crate::host::groups::{Awaited, Driver, Groups, HostAnswer, HostCallers, Parts, Settings};
+pub use crate::host::log::HostLog;
+pub use crate::host::manual::ManualNode;
+pub use crate::host::snapshot_gate::SnapshotGate;
+pub use crate::host::work::{LifecycleJob, LogJob, Opening, Report};
+pub use crate::lineage::Lineage;
+pub use crate::node::replica::Replica;
+pub use crate::node::replica::output::Output;
+pub use crate::node::replica::published::ReadView;
+pub use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
+pub use crate::node::requests::pending_proposals::Responder;
+pub use crate::node::requests::pending_snapshots::SnapshotResult;
+pub use crate::node::requests::request::ReplicaKey;
+pub use crate::node::requests::restore_order::{Demand, OpenedBackup, RestoreOrder, RestoreResult};
+pub use crate::node::results::{ProposeResult, ReadResult};
+pub use crate::node::startup::stores::{Recovered, ReplicaSpec};
+pub use crate::node::verification::digesting::{AppliedEntries, DigestJob, Digested};
+pub use crate::node::verification::round::VerifyResult;
+pub use crate::node::workers::applier::{Applier, Position};
+pub use crate::node::workers::completion::Completion;
+pub use crate::node::workers::jobs::{Delivery, Frozen, Job, OpenRestore, Progress, Replaced};
+pub use crate::node::workers::log_reader::{Fetch, LogRead};
+pub use crate::node::workers::log_writer::{LogWriter, Persisted};
+pub use crate::node::workers::snapshot_worker::SnapshotKeeper;
+pub use crate::node::workers::trial::{Trial, TrialRequest, Tried};
+pub use crate::sessions::reply::Reply;
+pub use crate::sessions::request::{Call, Once, Request, Sequence};
+pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
+
+/// Recovers stores as the start of a node does.
+///
+/// # Errors
+/// The reason why the node does not start.
+pub fn recover(
+    spec: &ReplicaSpec,
+    config: &Config,
+    stores: Stores,
+    machine: Box<dyn StateMachine>,
+) -> Result<Recovered, StartError> {
+    stores::recover(spec, config, stores, machine, Process::Lone(None))
+}
+
+/// As [`recover`]. Empty stores with an initial membership begin with this backup as their state.
+///
+/// # Errors
+/// The reason why the node does not start.
+pub fn recover_with_state(
+    spec: &ReplicaSpec,
+    config: &Config,
+    stores: Stores,
+    machine: Box<dyn StateMachine>,
+    state: Option<(BackupMeta, bytes::Bytes)>,
+) -> Result<Recovered, StartError> {
+    let state = state.map(|(meta, data)| InitialState::new(meta, Box::new(io::Cursor::new(data))));
+    stores::recover(spec, config, stores, machine, Process::Lone(state))
+}
+
+/// Whether the view is a [placeholder](SnapshotView::placeholder).
+pub fn is_placeholder(view: &SnapshotView) -> bool {
+    view.is_placeholder()
+}
+
+/// Ends a snapshot that has arrived, without telling the node.
+///
+/// # Errors
+/// The error of the store, or that data are missing.
+pub fn complete(snapshot: IncomingSnapshot) -> io::Result<SnapshotMeta> {
+    snapshot.complete()
+}
+
+/// Reads entries for the core, as the host's reader does. Blocks.
+pub fn fetch(log: &mut dyn LogReader, fetch: Fetch) -> Option<Completion> {
+    log_reader::perform(log, ReadJob::Core(fetch))
+}
+
+/// Reads entries for a subscription, at most through the index. Returns a failure, if there is one. Blocks.
+pub fn read_log(log: &mut dyn LogReader, read: LogRead, through: LogIndex) -> Option<Completion> {
+    log_reader::perform(log, ReadJob::Subscriber(read, through))
+}
+
+/// A message between two hosts in words, for a trace.
+pub fn describe_host_message(data: &[u8]) -> String {
+    let heartbeat = HostHeartbeat::decode(data);
+    heartbeat.map_or_else(|| format!("{data:02x?}"), |it| format!("{it:?}"))
+}

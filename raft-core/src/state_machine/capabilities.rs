@@ -1,0 +1,39 @@
+//! The facts that this crate's own layers, such as sessions, tell the node about a state machine.
+//!
+//! They travel inside the [`RestoreCheck`](super::RestoreCheck), because every wrapper that users have written passes
+//! that on. Such a wrapper would not forward a new method of the trait.
+
+use std::io::Read;
+
+use bytes::Bytes;
+
+use super::meter::SessionMeter;
+use super::replay::BeginReplay;
+use crate::machine_error::StateMachineError;
+
+/// The default describes a machine without any such layer.
+#[derive(Clone)]
+pub(crate) struct Capabilities {
+    /// Whether the machine is known to keep its state on disk, even while it has applied nothing.
+    pub(crate) is_on_disk: bool,
+    /// Set if the machine has sessions.
+    pub(crate) replay: Option<BeginReplay>,
+    /// Set if the machine has sessions.
+    pub(crate) session_meter: Option<SessionMeter>,
+    /// Reads the first bytes of a backup from a different log, and returns those that take their place.
+    pub(crate) rewrite_head: fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>,
+    /// The machine's `upgrade_first_format`, for a wrapper that is older than that method.
+    pub(crate) upgrade_first_format: fn(Bytes) -> Bytes,
+}
+
+impl Default for Capabilities {
+    fn default() -> Self {
+        Self {
+            is_on_disk: false,
+            replay: None,
+            session_meter: None,
+            rewrite_head: |_| Ok(Vec::new()),
+            upgrade_first_format: |command| command,
+        }
+    }
+}
