@@ -108,7 +108,7 @@ impl LogReader for GroupReader {
         let wal = upgrade(&self.wal)?;
         let log = || self.log.load_full();
         let read = read_changing(wal.directory(), &mut self.spans, log, range, bytes_max);
-        self.spans.rest();
+        self.spans.release_large_buffer();
         read
     }
 }

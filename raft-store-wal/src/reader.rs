@@ -129,7 +129,7 @@ impl SpanReader {
     }
 
     /// Releases the memory if it is too large to be kept.
-    pub(crate) fn rest(&mut self) {
+    pub(crate) fn release_large_buffer(&mut self) {
         let is_small = |frames: &Frames| frames.bytes.len() <= KEPT_BYTES;
         self.span = self.span.take().filter(is_small);
     }

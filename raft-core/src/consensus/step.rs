@@ -25,23 +25,28 @@ impl Raft {
         if self.state.halted {
             return;
         }
+
         let before = Mark::of(self);
         let leadership = self.leadership();
         let first = effects.len(); // `effects` may still hold those of earlier steps.
+
         self.note_time(now);
         self.on_event(event, effects);
         if matches!(&self.role, Role::Leader(leader) if leader.steps_down_when_committed) {
             self.note_leader_lost(LeadershipReason::Removed);
             self.become_follower(self.state.term(), None, effects);
         }
+
         self.state.note_repair(effects);
         self.state.issue_write(first, effects);
         self.settle_hosted();
+
         if leadership != self.leadership() {
             self.end_former_forwards();
             self.state.ask_for_forwarded_reads(self.leader(), effects);
             effects.push(Effect::StatusChanged(self.leadership()));
         }
+
         invariants::check_step(&before, self);
     }
 

@@ -204,7 +204,8 @@ impl Batches {
     }
 }
 
-/// The same entries have the same hash, whatever the batches are. The last one vouches for all.
+/// The same entries have the same hash, whatever the batches are. Checksums are chained, so hashing the last
+/// entry is enough.
 impl Hash for Batches {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.first(), self.bytes, self.last()).hash(state);

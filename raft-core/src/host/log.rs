@@ -124,17 +124,20 @@ impl HostLog {
     /// Does a fair share of the waiting jobs, makes them durable, and adds their reports. Returns the size of the entries
     /// that were written. Blocks.
     pub fn commit(&mut self, now: impl Fn() -> Timestamp, reports: &mut Vec<Report>) -> usize {
-        let (began, first) = (now(), reports.len());
+        let began = now();
+        let first_report = reports.len();
         let is_counted = self.store.is_some() && self.has_writes();
+
         let bytes = self.stage_writes(began, reports);
         if let Err(error) = self.commit_store(bytes, reports) {
             self.has_failed = true;
-            reports.truncate(first);
+            reports.truncate(first_report);
             reports.push(Report::Failed(StopReason::Store(Arc::new(error))));
             return 0;
         }
+
         let elapsed = now().since(began);
-        for report in reports.iter_mut().skip(first) {
+        for report in reports.iter_mut().skip(first_report) {
             if let Report::Completed(_, Completion::Persisted(_, took)) = report {
                 *took = elapsed;
             }
@@ -143,6 +146,7 @@ impl HostLog {
             self.share.last_commit = elapsed;
             reports.push(Report::Committed(elapsed));
         }
+
         bytes
     }
 

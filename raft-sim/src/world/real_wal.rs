@@ -30,14 +30,16 @@ impl Cluster {
         };
 
         let is_host = thread.store.is_some();
-        let groups = self.groups().filter(|it| thread.groups.contains(&it.id));
-        let lent = groups.filter_map(|group| Some((group.id, group.nodes.get(&id)?.lent.clone())));
-        let lent: Vec<_> = lent.collect();
+        let lent_disks: Vec<_> = self
+            .groups()
+            .filter(|group| thread.groups.contains(&group.id))
+            .filter_map(|group| Some((group.id, group.nodes.get(&id)?.lent.clone())))
+            .collect();
 
         let mut reports = Vec::new();
         let now = self.now;
         let failure = self.lend_disks(id, &thread.groups, thread.store.as_ref(), || {
-            mirror(&mut wal, &lent, is_host, || {
+            mirror(&mut wal, &lent_disks, is_host, || {
                 thread.log.commit(|| now, &mut reports);
             })
         })?;

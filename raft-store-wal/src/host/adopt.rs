@@ -35,7 +35,9 @@ pub(super) fn adopt(
     config: &WalConfig,
     lock: &DirectoryLock,
 ) -> Result<(), StoreError> {
-    let (found, place) = (replay(&paths.main)?, paths.place());
+    // Verify the old log before anything is copied.
+    let found = replay(&paths.main)?;
+    let place = paths.place();
     check(&paths.main, &found.state)?;
     paths
         .open_watermark(found.commits, lock)?
@@ -47,6 +49,7 @@ pub(super) fn adopt(
         check_movable(directory, &snapshots_of(directory, key))?;
     }
 
+    // Copy every group into a new log beside the old one.
     if !keys.is_empty() {
         tracing::info!(
             place,
@@ -58,7 +61,7 @@ pub(super) fn adopt(
     for (group, key) in &keys {
         let (log, stable) = found
             .state
-            .of(*key, |it| (it.log.clone(), it.stable.clone()));
+            .of(*key, |state| (state.log.clone(), state.stable.clone()));
         let state = Restatement {
             bounds: log.bounds,
             stable: &records::encode_stable(&place, *group, &stable)?,
@@ -72,6 +75,7 @@ pub(super) fn adopt(
     }
     let main = new.finish()?;
 
+    // Plan all moves of snapshots first, so that a failure here leaves them in place.
     let groups: BTreeMap<GroupId, GroupId> =
         keys.into_iter().map(|(group, key)| (key, group)).collect();
     let mut moves = Vec::new();
@@ -84,6 +88,7 @@ pub(super) fn adopt(
         moves.push((from, (!is_empty).then(|| directory_of(directory, *group))));
     }
 
+    // Switch to the layout of a host.
     mark_as_host(directory)?;
     for (from, to) in moves {
         match to {

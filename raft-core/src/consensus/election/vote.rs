@@ -21,6 +21,7 @@ impl Raft {
             let reply = Body::VoteReply { granted: false };
             return self.state.send(from, reply, out);
         }
+
         if self.state.hard_state.vote.is_none() {
             self.state.set_hard_state(self.state.term(), Some(from));
         }

@@ -15,6 +15,7 @@ impl Leader {
         if state.committed == state.log.last().id.index {
             return; // Nothing is left to commit. In a group of three, every second acknowledgement finds this.
         }
+
         let agreed = quorum::agreed(state.membership(), |voter| {
             if voter == state.id {
                 return state.log.durable();
@@ -23,10 +24,12 @@ impl Leader {
                 .map_or(LogIndex::ZERO, |progress| progress.matched)
         });
         let Some(agreed) = agreed else { return };
+
         let is_own = state.log.term_at(agreed) == Some(self.term);
         if agreed <= state.committed || !is_own {
             return;
         }
+
         state.commit_through(agreed, out);
         self.time_commit(state);
         self.unconfirmed_reads.answer_committed(state, out);

@@ -147,9 +147,10 @@ impl Follower {
                 return; // After a rejection the leader would send the backup again, as a snapshot.
             }
             self.has_rejected_acknowledged |= previous.index <= self.acknowledged;
-            let hint = match is_doubtful {
-                true => LogId::ORIGIN,
-                false => state.log.agreement_hint(previous.index, previous.term),
+            let hint = if is_doubtful {
+                LogId::ORIGIN
+            } else {
+                state.log.agreement_hint(previous.index, previous.term)
             };
             let body = Body::AppendRejected {
                 previous: previous.index,
@@ -163,9 +164,13 @@ impl Follower {
             checksum: first.previous_checksum(),
         });
         let last = state.log.last().id.index;
-        let mut overlap = entries.iter().take_while(|entry| entry.index() <= last);
         let fault = before.and_then(|link| state.contradiction(from, link));
-        let in_overlap = || overlap.find_map(|entry| state.contradiction(from, entry.link()));
+        let in_overlap = || {
+            entries
+                .iter()
+                .take_while(|entry| entry.index() <= last)
+                .find_map(|entry| state.contradiction(from, entry.link()))
+        };
         if let Some(fault) = fault.or_else(in_overlap) {
             return state.halt(fault, out);
         }

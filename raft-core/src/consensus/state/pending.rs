@@ -152,6 +152,7 @@ impl Pending {
         if sequence <= self.durable {
             return Some(deferred);
         }
+
         self.deferred.push_back((sequence, deferred));
         None
     }

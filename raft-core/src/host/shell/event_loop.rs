@@ -78,17 +78,29 @@ impl EventLoop {
     /// Handles all waiting input. Control messages come first, so that heartbeats are not delayed (rule 7).
     fn turn(&mut self) {
         self.set_time(self.groups.driver.clock.now());
-        let (groups, batch) = (&mut self.groups, &mut self.sources.batch);
-        batch.control.drain(..).for_each(|it| groups.receive(it));
-        batch.reports.drain(..).for_each(|it| groups.report(it));
-        batch.bulk.drain(..).for_each(|it| groups.receive(it));
+
+        let groups = &mut self.groups;
+        let batch = &mut self.sources.batch;
+        for inbound in batch.control.drain(..) {
+            groups.receive(inbound);
+        }
+        for report in batch.reports.drain(..) {
+            groups.report(report);
+        }
+        for inbound in batch.bulk.drain(..) {
+            groups.receive(inbound);
+        }
         pass_on(groups, &mut batch.requests);
-        batch.calls.drain(..).for_each(|call| call(groups));
+        for call in batch.calls.drain(..) {
+            call(groups);
+        }
         if batch.deserted {
             groups.shut_down();
         }
+
         groups.wake();
         self.work_in_place();
+
         // The writes do not wait for the rest of the turn.
         self.groups.driver.log.hand_off();
         self.groups.end_turn();

@@ -33,7 +33,7 @@ pub(super) fn pass_on(groups: &mut Groups<Shell>, requests: &mut Vec<(ReplicaKey
             .as_slice()
             .iter()
             .take_while(|(other, _)| *other == key);
-        // Once for all, because the callers' threads write to the same counters.
+        // Release the whole batch at once: proposing threads contend for these counters.
         if let Some(workers) = groups.workers(key) {
             workers
                 .shared

@@ -82,9 +82,10 @@ impl LogWriter {
             for write in batch {
                 self.change_log(write)?;
             }
-            match is_staged {
-                true => self.log.stage()?,
-                false => self.log.sync()?,
+            if is_staged {
+                self.log.stage()?;
+            } else {
+                self.log.sync()?;
             }
         }
 
