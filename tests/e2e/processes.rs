@@ -80,11 +80,6 @@ impl Processes {
         self.running.lock().unwrap().clear();
     }
 
-    #[cfg(all(feature = "sqlite", target_os = "linux"))]
-    pub(crate) fn process_id(&self, id: u64) -> u32 {
-        self.running.lock().unwrap()[&id].0.id()
-    }
-
     pub(crate) fn data_directory(&self, id: u64) -> PathBuf {
         self.directory.path().join(id.to_string())
     }

@@ -33,13 +33,10 @@ impl Drop for Process {
 }
 
 /// Starts nodes that purge their logs often.
-pub(super) fn start(cluster: &Processes, ids: impl IntoIterator<Item = u64>) {
-    start_with(cluster, ids, "snapshot_entries = 20\ntrailing_entries = 0");
-}
-
+///
 /// Nodes 1 to 3 are the initial members, and node 4 joins. The long election timeout lets a leader outlast a restore on a
 /// loaded machine.
-pub(super) fn start_with(cluster: &Processes, ids: impl IntoIterator<Item = u64>, tuning: &str) {
+pub(super) fn start(cluster: &Processes, ids: impl IntoIterator<Item = u64>) {
     let http = |id| format!("127.0.0.1:{}", cluster.http_ports[&id]);
     let peer = |id| {
         let raft = cluster.raft_address(id);
@@ -58,7 +55,8 @@ pub(super) fn start_with(cluster: &Processes, ids: impl IntoIterator<Item = u64>
         let config = format!(
             "cluster = 'test'\nid = {id}\nhttp = '{http}'\n{members}\n\
              [raft]\ndirectory = '{id}'\ntransport = 'tcp'\nlisten = '{raft}'\n\
-             [raft.tuning]\ndisk_reserve = '1MiB'\nelection_timeout = '1500ms'\n{tuning}"
+             [raft.tuning]\ndisk_reserve = '1MiB'\nelection_timeout = '1500ms'\n\
+             snapshot_entries = 20\ntrailing_entries = 0"
         );
         cluster.spawn(id, Command::new(SQLITE), &config);
     }
@@ -123,7 +121,7 @@ pub(super) async fn succeed(ports: &[u16], request: &str, body: &[u8]) -> Vec<u8
     .await
 }
 
-pub(super) async fn leader(ports: &[u16]) -> u64 {
+async fn leader(ports: &[u16]) -> u64 {
     until("a leader", async |_| {
         let (_, status) = ask(ports, "GET /raft/status", "", &Value::Null).await;
         status["leader"].as_u64()

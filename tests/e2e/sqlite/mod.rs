@@ -1,8 +1,6 @@
 //! The example `sqlite`: its state machine in this process, and clusters of its processes.
 
 mod cluster;
-#[cfg(target_os = "linux")]
-mod cost;
 mod machine;
 #[path = "../../../examples/src/bin/sqlite/main.rs"]
 #[expect(dead_code, reason = "only the state machine is used here")]
