@@ -38,14 +38,14 @@ impl Epochs {
             // Only the next round of announcements can show whether it is a copy.
             return false;
         }
-        !is_of_copy(&epochs, epoch, own)
+        !is_recovery_drill(&epochs, epoch, own)
     }
 
     /// The newest recovery epoch that a node has announced recently, unless it is that of a copy.
     pub(super) fn newest(&self, own: &NodeReport) -> u64 {
         let epochs = self.heard();
         let all = epochs.keys().map(|(_, epoch)| *epoch);
-        let real = all.filter(|epoch| !is_of_copy(&epochs, *epoch, own));
+        let real = all.filter(|epoch| !is_recovery_drill(&epochs, *epoch, own));
         real.max().unwrap_or(0)
     }
 
@@ -65,7 +65,7 @@ impl Epochs {
 ///
 /// A real recovery takes a member out of the old group. So it is a copy if a member announces the epoch, and yet every
 /// such member and every voter has announced the old epoch since.
-fn is_of_copy(epochs: &Heard, epoch: u64, own: &NodeReport) -> bool {
+fn is_recovery_drill(epochs: &Heard, epoch: u64, own: &NodeReport) -> bool {
     let claims = own
         .members
         .iter()

@@ -33,8 +33,10 @@ pub(crate) struct Sweep {
     /// The last group that the current sweep has passed.
     after: Option<GroupId>,
     tally: Tally,
-    /// The doubts of the last look, and the counts of the last sweep. Neither is reported twice.
-    told: (Vec<String>, Vec<(Outcome, usize)>),
+    /// The doubts of the last check, which are not reported again.
+    reported_doubts: Vec<String>,
+    /// The counts of the last sweep, which are not reported again.
+    reported_counts: Vec<(Outcome, usize)>,
 }
 
 /// For each outcome, the number of groups and a text about the first of them.
@@ -54,7 +56,8 @@ impl Sweep {
             settings,
             after: None,
             tally: Tally::new(),
-            told: Default::default(),
+            reported_doubts: Vec::new(),
+            reported_counts: Vec::new(),
         }
     }
 
@@ -68,8 +71,8 @@ impl Sweep {
     ) -> Result<Vec<String>, StopReason> {
         let findings = self.hosts.look(own, others);
         let mut news = findings.doubts.clone();
-        news.retain(|doubt| !self.told.0.contains(doubt));
-        self.told.0 = findings.doubts;
+        news.retain(|doubt| !self.reported_doubts.contains(doubt));
+        self.reported_doubts = findings.doubts;
         self.after = match findings.dead.is_empty() {
             true => None,
             false => {
@@ -119,11 +122,11 @@ impl Sweep {
     fn summary(&mut self) -> Vec<String> {
         let tally = std::mem::take(&mut self.tally);
         let counts = tally.iter().map(|(outcome, (count, _))| (*outcome, *count));
-        let told = std::mem::replace(&mut self.told.1, counts.collect());
+        let reported = std::mem::replace(&mut self.reported_counts, counts.collect());
         let lines = tally.into_iter().filter_map(|(outcome, (count, example))| {
             let subject = match outcome {
                 Outcome::Changed => "groups changed",
-                _ if told.contains(&(outcome, count)) => return None,
+                _ if reported.contains(&(outcome, count)) => return None,
                 Outcome::Failed => "groups whose change failed, and will be retried",
                 Outcome::Advised => "groups that need an operator",
             };
