@@ -4,12 +4,14 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read};
 use std::path::Path;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use crc::{CRC_64_XZ, Crc};
 use serde::Deserialize;
 
 /// The file lists the members, and little else.
 const META_BYTES_MAX: u64 = 1 << 20;
-/// Go's `crc64.ECMA`.
-const POLYNOMIAL: u64 = 0xC96C_5795_D787_0F42;
+/// Go's `crc64.ECMA`, which despite its name is not `CRC_64_ECMA_182`.
+static CRC64: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -40,7 +42,7 @@ pub(super) fn verified_index(state: &Path) -> io::Result<Option<u64>> {
     })?;
     let file = File::open(state)?;
     let size = file.metadata()?.len();
-    let crc = base64(crc64(file)?);
+    let crc = BASE64_STANDARD.encode(crc64(file)?.to_be_bytes());
     if size != meta.size || crc != meta.crc {
         return Err(io::Error::other(format!(
             "it is corrupt: it has {size} bytes with CRC {crc:?}, and {name} says {} bytes with CRC {:?}; use the \
@@ -56,34 +58,16 @@ fn read_meta(file: File) -> io::Result<Meta> {
     Ok(serde_json::from_reader(text)?)
 }
 
-#[expect(
-    clippy::indexing_slicing,
-    reason = "the table has an item for each byte"
-)]
 fn crc64(data: impl Read) -> io::Result<u64> {
-    let shift = |crc: u64, _| (crc >> 1) ^ (POLYNOMIAL * (crc & 1));
-    let table: [u64; 256] = std::array::from_fn(|byte| (0..8).fold(byte as u64, shift));
     let mut data = BufReader::new(data);
-    let mut crc = u64::MAX;
+    let mut digest = CRC64.digest();
     loop {
         let bytes = data.fill_buf()?;
         let count = bytes.len();
         if count == 0 {
-            return Ok(!crc);
+            return Ok(digest.finalize());
         }
-        for byte in bytes {
-            let [lowest, ..] = crc.to_le_bytes();
-            crc = table[usize::from(lowest ^ byte)] ^ (crc >> 8);
-        }
+        digest.update(bytes);
         data.consume(count);
     }
-}
-
-/// The eight bytes of `number`, as Go writes them in JSON.
-fn base64(number: u64) -> String {
-    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    // Eleven digits have 66 bits.
-    let bits = u128::from(number) << 2;
-    let digit = |place: u32| DIGITS.chars().nth(((bits >> (6 * place)) & 63) as usize);
-    (0..11).rev().filter_map(digit).chain(['=']).collect()
 }
