@@ -56,7 +56,7 @@ mod join;
 #[cfg(feature = "server")]
 /// Metrics, alerts and the dashboard: see `docs/reference/metrics.md` in the repository.
 pub mod monitoring {}
-/// How to operate a group: see `docs/operations.md` in the repository.
+/// How to operate a group: see `docs/operate` in the repository.
 pub mod operating {}
 mod printable;
 #[cfg(feature = "server")]

@@ -11,7 +11,7 @@ pub mod divergences {}
 /// The terms of this library: see `docs/concepts/glossary.md`.
 pub mod glossary {}
 
-/// Disaster recovery after the loss of a quorum: see `docs/backup-and-recovery.md`.
+/// Disaster recovery after the loss of a quorum: see `docs/operate/recover.md`.
 pub mod lost_majority {}
 
 /// The model check: what it searches, and its limits: see `docs/internals/model-check.md`.

@@ -1,9 +1,11 @@
 # Three nodes, each in a zone and on a machine of its own if there are as many:
-#   kv certs --cluster orders --node 1,2,3 --operator ann --directory certs
+#   kv certs --cluster orders --node 1,2,3 --operator ann --directory certs \
+#     --host kv-client,kv-client.default,kv-client.default.svc,kv-client.default.svc.cluster.local
 #   kubectl create secret generic kv-certs $(ls certs/authority.pem certs/node-* | sed 's/^/--from-file=/')
 #   kubectl apply -f raft-kv/deploy/kubernetes.yaml
-# More nodes join by themselves: put their certificates (--node 4,5) into the secret, and scale the set to 5. Before you
-# scale it down, remove its last nodes: raftctl remove 5
+# Clients verify the name of the Service kv-client, so replace `default` with your namespace.
+# More nodes join by themselves: put their certificates (--node 4,5, with the same --host) into the secret, and scale the
+# set to 5. Before you scale it down, remove its last nodes: raftctl remove 5
 apiVersion: v1
 kind: Service
 metadata: { name: kv }

@@ -16,6 +16,8 @@ const KUBERNETES: &str = include_str!("../../raft-kv/deploy/kubernetes.yaml");
 /// Addresses of this machine that no other test uses, so that all nodes can have the same ports.
 const NODES: [&str; 3] = ["127.0.71.1", "127.0.71.2", "127.0.71.3"];
 const FOURTH: &str = "127.0.71.4";
+/// The address of a node that is a cluster of its own.
+const ALONE: &str = "127.0.71.5";
 
 /// Starts a container.
 fn start(place: &Path, name: &str) -> Killed {
@@ -166,8 +168,43 @@ fn kubernetes_gives_clients_only_ready_pods() {
 }
 
 #[test]
+fn the_certificates_for_kubernetes_are_valid_for_the_clients_service() {
+    let place = tempfile::tempdir().unwrap();
+    let place = place.path();
+    let manifest = KUBERNETES.replace("\\\n#", "");
+    let options = names_after(&manifest, "kv certs ").join(" ");
+    succeeds(
+        &bash(place, &format!("kv certs {options}"))
+            .output()
+            .unwrap(),
+    );
+
+    let mut command = bash(place, &format!("exec sh '{SCRIPT}'"));
+    command
+        .envs([
+            ("CLUSTER", "orders"),
+            ("NODES", ALONE),
+            ("NAME", ALONE),
+            ("LISTEN", ALONE),
+        ])
+        .env("CERTS", place.join("certs"))
+        .env("DATA", place.join("data"));
+    let _node = Killed(command.spawn().unwrap());
+
+    assert!(KUBERNETES.contains("kind: Service\nmetadata: { name: kv-client }"));
+    for domain in ["", ".default", ".default.svc", ".default.svc.cluster.local"] {
+        let probe = format!(
+            "curl -fsS --noproxy '*' --connect-to ::{ALONE}: --cacert certs/authority.pem \
+             https://kv-client{domain}:8001/raft/healthz"
+        );
+        let mut probe = bash(place, &probe);
+        repeat(|| probe.output().unwrap(), |it| it.status.success());
+    }
+}
+
+#[test]
 fn the_systemd_unit_may_write_to_the_backup_directory_of_the_manual() {
-    let manual = include_str!("../../docs/backup-and-recovery.md");
+    let manual = include_str!("../../docs/operate/back-up.md");
     let directory = names_after(manual, "[backup]\ndirectory = ")[0].trim_matches('"');
     let unit = include_str!("../../raft-kv/deploy/kv.service");
     assert_eq!(names_after(unit, "\nReadWritePaths=-"), [directory]);

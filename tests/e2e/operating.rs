@@ -4,6 +4,7 @@ mod configuration;
 mod host_openapi;
 mod messages;
 mod openapi;
+mod procedures;
 mod routes;
 mod text;
 
@@ -11,15 +12,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use self::text::{page, section, shell_blocks};
 use crate::cluster::Cluster;
-use crate::common::{KV, PATIENCE, bash, on_free_ports, succeeds};
-
-/// Whatever the examples start ends with them. Their loops poll faster, and give up.
-const PRELUDE: &str = r#"
-trap 'kill -9 $(jobs -p) 2>/dev/null' EXIT
-sleep() { [ "$SECONDS" -lt 400 ] || exit 1; command sleep 0.2; }
-"#;
+use crate::common::{KV, PATIENCE, succeeds};
 
 fn raftctl_program() -> PathBuf {
     let program = Path::new(KV).with_file_name("raftctl");
@@ -28,37 +22,6 @@ fn raftctl_program() -> PathBuf {
         "build it first: cargo build -p raft-admin --all-features"
     );
     program
-}
-
-/// Runs the shell examples of these texts in one shell, on free ports. Returns their output.
-fn run_examples(parts: &[&str]) -> String {
-    raftctl_program(); // Fails with advice if it is not built.
-    let commands: String = parts.iter().map(|part| shell_blocks(part)).collect();
-    let script = format!("set -x\n{PRELUDE}{}", on_free_ports(&commands));
-    let place = tempfile::tempdir().unwrap();
-    succeeds(&bash(place.path(), &script).output().unwrap())
-}
-
-#[test]
-fn the_examples_of_routine_operations_run() {
-    let check = "```sh\nkv get color --config 3.toml\n```";
-    let said = run_examples(&[&page("operations.md"), check]);
-    assert_eq!(said.lines().last(), Some("green"), "{said}");
-}
-
-#[test]
-fn the_examples_of_requests_restore_and_recovery_run() {
-    let operations = page("operations.md");
-    let said = run_examples(&[
-        section(&operations, "Bootstrap a cluster"),
-        &page("reference/admin-api.md"),
-        &page("backup-and-recovery.md"),
-    ]);
-    assert!(said.contains(r#"{"key":"country","value":"NL""#), "{said}");
-    // The key is read after the restore, and after each recovery.
-    let colors = said.lines().filter(|line| ["green", "blue"].contains(line));
-    let colors: Vec<&str> = colors.collect();
-    assert_eq!(colors, ["green", "green", "blue"], "{said}");
 }
 
 /// Runs `raftctl` on the cluster. It must succeed.

@@ -2,7 +2,7 @@
 //!
 //! Pass a `BackupConfig` to `AdminOptions::backups` on every voter. The leader then writes one backup in each
 //! interval, reads it back to verify it, and deletes the oldest ones. `raftctl inspect` and `raftctl restore` read
-//! these files. See `docs/backup-and-recovery.md` in the repository.
+//! these files. See `docs/operate/back-up.md` in the repository.
 
 #[cfg(feature = "server")]
 pub(crate) mod archive;

@@ -23,7 +23,7 @@
 //! # }
 //! ```
 //!
-//! A service does this by itself. `docs/clusters.md` is the guide, and `docs/internals/directory.md` has the design.
+//! A service does this by itself. `docs/operate/groups.md` is the guide, and `docs/internals/directory.md` has the design.
 
 mod answer;
 mod creation;

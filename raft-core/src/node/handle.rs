@@ -419,7 +419,7 @@ impl Node {
     }
 
     /// Resolves when this node has no data, and a node of a later recovery epoch has dialed it: the group was
-    /// recovered at some time (see `docs/backup-and-recovery.md`), and this disk is new. Shut the node down, and
+    /// recovered at some time (see `docs/operate/recover.md`), and this disk is new. Shut the node down, and
     /// start it on the same stores with [that epoch](super::NodeBuilder::recovery_epoch). It then gets its data
     /// like any member with an empty disk. For a node that has data, this resolves only when the node stops.
     ///

@@ -1,13 +1,12 @@
 //! The OpenAPI document that a node serves has every route and no other, and every field of the responses.
 //!
-//! It is compared with `docs/reference/admin-api.md`, which [`super::routes`] holds to the code.
+//! It is compared with the manual, which [`super::routes`] holds to the code.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::routes::documented_for_kv;
-use super::text::page;
+use super::routes::{documented, pages_of_kv};
 use crate::cluster::Cluster;
 use crate::common::{http, unhurried};
 
@@ -53,8 +52,8 @@ async fn the_openapi_document_matches_the_routes_and_their_responses() {
             }
         }
     }
-    let page = page("reference/admin-api.md");
-    let routes = documented_for_kv(&page).into_iter();
+    let page = pages_of_kv();
+    let routes = documented(&page).into_iter();
     let routes = routes.map(|(method, path, permission)| format!("{method} {path} {permission}"));
     let routes = BTreeSet::from_iter(routes);
     let differences: Vec<_> = routes.symmetric_difference(&described).collect();

@@ -1,4 +1,4 @@
-//! `docs/reference/admin-api.md` has every route and no other, with its methods and its permission.
+//! The pages on the HTTP APIs have every route and no other, with its methods and its permission.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use raft_admin::http::HttpClient;
 
-use super::text::{code, page, quoted, rows};
+use super::text::{code, page, quoted, rows, section};
 use crate::cluster::Cluster;
 use crate::common::unhurried;
 
@@ -24,15 +24,22 @@ pub(super) fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
     requests.collect()
 }
 
-/// As [`documented`], without the routes of the examples, which end the page.
-pub(super) fn documented_for_kv(page: &str) -> BTreeSet<(&str, &str, &str)> {
-    documented(page.split_once("## The API of").unwrap().0)
+/// The text on the routes that `kv` serves: its own, and the admin API of a node.
+pub(super) fn pages_of_kv() -> String {
+    page("../raft-kv/http-api.md") + section(&page("reference/admin-api.md"), "The API of a node")
 }
 
 /// An axum router cannot list its routes, so they are read from the sources.
 #[test]
 fn the_paths_match() {
-    let (page, code) = (page("reference/admin-api.md"), code("."));
+    let page = [
+        "reference/admin-api.md",
+        "../raft-kv/http-api.md",
+        "../examples/http-apis.md",
+    ]
+    .map(page)
+    .concat();
+    let code = code(".");
     let routes = code.split(".route(").skip(1);
     let paths = routes.filter_map(|route| route.trim_start().strip_prefix('"')?.split_once('"'));
     let paths: BTreeSet<String> = paths.map(|(path, _)| path.replace('*', "")).collect();
@@ -57,8 +64,8 @@ async fn the_methods_and_permissions_of_kv_match() {
     .await;
     let config = cluster.config(1);
     let client = HttpClient::trusting(&config.raft.tls.unwrap().authorities, None).unwrap();
-    let page = page("reference/admin-api.md");
-    let documented = documented_for_kv(&page);
+    let page = pages_of_kv();
+    let documented = documented(&page);
     let url = |path: &str| cluster.url(1) + &path.replace(['{', '}'], "");
     assert_eq!(documented, served(&client, url, &documented).await);
     cluster.stop_all().await.unwrap();

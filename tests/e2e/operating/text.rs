@@ -10,6 +10,14 @@ pub(super) fn page(name: &str) -> String {
     fs::read_to_string(Path::new(ROOT).join("docs").join(name)).unwrap()
 }
 
+/// The names of the pages in a folder of `docs`, as [`page`] takes them.
+pub(super) fn pages(folder: &str) -> Vec<String> {
+    fs::read_dir(Path::new(ROOT).join("docs").join(folder))
+        .unwrap()
+        .map(|entry| format!("{folder}/{}", entry.unwrap().file_name().display()))
+        .collect()
+}
+
 /// The title and the text of each second-level section.
 pub(super) fn sections(page: &str) -> impl Iterator<Item = (&str, &str)> {
     let parts = page.split("\n## ").skip(1);
@@ -17,7 +25,10 @@ pub(super) fn sections(page: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 pub(super) fn section<'a>(page: &'a str, title: &str) -> &'a str {
-    sections(page).find(|(found, _)| *found == title).unwrap().1
+    sections(page)
+        .find(|(found, _)| *found == title)
+        .expect(title)
+        .1
 }
 
 /// The cells of each table row that begins with code.
@@ -31,10 +42,20 @@ pub(super) fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// All shell blocks of a text, including those in lists.
+/// The language and the content of each fenced block of a text, including those in lists.
+pub(super) fn fenced_blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.split("```")
+        .skip(1)
+        .step_by(2)
+        .map(|block| block.split_once('\n').unwrap())
+}
+
+/// All shell blocks of a text.
 pub(super) fn shell_blocks(text: &str) -> String {
-    let blocks = text.split("```").skip(1).step_by(2);
-    let commands: String = blocks.filter_map(|it| it.strip_prefix("sh\n")).collect();
+    let commands: String = fenced_blocks(text)
+        .filter(|(language, _)| *language == "sh")
+        .map(|(_, commands)| commands)
+        .collect();
     assert!(!commands.is_empty(), "no shell block in {text}");
     commands
 }
