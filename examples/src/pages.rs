@@ -1,13 +1,16 @@
 //! Compiles and runs the Rust examples of the README and of the pages in `docs`.
 
-#[doc = include_str!("../../docs/build/subscriptions.md")]
-mod around_the_log {}
-
 #[doc = include_str!("../../docs/build/backends.md")]
 mod backends {}
 
+#[doc = include_str!("../../docs/build/changing-commands.md")]
+mod changing_commands {}
+
 #[doc = include_str!("../../docs/concepts/comparison.md")]
 mod comparison {}
+
+#[doc = include_str!("../../docs/build/core-api.md")]
+mod core_api {}
 
 #[doc = include_str!("../../docs/start/getting-started.md")]
 mod getting_started {}
@@ -15,17 +18,8 @@ mod getting_started {}
 #[doc = include_str!("../../docs/build/handle.md")]
 mod handle {}
 
-#[doc = include_str!("../../docs/build/core-api.md")]
-mod many_groups {}
-
 #[doc = include_str!("../../README.md")]
 mod readme {}
-
-#[doc = include_str!("../../docs/build/testing.md")]
-mod simulation {}
-
-#[doc = include_str!("../../docs/build/snapshots.md")]
-mod snapshots {}
 
 #[cfg(feature = "sqlite")]
 #[doc = include_str!("../../docs/build/sqlite.md")]
@@ -34,5 +28,8 @@ mod sqlite {}
 #[doc = include_str!("../../docs/build/state-machines.md")]
 mod state_machines {}
 
-#[doc = include_str!("../../docs/operate/upgrade.md")]
-mod upgrading {}
+#[doc = include_str!("../../docs/build/subscriptions.md")]
+mod subscriptions {}
+
+#[doc = include_str!("../../docs/build/testing.md")]
+mod testing {}

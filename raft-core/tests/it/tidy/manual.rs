@@ -1,4 +1,4 @@
-//! Checks the Markdown pages: the files and tests that tables name exist, links resolve, and the README lists
+//! Checks the Markdown pages: the files and tests that tables name exist, links resolve, and a reader can find
 //! every page.
 
 use std::fs;
@@ -133,6 +133,17 @@ fn pages(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
+/// The canonical paths of the Markdown files to which `page` links.
+fn linked_pages(page: &Path) -> Vec<PathBuf> {
+    let folder = page.parent().unwrap();
+    links(&fs::read_to_string(page).unwrap())
+        .iter()
+        .filter_map(|(_, target)| target.split('#').next())
+        .filter(|path| path.ends_with(".md"))
+        .filter_map(|path| folder.join(path).canonicalize().ok())
+        .collect()
+}
+
 /// The root of the workspace.
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
@@ -162,17 +173,62 @@ fn every_relative_link_and_anchor_resolves() {
 }
 
 #[test]
-fn the_table_of_the_readme_lists_every_page() {
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let rows = readme.lines().filter(|line| line.starts_with('|'));
-    let listed: Vec<PathBuf> = rows
-        .flat_map(links)
-        .map(|(_, target)| root().join(target))
-        .collect();
+fn the_index_of_the_manual_lists_every_page() {
+    let index = root().join("docs/README.md");
+    let listed = linked_pages(&index);
+
     let mut missing = pages(&root().join("docs"));
-    assert!(!missing.is_empty(), "there are no pages");
-    missing.retain(|page| !listed.contains(page));
-    assert!(missing.is_empty(), "add to README.md: {missing:?}");
+    missing.retain(|page| *page != index && !listed.contains(&page.canonicalize().unwrap()));
+    assert!(missing.is_empty(), "add to docs/README.md: {missing:?}");
+}
+
+#[test]
+fn the_main_tasks_are_at_most_two_links_from_the_readme() {
+    let mut reachable = linked_pages(&root().join("README.md"));
+    for page in reachable.clone() {
+        reachable.extend(linked_pages(&page));
+    }
+
+    for (name, heading) in [
+        ("concepts/guarantees.md", "guarantees"),
+        ("start/getting-started.md", "build-your-own-service"),
+        ("build/backends.md", "choose-a-store"),
+        ("build/backends.md", "write-a-store"),
+        ("operate/resize.md", "replace-or-remove-a-node"),
+        ("operate/resize.md", "replace-a-host"),
+        ("operate/restore.md", "restore-a-cluster-of-hosts"),
+    ] {
+        let page = root().join("docs").join(name).canonicalize().expect(name);
+        assert!(reachable.contains(&page), "link to {name} from README.md");
+
+        let headings = anchors(&fs::read_to_string(page).unwrap());
+        assert!(
+            headings.iter().any(|found| found == heading),
+            "{name} has no heading `{heading}`"
+        );
+    }
+}
+
+#[test]
+fn the_rust_examples_of_every_page_are_compiled() {
+    let compiled = fs::read_to_string(root().join("examples/src/pages.rs")).unwrap();
+
+    for page in pages(&root().join("docs")) {
+        let has_example = fs::read_to_string(&page)
+            .unwrap()
+            .lines()
+            .any(|line| line.starts_with("```rust") && !line.contains("ignore"));
+        let name = page
+            .strip_prefix(root())
+            .unwrap()
+            .to_string_lossy()
+            .replace('\\', "/");
+
+        assert!(
+            !has_example || compiled.contains(&name),
+            "add {name} to examples/src/pages.rs"
+        );
+    }
 }
 
 #[test]
