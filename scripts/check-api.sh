@@ -79,6 +79,44 @@ split_examples() {
     | .index[.root | tostring] |= (.name = "raft_bench" | .inner.module.is_crate = true)' "$whole" >"$1/raft_bench.json"
 }
 
+# Releases up to 0.1.3 define in raft-admin what it now re-exports from raft-cluster. Each item is compared at its new path:
+#
+#   raft_admin::{autopilot, health}       raft_cluster::{autopilot, health}
+#   raft_admin::cluster                   the root of raft_cluster
+#   the reports in raft_admin::server     raft_cluster::api or raft_cluster::health, whichever exports the name today
+#
+# An item of `server` that neither exports is still required of raft-admin. raft-admin/tests/it/reexports.rs tests the old paths.
+split_admin() {
+  # shellcheck disable=SC2016 # The variables are those of jq.
+  local definitions='
+    def items($parent): .index[$parent | tostring].inner.module.items;
+    def name($id): .index[$id | tostring] | select(.visibility == "public") | .inner.use.name // .name;
+    def named($parent; $names): [items($parent)[] as $id | select(name($id) | IN($names[])) | $id];
+    def top($name): named(.root; [$name])[];
+    def exported_today($name): $current[0] | [name(items(top($name))[])];
+    top("server") as $server
+    | named($server; exported_today("api")) as $to_api
+    | named($server; exported_today("health")) as $to_health'
+  local split=(jq -c --slurpfile current "$scratch/current/raft_cluster.json")
+
+  # shellcheck disable=SC2016
+  "${split[@]}" "$definitions"'
+    | items($server) -= $to_api + $to_health
+    | reduce top("autopilot", "cluster", "health") as $moved (.; items($moved) = [])
+  ' "$released/raft_admin.json" >"$1/raft_admin.json"
+
+  # shellcheck disable=SC2016
+  "${split[@]}" "$definitions"'
+    | .root as $root
+    | top("health") as $health
+    | items($root) = [top("autopilot"), $health, $server, items(top("cluster"))[]]
+    | items($health) += $to_health
+    | items($server) = $to_api
+    | .index[$server | tostring].name = "api"
+    | .index[$root | tostring].name = "raft_cluster"
+  ' "$released/raft_admin.json" >"$1/raft_cluster.json"
+}
+
 # Compares the working tree with the release $commit.
 compare_with_release() {
   released="$cache_directory/api/$commit-$(rustc -vV | cksum | cut -d ' ' -f 1)"
@@ -86,6 +124,7 @@ compare_with_release() {
   rm -rf "$scratch/baselines"
   cp -R "$released" "$scratch/baselines"
   [ -e "$released/raft_kv.json" ] || split_examples "$scratch/baselines"
+  [ -e "$released/raft_cluster.json" ] || split_admin "$scratch/baselines"
 
   broken=()
   for baseline in "$scratch/baselines"/*.json; do

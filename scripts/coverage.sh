@@ -54,7 +54,7 @@ profile hosts --hosts
 
 # Only the simulation of the directory runs the layer above the host. It is short, so it is not optimised.
 say "building the simulation of the directory"
-tests="$(instrumented test -p raft-admin --lib --no-run --profile dev --message-format json-render-diagnostics |
+tests="$(instrumented test -p raft-cluster --lib --no-run --profile dev --message-format json-render-diagnostics |
   sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')"
 LLVM_PROFILE_FILE="$target/directory.profraw" "$tests" simulation::cluster:: --test-threads 1
 

@@ -142,7 +142,7 @@ step_simulation() {
 step_directory() {
   local day=$(($(date +%s) / 86400))
   CLUSTER_HOURS=300 RAFT_SEED=$((day * 1000000000)) \
-    cargo test --locked --release -p raft-admin --lib a_cluster_keeps_its_promises_under_faults -- --nocapture
+    cargo test --locked --release -p raft-cluster --lib a_cluster_keeps_its_promises_under_faults -- --nocapture
 }
 
 step_fuzz() {

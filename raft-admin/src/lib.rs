@@ -46,19 +46,15 @@ pub mod backup;
 mod cli;
 #[cfg(feature = "server")]
 pub mod cluster;
-mod group_name;
 #[cfg(feature = "server")]
 pub mod health;
 #[cfg(feature = "server")]
 pub mod http;
 #[cfg(feature = "server")]
-mod join;
-#[cfg(feature = "server")]
 /// Metrics, alerts and the dashboard: see `docs/reference/metrics.md` in the repository.
 pub mod monitoring {}
 /// How to operate a group: see `docs/operate` in the repository.
 pub mod operating {}
-mod printable;
 #[cfg(feature = "server")]
 pub mod reload;
 #[cfg(feature = "server")]
@@ -67,9 +63,6 @@ mod replicas;
 pub mod server;
 #[cfg(feature = "server")]
 pub mod signals;
-#[cfg(test)]
-#[cfg(feature = "client")]
-mod simulation;
 
 #[cfg(feature = "certs")]
 pub use cli::offline::certs;
@@ -77,5 +70,6 @@ pub use cli::offline::{DescribeCommand, OfflineCommand, inspect, migrate, recove
 #[cfg(feature = "client")]
 pub use cli::online;
 pub use cli::{failure, terminal};
+use raft_cluster::internal::{group_name, printable};
 #[cfg(feature = "server")]
 pub use server::host_router;

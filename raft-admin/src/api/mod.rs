@@ -1,26 +1,22 @@
 //! The requests and responses of the admin API. The server and the command line share them.
+//!
+//! Those that users can name, or that the cluster's decisions read, are defined in `raft-cluster`.
 
 mod about;
 mod copies;
-pub(crate) mod directory;
-mod host;
-mod host_health;
-mod members;
-mod node;
-mod problem;
-#[cfg(test)]
-pub(crate) mod samples;
-mod settings;
+mod leaders;
 
 pub(crate) use about::{About, Clock, Extended};
 pub(crate) use copies::{CopyList, CopyReport, Deleted};
-pub(crate) use host::{Drained, Rebalanced, link_name, state_name};
-pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
-pub use host_health::{FaultCount, GroupVerdict, HostVerdict};
-pub(crate) use host_health::{missing_replicas, name};
-pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
-pub(crate) use node::now;
-pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};
-pub use problem::Problem;
-pub(crate) use settings::with_values;
-pub use settings::{SettingReport, SettingValues, SettingsChanged, SettingsReport};
+pub(crate) use leaders::{Drained, Rebalanced};
+pub(crate) use raft_cluster::api::*;
+pub(crate) use raft_cluster::internal::api::*;
+#[cfg(test)]
+pub(crate) use raft_cluster::internal::samples;
+
+/// The requests and responses of the cluster directory.
+#[cfg(feature = "client")]
+pub(crate) mod directory {
+    pub(crate) use raft_cluster::internal::api::REPLICAS_MAX;
+    pub(crate) use raft_cluster::*;
+}

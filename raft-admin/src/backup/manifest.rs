@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::document::Document;
-use crate::api::directory::{GroupRecord, REPLICAS_MAX, RecordState};
+use crate::api::REPLICAS_MAX;
+use crate::cluster::{GroupRecord, RecordState};
 
 /// The beginning of the name of every manifest.
 pub(crate) const PREFIX: &str = "manifest";
@@ -73,8 +74,8 @@ impl Manifest {
     pub(crate) fn add(&mut self, record: &GroupRecord) {
         match record.state {
             RecordState::Creating => {}
-            RecordState::Live => self.groups.push(SavedGroup::of(record)),
             RecordState::Destroyed => self.destroyed.push(SavedGroup::of(record)),
+            _ => self.groups.push(SavedGroup::of(record)),
         }
     }
 }

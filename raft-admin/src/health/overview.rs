@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use raft_cluster::health::{ClusterReport, Health};
+use raft_cluster::internal::health::{Fault, Verdict, can_lose};
 use serde::Serialize;
 
-use super::advice::Health;
-use super::cluster::ClusterReport;
-use super::verdict::{Fault, Verdict, can_lose};
 use crate::api::{About, Extended, NodeView};
 
 /// A [`ClusterReport`] with everything that the web UI would otherwise have to judge by itself.

@@ -101,7 +101,7 @@ impl RecentEvents {
                     seen = all;
                     // The node's stop is its last event.
                     let is_last = new.last().is_some_and(|it| it.kind == STOPPED);
-                    let new: Vec<u8> = new.iter().flat_map(EventReport::line).collect();
+                    let new: Vec<u8> = new.iter().flat_map(json_line).collect();
                     if lines.send(Ok(new.into())).await.is_err() || is_last {
                         return;
                     }
@@ -144,13 +144,11 @@ impl LostPeers {
     }
 }
 
-impl EventReport {
-    fn line(&self) -> Vec<u8> {
-        // Numbers and strings can always be encoded.
-        let mut line = serde_json::to_vec(self).unwrap_or_default();
-        line.push(b'\n');
-        line
-    }
+fn json_line(event: &EventReport) -> Vec<u8> {
+    // Numbers and strings can always be encoded.
+    let mut line = serde_json::to_vec(event).unwrap_or_default();
+    line.push(b'\n');
+    line
 }
 
 fn told(event: &NodeEvent) -> (&'static str, String) {

@@ -19,8 +19,7 @@ use super::state::Admin;
 use super::usage::UsageMeter;
 use crate::api::{HostReport, HostVerdict, Problem};
 use crate::cluster::{Directory, DirectoryReport, HostRecord, HostState};
-use crate::health::host_probe::HostProbe;
-use crate::health::host_readiness::Answers;
+use crate::health::{Answers, HostProbe};
 use crate::replicas::Replicas;
 
 /// A handle to the admin API of a host.
@@ -122,15 +121,15 @@ impl HostShared {
     /// The report of this host, with what only its API knows.
     pub(super) async fn report(&self) -> Result<HostReport, StopReason> {
         let status = self.host.status().await?;
-        Ok(HostReport {
-            verdict: Some(self.verdict(&status)),
-            cluster_name: self.cluster_name.clone(),
-            version: self.version.clone(),
-            address: self.host.local_address().map(str::to_owned),
-            certificate: self.certificate(),
-            events: self.recent.all(),
-            ..HostReport::of(&status)
-        })
+
+        let mut report = HostReport::of(&status);
+        report.verdict = Some(self.verdict(&status));
+        report.cluster_name = self.cluster_name.clone();
+        report.version = self.version.clone();
+        report.address = self.host.local_address().map(str::to_owned);
+        report.certificate = self.certificate();
+        report.events = self.recent.all();
+        Ok(report)
     }
 
     /// The one verdict that the probe, the reports and the metrics show.

@@ -52,19 +52,19 @@ mod tasks;
 mod urls;
 mod usage;
 
-pub use crate::api::{
-    ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,
-    HostReport, HostVerdict, HostView, MemberReport, NewGroup, NewMember, NodeReport, NodeView,
-    PeerReport, Problem, ProgressReport, SettingReport, SettingValues, SettingsChanged,
-    SettingsReport, TransferRequest, Transferred,
-};
-pub use crate::health::cluster::ClusterReport;
 #[doc(hidden)]
 pub use access::Admission;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use fence::Fence;
 pub use host_admin::HostAdmin;
 pub use options::AdminOptions;
+pub use raft_cluster::api::{
+    ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,
+    HostReport, HostVerdict, HostView, MemberReport, NewGroup, NewMember, NodeReport, NodeView,
+    PeerReport, Problem, ProgressReport, SettingReport, SettingValues, SettingsChanged,
+    SettingsReport, TransferRequest, Transferred,
+};
+pub use raft_cluster::health::ClusterReport;
 pub use routes::OPENAPI;
 
 use std::sync::Arc;

@@ -58,7 +58,8 @@ async fn ask_all(api: &Api) -> ClusterReport {
     api.surveys.last.send_replace(last);
 
     let mut views = Vec::from_iter(others.into_iter().chain([own]));
-    mark_foreign_disks(&mut views, &api.abouts().await);
+    let abouts = api.abouts().await;
+    mark_foreign_disks(&mut views, |id| abouts.get(&id)?.bootstrap_id.as_deref());
     ClusterReport::new(views)
 }
 

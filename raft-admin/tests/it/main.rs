@@ -30,6 +30,7 @@ mod monitoring;
 mod old_data;
 mod online;
 mod raftctl;
+mod reexports;
 mod salvage;
 mod scheduled_backups;
 mod usage;

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::join;
+use raft_cluster::internal::join::unmark_promoted;
 use raft_core::consensus::{TransferError, TransferTarget};
 use raft_core::id::NodeId;
 use raft_core::node::TransferLeadershipError;
@@ -15,7 +16,6 @@ use crate::api::{
     ChangeRequest, Changed, NodeReport, Problem, SettingValues, SettingsChanged, TransferRequest,
     Transferred, with_values,
 };
-use crate::join::unmark_promoted;
 use crate::server::replica::Api;
 
 pub(super) async fn members(

@@ -57,10 +57,11 @@ pub(super) fn operate() -> Router<HostApi> {
 async fn report(State(api): State<HostApi>) -> Json<DirectoryReport> {
     Json(match &api.directory {
         Some(directory) => directory.report().await,
-        None => DirectoryReport {
-            problem: Some(NOT_KEPT.to_owned()),
-            ..DirectoryReport::default()
-        },
+        None => {
+            let mut report = DirectoryReport::default();
+            report.problem = Some(NOT_KEPT.to_owned());
+            report
+        }
     })
 }
 
@@ -71,11 +72,11 @@ async fn list(Own(directory): Own, uri: Uri) -> Reply<RecordList> {
     };
     let is_current = directory.refresh().await.is_ok();
     let groups = Vec::from_iter(directory.find(&name).await?);
-    Ok(Json(RecordList {
-        groups,
-        next: None,
-        is_current,
-    }))
+
+    let mut page = RecordList::default();
+    page.groups = groups;
+    page.is_current = is_current;
+    Ok(Json(page))
 }
 
 async fn group(Own(directory): Own, Named(id): Named) -> Reply<GroupRecord> {

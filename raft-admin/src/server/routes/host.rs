@@ -9,7 +9,7 @@ use futures_util::future::{join, join_all};
 
 use super::probes::{Answer, unavailable};
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
-use crate::health::hosts::HostsReport;
+use crate::health::HostsReport;
 use crate::server::history::HistoryReport;
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
@@ -57,12 +57,13 @@ async fn view_of(api: &HostShared, own: &HostReport, id: u64) -> HostView {
         }
         Err(error) => (None, Some(error)),
     };
-    HostView {
-        id,
-        url,
-        report,
-        error,
-    }
+
+    let mut view = HostView::default();
+    view.id = id;
+    view.url = url;
+    view.report = report;
+    view.error = error;
+    view
 }
 
 pub(super) async fn drain(State(api): State<HostApi>) -> Result<Json<Drained>, Problem> {

@@ -148,7 +148,7 @@ impl Search {
         match self.problem {
             None => &[""],
             Some(Shortfall::Unreachable) => &["&state=leaderless", "&finding=unavailable"],
-            Some(Shortfall::UnderReplicated) => &["&finding=degraded"],
+            Some(_) => &["&finding=degraded"],
         }
     }
 
@@ -166,13 +166,14 @@ impl Search {
         let records = directory
             .select(after, self.query.limit, label, wanted)
             .await;
-        GroupList {
-            next: records.get(self.query.limit - 1).map(|last| last.id),
-            groups: records
-                .into_iter()
-                .map(|record| describe(record, wanted))
-                .collect(),
-        }
+
+        let mut page = GroupList::default();
+        page.next = records.get(self.query.limit - 1).map(|last| last.id);
+        page.groups = records
+            .into_iter()
+            .map(|record| describe(record, wanted))
+            .collect();
+        page
     }
 }
 
@@ -186,17 +187,13 @@ fn describe(record: GroupRecord, shortfall: Shortfall) -> GroupReport {
             voter: record.voters.contains(id),
             ..MemberReport::default()
         });
-    let state = match shortfall {
-        Shortfall::Unreachable => "unreachable",
-        Shortfall::UnderReplicated => "under_replicated",
-    };
-    GroupReport {
-        id: record.id,
-        state: state.to_owned(),
-        members: members.collect(),
-        label: record.label,
-        ..GroupReport::default()
-    }
+
+    let mut report = GroupReport::default();
+    report.id = record.id;
+    report.state = shortfall.as_str().to_owned();
+    report.members = members.collect();
+    report.label = record.label;
+    report
 }
 
 impl Merged {

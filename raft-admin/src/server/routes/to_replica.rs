@@ -263,12 +263,10 @@ mod tests {
     fn requests_are_spread_over_the_other_voters_that_work() {
         let mut roster = Vec::from_iter((1..=6).map(|id| HostRecord::active(id, "", 100)));
         roster[0].is_silent = true;
-        let mut record = GroupRecord {
-            state: RecordState::Live,
-            voters: vec![1, 2, 3, 4],
-            missing: vec![2],
-            ..GroupRecord::default()
-        };
+        let mut record = GroupRecord::default();
+        record.state = RecordState::Live;
+        record.voters = vec![1, 2, 3, 4];
+        record.missing = vec![2];
         let chosen = [3, 4, 5, 6].map(|own| choose_voter(record.clone(), &roster, own));
         assert_eq!(chosen, [4, 3, 4, 3].map(Some));
         record.state = RecordState::Destroyed;

@@ -8,6 +8,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use axum::http::Method;
+use raft_cluster::internal::join::{Step, next_step, request};
 use raft_core::id::GroupId;
 use raft_core::node::ReadMode;
 use tokio::time::{sleep, timeout};
@@ -15,7 +16,6 @@ use tokio::time::{sleep, timeout};
 use super::announce::{Announcer, announce_once};
 use crate::api::{Changed, NodeReport};
 use crate::health::ClusterReport;
-use crate::join::{Step, next_step, request};
 use crate::server::replica::Api;
 use crate::server::state::Admin;
 use crate::server::urls::Location;
@@ -50,7 +50,6 @@ async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
     while let Ok(own) = api.report().await {
         match next_step(&own, has_read) {
             Step::Done => break,
-            Step::Wait => return Ok(false),
             Step::Ask => return ask(api, &own, address).await.map(|()| false),
             Step::Read => {
                 let read = timeout(LOOK_WITHIN, api.node.read_barrier(ReadMode::Linearizable));
@@ -59,6 +58,8 @@ async fn attempt(api: &Api, address: &str) -> Result<bool, String> {
                     return Ok(false);
                 }
             }
+            // `Step::Wait`: the caller tries again later.
+            _ => return Ok(false),
         }
     }
     Ok(true)

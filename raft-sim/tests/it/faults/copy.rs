@@ -29,7 +29,7 @@ impl Copy {
     pub(crate) fn rejected(faults: &[Fault]) -> BTreeSet<usize> {
         let sources = Self::write_sources(faults);
         let mut cargo = cargo("check", &sources);
-        cargo.args(["--package", "raft-admin", "--message-format", "json"]);
+        cargo.args(["--package", "raft-cluster", "--message-format", "json"]);
         let output = cargo.output().expect("cargo can be run");
         let blamed = |message: Value| {
             let spans = message["message"]["spans"].as_array()?;
@@ -179,7 +179,8 @@ fn compile(sources: &Path) -> BTreeMap<(String, String), PathBuf> {
     let mut cargo = cargo("test", sources);
     cargo.args(["--no-run", "--message-format", "json-render-diagnostics"]);
     cargo.args(["--package", "raft-core", "--package", "raft-sim"]);
-    cargo.args(["--package", "raft-admin", "--package", "raft-test-backends"]);
+    cargo.args(["--package", "raft-cluster", "--package", "raft-admin"]);
+    cargo.args(["--package", "raft-test-backends"]);
     cargo.args(["--lib", "--test", "it", "--test", "wal"]);
     let output = cargo.output().expect("cargo can be run");
     assert!(

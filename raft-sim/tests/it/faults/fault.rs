@@ -50,8 +50,8 @@ pub(crate) enum Finder {
     Core(String),
     /// `found by wal NAME`: this integration test of `raft-store-wal` fails.
     Wal(String),
-    /// `found by admin FILTER`: one of these unit tests of `raft-admin` fails, with all seeds of its simulation.
-    Admin(String),
+    /// `found by cluster FILTER`: one of these unit tests of `raft-cluster` fails, with all seeds of its simulation.
+    Cluster(String),
 }
 
 /// A change of consecutive lines of one file.
@@ -160,9 +160,9 @@ fn parse_finder(text: &str) -> Finder {
         ["unit", name] => Finder::Unit(name.to_owned()),
         ["core", name] => Finder::Core(name.to_owned()),
         ["wal", name] => Finder::Wal(name.to_owned()),
-        ["admin", filter] => Finder::Admin(filter.to_owned()),
+        ["cluster", filter] => Finder::Cluster(filter.to_owned()),
         _ => panic!(
-            "`found by {text}`: by N seeds, N host seeds, N durable host seeds, random stories, story NAME, model NAME, unit NAME, core NAME, wal NAME or admin FILTER"
+            "`found by {text}`: by N seeds, N host seeds, N durable host seeds, random stories, story NAME, model NAME, unit NAME, core NAME, wal NAME or cluster FILTER"
         ),
     }
 }

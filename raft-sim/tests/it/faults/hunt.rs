@@ -124,8 +124,8 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
             command.args(["--exact", name]);
             command
         }
-        Finder::Admin(filter) => {
-            let mut command = copy.test("raft-admin", "raft_admin");
+        Finder::Cluster(filter) => {
+            let mut command = copy.test("raft-cluster", "raft_cluster");
             command.arg(filter).env("RAFT_LONG", "1");
             command
         }

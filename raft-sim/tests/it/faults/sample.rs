@@ -16,7 +16,7 @@ const FILES: [&str; 4] = [
     "raft-core/src/consensus/**",
     "raft-core/src/host/groups/**",
     "raft-core/src/host/health.rs",
-    "raft-admin/src/health/verdict.rs",
+    "raft-cluster/src/health/verdict.rs",
 ];
 
 /// These are checks themselves. Only a second fault can show that one is missing.
@@ -99,7 +99,7 @@ fn generate() -> Vec<Mutant> {
         "--package",
         "raft-core",
         "--package",
-        "raft-admin",
+        "raft-cluster",
     ]);
     cargo.args(FILES.iter().flat_map(|files| ["--file", files]));
     cargo.args(CHECKS.iter().flat_map(|file| ["--exclude", file]));

@@ -60,8 +60,8 @@ const STAGES: [Stage; 7] = [
     },
     Stage {
         name: "seeds of the verdict",
-        package: "raft-admin",
-        program: "raft_admin",
+        package: "raft-cluster",
+        program: "raft_cluster",
         filters: &["health::", "simulation::"],
         covers: "",
     },

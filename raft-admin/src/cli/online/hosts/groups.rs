@@ -201,12 +201,10 @@ impl CreateGroup {
                 *hosts.first().ok_or_else(|| Failure::new("name a voter"))?
             }
         };
-        let new = NewGroup {
-            id,
-            label: self.label.clone().unwrap_or_default(),
-            voters: self.voters.clone(),
-            learners: Vec::new(),
-        };
+        let mut new = NewGroup::default();
+        new.id = id;
+        new.label = self.label.clone().unwrap_or_default();
+        new.voters = self.voters.clone();
         let path = match self.if_absent {
             true => "/groups?if_absent=true",
             false => "/groups",

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use crate::api::HostReport;
-use crate::health::host_probe::ASK_EVERY;
+use crate::health::ASK_EVERY;
 use crate::server::host_state::{HostShared, other_urls};
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;

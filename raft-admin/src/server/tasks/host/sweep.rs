@@ -14,8 +14,7 @@ use raft_core::node::StopReason;
 use tokio::time::Instant;
 
 use crate::api::NodeReport;
-use crate::autopilot::dead_hosts::{DeadHosts, HostObservation};
-use crate::autopilot::{Autopilot, CHANGE_WITHIN, hosted};
+use crate::autopilot::{Autopilot, CHANGE_WITHIN, DeadHosts, HostObservation, hosted};
 use crate::cluster::Directory;
 use crate::server::tasks::membership::carry_out;
 

@@ -22,8 +22,7 @@ use tokio::time::{interval, timeout};
 use super::sweep::Sweep;
 use super::*;
 use crate::api::HostReport;
-use crate::autopilot::dead_hosts::HostObservation;
-use crate::autopilot::{Autopilot, Mode};
+use crate::autopilot::{Autopilot, HostObservation, Mode};
 use crate::backup::BackupConfig;
 use crate::backup::file::Header;
 use crate::backup::schedule::Schedule;
@@ -233,15 +232,11 @@ async fn a_spare_replaces_nobody_if_its_disk_is_full_or_its_host_does_not_answer
     network.isolate(3);
     until_silent(&hosts).await;
     let own = HostObservation::of(&HostReport::of(&hosts[0].status().await.unwrap()));
-    let witness = HostObservation {
-        id: 2,
-        ..own.clone()
-    };
-    let full = HostObservation {
-        id: 4,
-        disk_is_full: true,
-        ..own.clone()
-    };
+    let mut witness = own.clone();
+    witness.id = 2;
+    let mut full = own.clone();
+    full.id = 4;
+    full.disk_is_full = true;
     for others in [vec![witness.clone(), full], vec![witness]] {
         let [mut pilot, _] = pilots(Mode::On);
         for _ in 0..40 {

@@ -70,7 +70,7 @@ impl<'a> Inventory<'a> {
                 }
                 // Replicas that have a leader serve clients, whatever the directory says.
                 _ if listed.get(id).is_some_and(|it| it.report.leader.is_some()) => {}
-                RecordState::Creating | RecordState::Destroyed => {
+                _ => {
                     groups.remove(id);
                 }
             }

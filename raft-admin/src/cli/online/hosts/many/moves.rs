@@ -16,12 +16,13 @@ use crate::cluster::{needs_zone, target};
 pub(super) fn foresee(hosts: &[HostRecord], group: &GroupRecord) -> Option<MoveReport> {
     let now = BTreeSet::from_iter(group.voters.iter().copied());
     let then = BTreeSet::from_iter(target(hosts, group));
-    (now != then).then(|| MoveReport {
-        group: group.id,
-        label: group.label.clone(),
-        from: now.difference(&then).copied().collect(),
-        to: then.difference(&now).copied().collect(),
-        waits: None,
+    (now != then).then(|| {
+        let mut report = MoveReport::default();
+        report.group = group.id;
+        report.label = group.label.clone();
+        report.from = now.difference(&then).copied().collect();
+        report.to = then.difference(&now).copied().collect();
+        report
     })
 }
 

@@ -103,10 +103,7 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
     let tally = Tally::new(replicas.map_or("groups pinned", |_| "groups placed"), 0);
     if !flags.is_dry_run {
         for ids in Vec::from_iter(chosen).chunks(GROUPS_PER_REQUEST) {
-            let placement = NewPlacement {
-                groups: ids.to_vec(),
-                replicas,
-            };
+            let placement = NewPlacement::new(ids.to_vec(), replicas);
             directory.change::<Value>("/placement", &placement).await?;
         }
         let moved = follow(&directory, &tally, |it| {

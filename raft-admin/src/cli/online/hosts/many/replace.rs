@@ -69,12 +69,10 @@ pub(in crate::cli::online) async fn replace(
     let is_whole = match &directory {
         Some(_) if tally.has_failures() => Ok(()),
         Some(directory) => {
+            let mut host = NewHost::new(new);
+            host.address = Some(replacement.new.address);
             let change = RosterChange {
-                added: Some(NewHost {
-                    id: new,
-                    address: Some(replacement.new.address),
-                    ..NewHost::default()
-                }),
+                added: Some(host),
                 removed: vec![old],
                 handled: pinned,
                 ..RosterChange::default()
@@ -428,23 +426,21 @@ mod tests {
     #[test]
     fn the_new_host_is_never_added_at_a_wildcard_address() {
         let address = |given, dialed: &str, listening: &str| {
-            let peer = PeerReport {
-                id: 4,
-                address: dialed.into(),
-                ..PeerReport::default()
-            };
-            let hosts =
-                [(1, "a:1", vec![peer]), (4, listening, vec![])].map(|(id, at, peers)| HostView {
-                    id,
-                    url: Some(String::new()),
-                    report: Some(HostReport {
-                        id,
-                        address: Some(at.into()),
-                        peers,
-                        ..HostReport::default()
-                    }),
-                    error: None,
-                });
+            let mut peer = PeerReport::default();
+            peer.id = 4;
+            peer.address = dialed.into();
+            let hosts = [(1, "a:1", vec![peer]), (4, listening, vec![])].map(|(id, at, peers)| {
+                let mut report = HostReport::default();
+                report.id = id;
+                report.address = Some(at.into());
+                report.peers = peers;
+
+                let mut view = HostView::default();
+                view.id = id;
+                view.url = Some(String::new());
+                view.report = Some(report);
+                view
+            });
             check(&Fleet(hosts.into()), 2, 4, given)
                 .ok()
                 .map(|new| new.address)

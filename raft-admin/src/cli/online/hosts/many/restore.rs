@@ -306,11 +306,9 @@ impl Restore<'_> {
     async fn create(&self, saved: &SavedGroup) -> Result<Group, Miss> {
         let directory = self.directory()?;
         let needs_new_id = saved.name.is_some() && self.was_destroyed(saved.id);
-        let new = NewPlacedGroup {
-            id: (!needs_new_id).then_some(saved.id),
-            label: saved.label.clone(),
-            replicas: saved.replicas,
-        };
+        let mut new = NewPlacedGroup::named(&saved.label);
+        new.id = (!needs_new_id).then_some(saved.id);
+        new.replicas = saved.replicas;
         if saved.is_pinned {
             let noted = self.journal.add(&intent_to_pin(saved));
             noted.map_err(|error| rejected(format_args!("cannot write the journal: {error}")))?;
@@ -323,10 +321,7 @@ impl Restore<'_> {
     async fn pin(&self, saved: &SavedGroup, leader: &NodeReport) -> Result<(), Miss> {
         let voters = leader.members.iter().filter(|it| it.voter).count();
         if saved.replicas.is_none_or(|it| voters >= it.into()) {
-            let pin = NewPlacement {
-                groups: vec![leader.group],
-                replicas: None,
-            };
+            let pin = NewPlacement::new(vec![leader.group], None);
             self.directory()?
                 .exchange::<Value>("/placement", &pin)
                 .await?;

@@ -109,15 +109,14 @@ impl RosterCommand {
     pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
         match self {
             Self::Add(options) => {
-                let added = Some(NewHost {
-                    id: options.id,
-                    address: options.address.clone(),
-                    url: options.url.clone(),
-                    zone: options.zone.clone(),
-                    weight: options.weight,
-                });
+                let mut host = NewHost::new(options.id);
+                host.address = options.address.clone();
+                host.url = options.url.clone();
+                host.zone = options.zone.clone();
+                host.weight = options.weight;
+
                 let change = RosterChange {
-                    added,
+                    added: Some(host),
                     ..RosterChange::default()
                 };
                 change
@@ -226,10 +225,9 @@ impl RosterChange {
         if let Some(new) = &self.added {
             hosts.push(directory.change("/hosts", new).await?);
         }
-        let removal = HostRemoval {
-            moves_pinned: self.moves_pinned,
-            is_lost: self.are_lost,
-        };
+        let mut removal = HostRemoval::default();
+        removal.moves_pinned = self.moves_pinned;
+        removal.is_lost = self.are_lost;
         for id in &self.removed {
             hosts.push(
                 directory
@@ -293,11 +291,10 @@ impl RosterChange {
             .as_ref()
             .filter(|new| hosts.iter().all(|it| it.id != new.id))
         {
-            hosts.push(HostRecord {
-                id: new.id,
-                weight: PlacementConfig::default().weight,
-                ..HostRecord::default()
-            });
+            let mut host = HostRecord::default();
+            host.id = new.id;
+            host.weight = PlacementConfig::default().weight;
+            hosts.push(host);
             hosts.sort_by_key(|host| host.id);
         }
         for host in &mut hosts {

@@ -1,0 +1,19 @@
+//! The requests and responses of the admin API. `raft-admin` serves them as JSON.
+
+pub(crate) mod directory;
+pub(crate) mod host;
+pub(crate) mod host_health;
+mod members;
+pub(crate) mod node;
+mod problem;
+pub(crate) mod samples;
+pub(crate) mod settings;
+
+pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
+pub use host_health::{FaultCount, GroupVerdict, HostVerdict};
+pub(crate) use host_health::{missing_replicas, name};
+pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
+pub(crate) use node::now;
+pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};
+pub use problem::Problem;
+pub use settings::{SettingReport, SettingValues, SettingsChanged, SettingsReport};

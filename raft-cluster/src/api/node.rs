@@ -1,0 +1,267 @@
+//! The report of a node about itself and its group.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use raft_core::Identity;
+use raft_core::consensus::{PeerStatus, RaftStatus};
+use raft_core::id::{Incarnation, LogId, NodeId};
+use raft_core::membership::Membership;
+use raft_core::node::{Latencies, Status};
+use serde::{Deserialize, Serialize};
+
+use crate::printable;
+
+/// The state of a node. Times are in milliseconds. In the report of an older program, newer fields have their
+/// default values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeReport {
+    /// The id of the node.
+    pub id: u64,
+    /// The id of its cluster, as hexadecimal digits.
+    pub cluster: String,
+    /// The id of its group within the cluster.
+    pub group: u64,
+    /// The incarnation of the node. It changes when the disk is replaced.
+    pub incarnation: u64,
+    /// The recovery epoch, which grows with each recovery from the loss of a quorum. Zero if there was
+    /// none.
+    pub recovery_epoch: u64,
+    /// The node's role: `follower`, `pre-candidate`, `candidate` or `leader`.
+    pub role: String,
+    /// The node's term.
+    pub term: u64,
+    /// The leader, if the node knows one.
+    pub leader: Option<u64>,
+    /// The reason for the last change of the leader.
+    pub leadership_reason: String,
+    /// The group's time in microseconds. On a leader this is the current time, on others that of the last
+    /// entry.
+    pub time: u64,
+    /// The index of the last entry in the log.
+    pub last: u64,
+    /// The index of the last entry that is durable on this node.
+    pub durable: u64,
+    /// The index of the last entry that the node knows to be committed.
+    pub committed: u64,
+    /// The index of the last entry that is committed, as far as the node has heard. It may lack some of them.
+    pub heard_commit: u64,
+    /// The index of the last entry that the state machine has applied.
+    pub applied: u64,
+    /// The index of the last entry in the newest snapshot. `None` if there is no snapshot.
+    pub snapshot: Option<u64>,
+    /// The index of the last entry that was purged from the log.
+    pub purged: u64,
+    /// How long the oldest write has been waiting for the disk.
+    pub disk_waits: u64,
+    /// Whether the free space on the disk is below `disk_reserve`.
+    pub disk_is_full: bool,
+    /// The free space on the disk, in bytes. `None` if it is not known.
+    pub disk_free: Option<u64>,
+    /// The beginning and the end of the time for which the certificate of the node's API is valid, in seconds
+    /// since 1970. If a CA above it expires first, the period ends then, and keeps its length. `None` if it has no
+    /// certificate.
+    pub certificate: Option<(u64, u64)>,
+    /// How long the oldest committed entry has been waiting for the state machine.
+    pub apply_lag: u64,
+    /// The corruption that was found, while the node is being repaired from its peers. `None` otherwise.
+    pub rebuilding: Option<String>,
+    /// The incarnation that votes in place of this one, because an old disk was put back. `None` if this
+    /// one votes.
+    pub superseded_by: Option<u64>,
+    /// Why the group has no leader, and the remedy, as far as this node can tell.
+    pub obstacle: Option<String>,
+    /// The goal of the membership change in progress. `None` if there is none.
+    pub changing_to: Option<String>,
+    /// How long the parts of the node's work have taken since it started.
+    pub latencies: Latencies,
+    /// The sets of voters, each of which needs a majority. There are two while a change of the membership is
+    /// in its joint phase.
+    pub voter_sets: Vec<Vec<u64>>,
+    /// The entry of the log that contains the membership in force.
+    pub membership_at: LogId,
+    /// All members of the group, including this node.
+    pub members: Vec<MemberReport>,
+}
+
+/// A member of the group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberReport {
+    /// The id of the member.
+    pub id: u64,
+    /// The address where the other nodes reach it.
+    pub address: String,
+    /// Whether it is a voter. A learner only gets the log.
+    pub voter: bool,
+    /// How strongly it is preferred as leader, from 0 to 255. The default is 100.
+    pub priority: u8,
+    /// The leader's information about the member. `None` in the report of another node.
+    pub progress: Option<ProgressReport>,
+}
+
+/// The leader's information about a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgressReport {
+    /// The last entry through which the member's durable log equals the leader's.
+    pub matched: u64,
+    /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. While a verification has a finding
+    /// against its state, `diverged` or `disputed` instead, and `corrupt` while its state fails a check or is being replaced.
+    pub state: String,
+    /// The time since the leader last heard it.
+    pub last_contact: u64,
+    /// The incarnation that the leader last heard. `None` if it has heard none.
+    pub incarnation: Option<u64>,
+    /// Whether its vote counts. It does if this incarnation is the one that the group has recorded.
+    pub vote_counts: bool,
+}
+
+/// One node of the group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeView {
+    /// The node.
+    pub id: u64,
+    /// The address where the other nodes reach it. Empty if it is not known.
+    pub address: String,
+    /// The URL of its admin API. `None` if it has announced none.
+    pub url: Option<String>,
+    /// The state of the node. `None` if it does not answer.
+    pub report: Option<NodeReport>,
+    /// The reason why there is no report.
+    pub error: Option<String>,
+    /// The node's last events, the latest last.
+    pub events: Vec<EventReport>,
+}
+
+/// An event in a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventReport {
+    /// The time of the event, in milliseconds since 1970 by the clock of the node's machine.
+    pub at: u64,
+    /// The node.
+    pub node: u64,
+    /// The kind of the event for programs, for example `leadership_changed`.
+    pub kind: String,
+    /// The event in words.
+    pub text: String,
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "people compare it with their logs; the protocol does not use it"
+)]
+/// The milliseconds since 1970.
+pub fn now() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.map_or(0, |since| {
+        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    })
+}
+
+impl NodeReport {
+    /// Orders reports by how much their nodes know about the group: first the newest leader.
+    #[doc(hidden)]
+    pub fn authority(&self) -> impl Ord + use<> {
+        let leads = self.role == "leader";
+        (self.recovery_epoch, leads, self.term, self.committed)
+    }
+
+    /// Makes the report of a node with this status.
+    pub fn of(status: &Status) -> Self {
+        let mut report = Self {
+            disk_free: status.disk_free,
+            latencies: status.latencies.clone(),
+            ..Self::of_core(status.identity, &status.raft)
+        };
+        // The released types have no room for a field.
+        for member in &mut report.members {
+            let id = NodeId::new(member.id);
+            match &mut member.progress {
+                Some(progress) if status.corrupt.contains(&id) => {
+                    progress.state = "corrupt".into();
+                }
+                Some(progress) if status.diverged.contains(&id) => {
+                    progress.state = "diverged".into();
+                }
+                Some(progress) if status.disputed.contains(&id) => {
+                    progress.state = "disputed".into();
+                }
+                Some(_) | None => {}
+            }
+        }
+        report
+    }
+
+    /// The part of the report that the consensus core knows.
+    pub(crate) fn of_core(identity: Identity, raft: &RaftStatus) -> Self {
+        let members = raft.membership.members().iter();
+        let members = members.map(|(id, member)| MemberReport {
+            id: id.get(),
+            // A stored membership may have any text as an address.
+            address: printable::line(&member.address),
+            voter: raft.membership.is_voter(*id),
+            priority: member.priority.get(),
+            progress: progress(raft, *id),
+        });
+        Self {
+            id: identity.node.get(),
+            cluster: identity.cluster.to_string(),
+            group: identity.group.get(),
+            incarnation: identity.incarnation.get(),
+            recovery_epoch: identity.epoch.get(),
+            role: raft.leadership.role.as_str().to_owned(),
+            term: raft.leadership.term.get(),
+            leader: raft.leadership.leader.map(NodeId::get),
+            leadership_reason: raft.leadership.reason.to_string(),
+            time: raft.time.as_micros(),
+            last: raft.last.index.get(),
+            durable: raft.durable.get(),
+            committed: raft.committed.get(),
+            heard_commit: raft.heard_commit.get(),
+            applied: raft.applied.get(),
+            snapshot: raft.snapshot.map(|id| id.index.get()),
+            purged: raft.purged.get(),
+            disk_waits: millis(raft.disk_waits),
+            disk_is_full: raft.disk_is_full,
+            apply_lag: millis(raft.apply_lag),
+            rebuilding: raft.rebuilding.as_ref().map(|former| former.reason.clone()),
+            superseded_by: raft.superseded_by.map(Incarnation::get),
+            obstacle: raft.obstacle.as_ref().map(ToString::to_string),
+            changing_to: raft.membership.goal().map(ToString::to_string),
+            voter_sets: voter_sets(&raft.membership),
+            membership_at: raft.membership_at,
+            members: members.collect(),
+            ..Self::default()
+        }
+    }
+}
+
+fn voter_sets(membership: &Membership) -> Vec<Vec<u64>> {
+    let sets = [membership.voters(), membership.outgoing()].into_iter();
+    let sets = sets.filter(|voters| !voters.is_empty());
+    sets.map(|voters| voters.iter().map(|id| id.get()).collect())
+        .collect()
+}
+
+fn progress(raft: &RaftStatus, id: NodeId) -> Option<ProgressReport> {
+    let of_peer = |peer: &PeerStatus| ProgressReport {
+        matched: peer.matched.get(),
+        state: peer.state.to_owned(),
+        last_contact: millis(peer.last_contact),
+        incarnation: peer.incarnation.map(Incarnation::get),
+        vote_counts: peer.counts,
+    };
+    if raft.leadership.leader == Some(raft.id) && id == raft.id {
+        return Some(ProgressReport {
+            matched: raft.durable.get(),
+            state: "leader".to_owned(),
+            last_contact: 0,
+            incarnation: Some(raft.incarnation.get()),
+            vote_counts: raft.membership.is_voter(id),
+        });
+    }
+    raft.peers.iter().find(|peer| peer.id == id).map(of_peer)
+}
+
+pub(super) fn millis(time: std::time::Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,302 @@
+//! The error of a request.
+
+use std::fmt::Display;
+
+use axum::Json;
+use axum::body::to_bytes;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use raft_core::consensus::{ChangeRefusal, TransferError};
+use raft_core::host::{DestroyedGroup, GroupError};
+use raft_core::id::NodeId;
+use raft_core::node::{
+    ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
+    SetConfigError, SnapshotError, StopReason, TransferLeadershipError,
+};
+use raft_core::sessions::SessionError;
+use serde::{Deserialize, Serialize};
+
+/// The longest text of an error.
+const TEXT_BYTES_MAX: usize = 4096;
+/// Replaces axum's text, which does not name the limit.
+const BODY_TOO_LARGE: &str =
+    "the request body is larger than the limit of this route, by default 2 MiB: send less at once";
+
+/// The body of every error response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct Problem {
+    /// The kind of the error for programs: `not_leader`, `refused`, `unavailable` (nothing was done, and a later
+    /// attempt may succeed), `unknown`, `stopped`, `no_replica` (the host has no replica of the group), `not_local`,
+    /// `no_token`, `no_certificate`, `no_right` or `other_site`.
+    pub code: String,
+    /// The error and how to fix it, for people.
+    pub message: String,
+    /// The leader, if the code is `not_leader` and this node knows the leader.
+    pub leader: Option<u64>,
+    #[serde(skip)]
+    status: u16,
+}
+
+impl Problem {
+    /// A problem of a service's own API. `message` should name the remedy.
+    pub fn new(status: StatusCode, code: &str, message: &dyn Display) -> Self {
+        Self {
+            code: code.to_owned(),
+            message: message.to_string(),
+            leader: None,
+            status: status.as_u16(),
+        }
+    }
+
+    /// Turns an error response of axum itself, for instance to invalid JSON, into a [`Problem`].
+    pub async fn complete(answer: Response) -> Response {
+        let status = answer.status();
+        let is_error = status.is_client_error() || status.is_server_error();
+        let kind = answer.headers().get(CONTENT_TYPE);
+        if !is_error || kind.is_some_and(|kind| kind == "application/json") {
+            return answer;
+        }
+        let (mut head, text) = answer.into_parts();
+        let text = to_bytes(text, TEXT_BYTES_MAX).await.unwrap_or_default();
+        let text = match text.as_ref() {
+            [] => status.to_string().into(),
+            text if text.ends_with(b"length limit exceeded") => BODY_TOO_LARGE.into(),
+            text => String::from_utf8_lossy(text),
+        };
+        let mut answer = Self::new(status, "refused", &text).into_response();
+        head.headers.remove(CONTENT_TYPE);
+        head.headers.remove(CONTENT_LENGTH);
+        answer.headers_mut().extend(head.headers);
+        answer
+    }
+
+    /// The refusal of a request to which several rules apply, none of which grants it. A client that has
+    /// proved its name learns what is missing; any other client learns all ways to do so.
+    #[doc(hidden)]
+    pub fn of_all(refusals: &[Self]) -> Self {
+        if let Some(known) = refusals.iter().find(|it| it.code == "no_right") {
+            return known.clone();
+        }
+        let Some(last) = refusals.last() else {
+            let text = "nobody may use this API";
+            return Self::new(StatusCode::FORBIDDEN, "no_right", &text);
+        };
+        let texts: Vec<&str> = refusals.iter().map(|it| it.message.as_str()).collect();
+        Self::new(last.status(), &last.code, &texts.join("; or "))
+    }
+
+    /// The HTTP status of the response.
+    pub fn status(&self) -> StatusCode {
+        StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+
+    #[doc(hidden)]
+    pub fn not_leader(leader: Option<NodeId>, error: &dyn Display) -> Self {
+        Self {
+            leader: leader.map(NodeId::get),
+            ..Self::new(StatusCode::CONFLICT, "not_leader", error)
+        }
+    }
+
+    /// The group has decided against the request, or cannot carry it out now. Nothing has changed.
+    fn refused(error: &dyn Display) -> Self {
+        Self::new(StatusCode::CONFLICT, "refused", error)
+    }
+
+    /// Nothing was done, and a later attempt may succeed.
+    pub fn unavailable(error: &dyn Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", error)
+    }
+
+    /// The request may have been carried out, or may still be.
+    fn unknown(error: &dyn Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", error)
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let mut answer = (self.status(), Json(self)).into_response();
+        let (name, value) = match answer.status() {
+            StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
+            StatusCode::TOO_MANY_REQUESTS => (RETRY_AFTER, "1"),
+            _ => return answer,
+        };
+        let value = HeaderValue::from_static(value);
+        answer.headers_mut().insert(name, value);
+        answer
+    }
+}
+
+impl From<StopReason> for Problem {
+    fn from(reason: StopReason) -> Self {
+        let text = format!("the node has stopped: {reason}");
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", &text)
+    }
+}
+
+impl From<ChangeMembershipError> for Problem {
+    fn from(error: ChangeMembershipError) -> Self {
+        match error {
+            ChangeMembershipError::Stopped(reason) => reason.into(),
+            ChangeMembershipError::Refused(ChangeRefusal::NotLeader(leader)) => {
+                Self::not_leader(leader, &error)
+            }
+            // The leader is new, or another change is being committed.
+            ChangeMembershipError::Refused(ChangeRefusal::NotReady) => Self::unavailable(&error),
+            ChangeMembershipError::Refused(refusal) => Self::refused(&refusal),
+            other => Self::unknown(&other),
+        }
+    }
+}
+
+impl From<TransferLeadershipError> for Problem {
+    fn from(error: TransferLeadershipError) -> Self {
+        match error {
+            TransferLeadershipError::Stopped(reason) => reason.into(),
+            TransferLeadershipError::Failed(TransferError::NotLeader(leader)) => {
+                Self::not_leader(leader, &error)
+            }
+            TransferLeadershipError::Failed(TransferError::InProgress(_)) => {
+                Self::unavailable(&error)
+            }
+            // This node has given up its leadership, so something has changed.
+            TransferLeadershipError::Failed(
+                TransferError::OtherLeader(_) | TransferError::Unknown(_),
+            ) => Self::unknown(&error),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<GroupError> for Problem {
+    fn from(error: GroupError) -> Self {
+        match error {
+            GroupError::Stopped(reason) => reason.into(),
+            GroupError::Unknown(_) => Self::new(StatusCode::NOT_FOUND, "no_replica", &error),
+            GroupError::UnknownCopy { .. } => Self::new(StatusCode::NOT_FOUND, "refused", &error),
+            GroupError::InvalidLabel | GroupError::InvalidMembership(_) => {
+                Self::new(StatusCode::BAD_REQUEST, "refused", &error)
+            }
+            GroupError::NoLeader(_) | GroupError::TimedOut(_) | GroupError::NotDeleted { .. } => {
+                Self::unknown(&error)
+            }
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<DestroyedGroup> for Problem {
+    fn from(destroyed: DestroyedGroup) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "no_replica", &destroyed)
+    }
+}
+
+impl From<FoundError> for Problem {
+    fn from(error: FoundError) -> Self {
+        match error {
+            FoundError::Stopped(reason) => reason.into(),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<ProposeError> for Problem {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            _ if error.outcome() == Outcome::Unknown => Self::unknown(&error),
+            ProposeError::Stopped { reason, .. } => reason.into(),
+            ProposeError::TooLarge { .. } => {
+                Self::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &error)
+            }
+            _ if !error.is_retryable() => Self::refused(&error),
+            _ => Self::unavailable(&error),
+        }
+    }
+}
+
+impl From<SessionError> for Problem {
+    fn from(error: SessionError) -> Self {
+        match error {
+            _ if error.outcome() == Outcome::Unknown => Self::unknown(&error),
+            SessionError::Unanswered { cause, .. } => cause.into(),
+            other => Self::unavailable(&other),
+        }
+    }
+}
+
+impl From<ReadError> for Problem {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Stopped(reason) => reason.into(),
+            ReadError::ZeroLag => Self::new(StatusCode::BAD_REQUEST, "refused", &error),
+            other => Self::unavailable(&other),
+        }
+    }
+}
+
+impl From<SnapshotError> for Problem {
+    fn from(error: SnapshotError) -> Self {
+        match error {
+            SnapshotError::Stopped(reason) => reason.into(),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<SetConfigError> for Problem {
+    fn from(error: SetConfigError) -> Self {
+        match error {
+            SetConfigError::Stopped(reason) => reason.into(),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+impl From<RestoreError> for Problem {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::NotLeader { leader } => Self::not_leader(leader, &error),
+            other if other.outcome() == Outcome::Unknown => Self::unknown(&other),
+            other => Self::refused(&other),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::extract::{FromRequest as _, Request};
+    use axum::http::header::ALLOW;
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_error_for_a_large_body_names_the_limit() {
+        let body =
+            async |bytes| Bytes::from_request(Request::new(vec![0; bytes].into()), &()).await;
+        assert!(body(2 << 20).await.is_ok());
+        let answer = Problem::complete(body((2 << 20) + 1).await.into_response()).await;
+        assert_eq!(answer.status(), StatusCode::PAYLOAD_TOO_LARGE);
+        let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await.unwrap();
+        assert!(str::from_utf8(&text).unwrap().contains("2 MiB"), "{text:?}");
+    }
+
+    #[tokio::test]
+    async fn errors_have_the_headers_that_rfc_9110_requires() {
+        let anonymous = Problem::new(StatusCode::UNAUTHORIZED, "no_token", &"").into_response();
+        assert_eq!(anonymous.headers()[WWW_AUTHENTICATE], "Bearer");
+        let method = (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")]).into_response();
+        assert_eq!(Problem::complete(method).await.headers()[ALLOW], "GET");
+        let own = (
+            StatusCode::UNAUTHORIZED,
+            [(WWW_AUTHENTICATE, "Basic")],
+            "who?",
+        );
+        let own = Problem::complete(own.into_response()).await;
+        assert_eq!(own.headers()[WWW_AUTHENTICATE], "Basic");
+        assert_eq!(own.headers()[CONTENT_TYPE], "application/json");
+    }
+}

@@ -1,0 +1,233 @@
+//! The autopilot of one process: what it remembers between its looks at the group, and what it does next.
+//!
+//! It uses no clock and no I/O, so the simulator runs the same code as the background task.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::id::{LogId, NodeId};
+
+use super::{Autopilot, Decision, Mode};
+use crate::api::{ChangeRequest, NodeReport, NodeView};
+use crate::health::{Fault, SILENT_MILLIS, Verdict};
+use crate::join::unmark_promoted;
+
+/// The pause between two looks at the group. It is small against the time after which a voter counts as dead.
+pub const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// The time for a change. A spare has caught up already, so one that takes longer has failed.
+pub const CHANGE_WITHIN: Duration = Duration::from_secs(30);
+
+/// The autopilot of one process. Only that of the leader decides anything.
+#[derive(Debug)]
+pub struct Pilot {
+    settings: Autopilot,
+    watch: Watch,
+    /// What the operators have been told about the current decision.
+    pub told: Told,
+}
+
+/// A look at the group that has found a dead member.
+#[derive(Debug)]
+pub struct Look {
+    /// The leader's report, with the silence that was observed.
+    pub(super) report: NodeReport,
+    /// The dead node for which the membership change in progress waits.
+    awaited: Option<u64>,
+}
+
+/// The consequences of a look.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Action {
+    /// The text of an event for operators.
+    pub news: Option<String>,
+    /// The change to request from this node.
+    pub change: Option<ChangeRequest>,
+    /// The member that the change removes.
+    pub dead: Option<u64>,
+}
+
+impl Pilot {
+    /// Starts without any observed silence.
+    pub fn new(settings: Autopilot) -> Self {
+        Self {
+            settings,
+            watch: Watch::default(),
+            told: Told::default(),
+        }
+    }
+
+    /// Looks at the report of this node, every [`LOOK_EVERY`]. `joining` are the nodes for which a membership change
+    /// waits. `None` if there is nothing to decide, so that the other nodes need not be asked.
+    pub fn look(&mut self, report: NodeReport, joining: &[NodeId]) -> Option<Look> {
+        let report = self.watch.observe(report);
+        self.judge(report, joining)
+    }
+
+    /// As [`Self::look`], for a report whose silence the caller has observed.
+    pub(crate) fn judge(&mut self, mut report: NodeReport, joining: &[NodeId]) -> Option<Look> {
+        let verdict = Verdict::new(&report, &[]);
+        let is_dead = |id: &u64| match verdict.fault(*id) {
+            Some(Fault::Silent(millis)) => {
+                Duration::from_millis(millis) >= self.settings.dead_after.0
+            }
+            _ => false,
+        };
+        let awaited = joining.iter().map(|id| id.get()).find(is_dead);
+        let awaited = awaited.filter(|_| self.settings.mode == Mode::On);
+        if awaited.is_some() {
+            report.changing_to = None; // That change is aborted if it is in the way.
+        }
+        if self.settings.decide(&report).is_none() {
+            self.told.is_new_decision(None);
+            return None;
+        }
+        Some(Look { report, awaited })
+    }
+
+    /// Decides by a look, and by the views of all nodes.
+    pub fn decide(&mut self, look: &Look, nodes: &[NodeView]) -> Action {
+        self.act(look, &Verdict::new(&look.report, nodes))
+    }
+
+    /// Decides by a look, and by a verdict on its report.
+    pub(super) fn act(&mut self, look: &Look, verdict: &Verdict<'_>) -> Action {
+        let decision = self.settings.decide_by(verdict);
+        let is_news = self.told.is_new_decision(decision.as_ref());
+        let Some(decision) = decision else {
+            return Action::default();
+        };
+        let Some(mut change) = decision.change().filter(|_| self.settings.mode == Mode::On) else {
+            let news = is_news.then(|| format!("{decision} ({})", decision.commands()));
+            return Action {
+                news,
+                ..Action::default()
+            };
+        };
+        let (mut news, mut dead) = (is_news.then(|| decision.to_string()), Some(decision.dead()));
+        if let Some(id) = look.awaited {
+            let text =
+                format!("{decision}. First the change that waits for dead node {id} is aborted");
+            (news, dead) = (Some(text), None);
+            change = ChangeRequest {
+                abort: true,
+                ..ChangeRequest::default()
+            };
+        }
+        unmark_promoted(&mut change, &look.report);
+        // Otherwise an operator's change of this moment could be undone.
+        change.unchanged_since = Some(look.report.membership_at);
+        let change = Some(change);
+        Action { news, change, dead }
+    }
+}
+
+/// The silence that this autopilot has observed itself. The leader's own figure includes the time for which its process
+/// was paused.
+#[derive(Debug, Default)]
+struct Watch {
+    term: u64,
+    /// For each silent member, in milliseconds.
+    silence: BTreeMap<u64, u64>,
+}
+
+impl Watch {
+    /// Takes one look, and returns the report with no more silence than was observed.
+    fn observe(&mut self, mut report: NodeReport) -> NodeReport {
+        let mut before = std::mem::take(&mut self.silence);
+        if std::mem::replace(&mut self.term, report.term) != report.term {
+            before.clear();
+        }
+        for member in &mut report.members {
+            let progress = member.progress.as_mut();
+            if let Some(progress) = progress.filter(|it| it.last_contact >= SILENT_MILLIS) {
+                let longer = before
+                    .get(&member.id)
+                    .map(|millis| millis + LOOK_EVERY.as_secs() * 1000);
+                progress.last_contact = progress.last_contact.min(longer.unwrap_or(SILENT_MILLIS));
+                self.silence.insert(member.id, progress.last_contact);
+            }
+        }
+        report
+    }
+}
+
+/// The texts about the present decision that were told already, so that none is repeated.
+#[derive(Debug, Default)]
+pub struct Told {
+    commands: Option<String>,
+    failure: Option<String>,
+}
+
+impl Told {
+    /// Whether this decision is another one than the last.
+    fn is_new_decision(&mut self, decision: Option<&Decision>) -> bool {
+        let commands = decision.map(Decision::commands);
+        if self.commands == commands {
+            return false;
+        }
+        *self = Self {
+            commands,
+            failure: None,
+        };
+        true
+    }
+
+    /// The text for the outcome of a change that was to remove the node `dead`. `None` if the change has failed for
+    /// the same reason as the last time.
+    pub fn outcome(&mut self, dead: u64, done: Result<LogId, String>) -> Option<String> {
+        match done {
+            Ok(at) => Some(format!("node {dead} is no longer a member, by entry {at}")),
+            Err(reason) if self.failure.as_ref() == Some(&reason) => None,
+            Err(reason) => {
+                let text = format!("node {dead} is still a member: {reason}");
+                self.failure = Some(reason);
+                Some(text)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::samples::leader;
+
+    #[test]
+    fn silence_during_a_pause_of_the_leader_does_not_count() {
+        let mut watch = Watch::default();
+        let mut look = |term, last_contact| {
+            let mut report = leader([last_contact, 0]);
+            report.term = term;
+            let observed = watch.observe(report).members.remove(1);
+            observed.progress.unwrap().last_contact
+        };
+        assert_eq!(
+            [look(1, 40), look(1, 700_000), look(1, 702_000)],
+            [40, 3_000, 5_000]
+        );
+        assert_eq!([look(1, 40), look(1, 700_000)], [40, 3_000], "it was heard");
+        assert_eq!(look(2, 700_000), 3_000, "a different term");
+    }
+
+    #[test]
+    fn a_change_that_keeps_failing_is_told_once_for_each_reason() {
+        let remove = |dead| Decision::Remove {
+            dead,
+            silent: Duration::from_secs(700),
+        };
+        let mut told = Told::default();
+        for (dead, reason, is_news, is_told) in [
+            (3, "busy", true, true),
+            (3, "busy", false, false),
+            (3, "lost", false, true),
+            (2, "lost", true, true),
+        ] {
+            assert_eq!(told.is_new_decision(Some(&remove(dead))), is_news);
+            let text = is_told.then(|| format!("node {dead} is still a member: {reason}"));
+            assert_eq!(told.outcome(dead, Err(reason.to_owned())), text);
+        }
+        assert!(told.is_new_decision(None), "node 2 is back");
+        assert!(told.is_new_decision(Some(&remove(2))), "and dead again");
+    }
+}

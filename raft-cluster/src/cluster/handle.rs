@@ -1,0 +1,544 @@
+//! The handle by which a program and the admin API use the directory.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use futures_util::future::{BoxFuture, join_all};
+use raft_core::host::Host;
+use raft_core::id::{GroupId, NodeId};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::answer::{answer, destroy_here};
+use super::creation::{Creation, check_label};
+use super::local::{ANSWER_WITHIN, Current, Local, invalid, no_group, rejected};
+use super::messages::{Answer, Outside, Question, Request};
+use super::options::{DirectoryOptions, check_replicas};
+use super::placement::without;
+use super::report::{self, Sums, is_reachable};
+use super::search::{Shortfall, select};
+use super::state::{Command, GroupChange, HostChange, Note, lock};
+use super::tasks;
+use crate::api::Problem;
+use crate::api::directory::{
+    DirectoryReport, GroupRecord, HostRecord, MoveList, NewHost, NewPlacedGroup, RecordList,
+    RecordState,
+};
+use crate::autopilot::Autopilot;
+
+/// The directory of a cluster's hosts and groups, from `raft_admin::server::HostAdmin::directory`. A clone is
+/// a handle to the same directory.
+///
+/// Every call works at any host, and may be repeated. A change is durable on a quorum when its call returns. The errors are:
+///
+/// | status | code | meaning |
+/// |---|---|---|
+/// | 400, 409 | `refused` | The request is invalid, or contradicts the directory. |
+/// | 404 | `no_group` | The group does not exist. |
+/// | 503 | `no_directory` | The cluster has no directory yet, or this host is not in it. |
+/// | 503 | `unavailable` | The directory cannot tell or decide now. A change may still take effect. |
+#[derive(Clone)]
+pub struct Directory {
+    local: Arc<Local>,
+    sums: Arc<Sums>,
+    /// The tasks end with the last handle, or with the host.
+    _tasks: Arc<JoinSet<()>>,
+}
+
+/// The pauses between the attempts of one call.
+struct Retries {
+    pause: Duration,
+    deadline: Instant,
+}
+
+const CREATE_WITHIN: Duration = Duration::from_secs(30);
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+const PAGE_MAX: usize = 10_000;
+
+impl Directory {
+    /// Starts the tasks. Call this within a Tokio runtime.
+    #[doc(hidden)]
+    pub fn start(
+        host: Host,
+        options: DirectoryOptions,
+        autopilot: Autopilot,
+        outside: Box<dyn Outside>,
+    ) -> Self {
+        let local = Arc::new(Local::new(host, options, outside));
+        Self {
+            _tasks: Arc::new(tasks::start(&local, autopilot)),
+            sums: Arc::default(),
+            local,
+        }
+    }
+
+    /// Waits, without a deadline, until groups can be created through this host.
+    ///
+    /// # Errors
+    /// If the host stops before.
+    pub async fn ready(&self) -> Result<(), Problem> {
+        const LOOK_EVERY: Duration = Duration::from_millis(50);
+        while self
+            .local
+            .refreshed()
+            .await
+            .and_then(|it| it.check_complete())
+            .is_err()
+        {
+            self.local.host.status().await?;
+            sleep(LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+
+    /// The live group with this name, which is created and placed if there is none. All callers get the same group. A name has
+    /// 1 to 256 bytes and no control characters, and is the group's label.
+    ///
+    /// A known name needs no I/O and no quorum. So for a moment after its destruction, a different host may still return a group.
+    ///
+    /// # Errors
+    /// As [`Directory::create`].
+    pub async fn get_or_create(&self, name: &str) -> Result<GroupRecord, Problem> {
+        match self.find(name).await {
+            Ok(Some(group)) => Ok(group),
+            Ok(None) | Err(_) => self.create(NewPlacedGroup::named(name)).await,
+        }
+    }
+
+    /// Creates and places a group unless it exists, and returns it when it is live. This host need not get a replica. Hosts that
+    /// are silent get theirs later.
+    ///
+    /// # Errors
+    /// Status 409 if the id or the name belongs to a different group, and 503 after 30 s. The creation may go on then.
+    pub async fn create(&self, new: NewPlacedGroup) -> Result<GroupRecord, Problem> {
+        let mut creation = Creation::new(&self.local, new)?;
+        let mut retries = Retries::within(CREATE_WITHIN);
+        let mut problem = Problem::unavailable(&"the group is not created yet: try again");
+        loop {
+            let attempt: BoxFuture<'_, _> = Box::pin(creation.advance());
+            match timeout_at(retries.deadline, attempt).await {
+                Ok(Ok(group)) => return Ok(group),
+                Ok(Err(latest)) => problem = latest,
+                Err(_) => return Err(problem),
+            }
+            retries.pause_after(&problem).await?;
+        }
+    }
+
+    /// The live group with this name. A known name needs no I/O, and `None` is linearizable.
+    ///
+    /// # Errors
+    /// Status 503 if no host that answers knows the name, and the directory is not ready.
+    pub async fn find(&self, name: &str) -> Result<Option<GroupRecord>, Problem> {
+        let cached = || self.cached(self.cached_id(name)?);
+        if let Some(group) = cached() {
+            return Ok(Some(group));
+        }
+        match self
+            .local
+            .refreshed()
+            .await
+            .and_then(|it| it.check_complete())
+        {
+            Ok(()) => Ok(cached()),
+            Err(problem) => self.find_elsewhere(name).await.map(Some).ok_or(problem),
+        }
+    }
+
+    /// Without a leader, this host's copy cannot catch up. A different host's may be further.
+    fn find_elsewhere<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<GroupRecord>> {
+        Box::pin(async move {
+            let local = &self.local;
+            let hosts = Vec::from_iter(lock(&local.contacts).hellos.keys().copied());
+            let ask = |id| local.ask(id, Question::Find(name.to_owned()), ANSWER_WITHIN);
+            let mut found = Vec::from_iter(local.find_in_copies(name));
+            for answer in join_all(hosts.into_iter().map(ask)).await {
+                if let Answer::Found(group) = answer {
+                    found.extend(group);
+                }
+            }
+            found.into_iter().max_by_key(|it| it.id)
+        })
+    }
+
+    /// The record of a group, in any state. A known id needs no I/O. A group from [`Host::create`] gets its record a moment after
+    /// that call has returned.
+    ///
+    /// # Errors
+    /// Status 503 if this host does not know the id, and the directory is not ready.
+    pub async fn group(&self, id: GroupId) -> Result<Option<GroupRecord>, Problem> {
+        if self.cached(id).is_none() {
+            self.local.refreshed().await?.check_complete()?;
+        }
+        Ok(self.cached(id))
+    }
+
+    /// The record of a group in this host's copy, which may lag.
+    pub fn cached(&self, id: GroupId) -> Option<GroupRecord> {
+        self.local.copy()?.read().record(id.get())
+    }
+
+    /// The live group with this name in this host's copy, which may lag.
+    pub fn cached_id(&self, name: &str) -> Option<GroupId> {
+        let copy = self.local.copy()?;
+        let (id, _) = copy.read().named(name)?;
+        Some(GroupId::new(id))
+    }
+
+    /// Waits until this host's copy has all that the directory has committed.
+    ///
+    /// # Errors
+    /// Status 503 without a quorum.
+    pub async fn refresh(&self) -> Result<(), Problem> {
+        self.local.refreshed().await.map(drop)
+    }
+
+    /// All hosts in this host's copy, in the order of their ids. Empty if it has none.
+    pub fn hosts(&self) -> Vec<HostRecord> {
+        self.local.roster()
+    }
+
+    /// Up to `limit` records after the id `after`, and at most 10,000.
+    ///
+    /// # Errors
+    /// Status 503 if this host has no copy.
+    pub async fn groups(
+        &self,
+        after: Option<GroupId>,
+        limit: usize,
+    ) -> Result<RecordList, Problem> {
+        let current = self.local.current()?;
+        let is_led = self.local.view().leader().is_some();
+        let is_current =
+            is_led && current.refresh().await.is_ok() && current.check_complete().is_ok();
+        let state = current.copy.read();
+        let mut records = state
+            .groups_after(after.map(GroupId::get))
+            .map(|(id, it)| it.record(id));
+        let groups = Vec::from_iter(records.by_ref().take(limit.clamp(1, PAGE_MAX)));
+        let next = records.next().and(groups.last()).map(|it| it.id);
+        Ok(RecordList {
+            groups,
+            next,
+            is_current,
+        })
+    }
+
+    /// **Deletes a group with all its data, permanently**, as [`Host::destroy`] on one of its voters. Its name is free afterwards.
+    ///
+    /// # Errors
+    /// Status 404 for an unknown id, and 503 if no voter with a replica answers.
+    pub async fn destroy(&self, id: GroupId) -> Result<(), Problem> {
+        let current = self.refreshed().await?;
+        current.check_complete()?;
+        let group = self.cached(id).ok_or_else(|| no_group(id))?;
+        if group.state == RecordState::Destroyed {
+            return Ok(());
+        }
+        self.destroy_at_voter(&group).await?;
+        // Without a quorum the group has committed nothing, and the caller's word ends it.
+        let forget = GroupChange::Forget { label: group.label };
+        self.commit(&[Command::Group(group.id, forget)]).await
+    }
+
+    fn destroy_at_voter<'a>(
+        &'a self,
+        group: &'a GroupRecord,
+    ) -> BoxFuture<'a, Result<(), Problem>> {
+        // A host tries the group's log for 16 election timeouts.
+        let within = 6 * self.local.quorum_within();
+        Box::pin(async move {
+            let local = &self.local;
+            let mut reason = "its voters are silent".to_owned();
+            let mut voters = group.voters.clone();
+            voters.retain(|it| !self.has_rival(*it, group.id));
+            for voter in voters {
+                let answer = match voter == local.id {
+                    true => destroy_here(local, group.id)
+                        .await
+                        .unwrap_or_else(|it| Answer::Failed(it.message)),
+                    false if local.view().hears(voter) => {
+                        local.ask(voter, Question::Destroy(group.id), within).await
+                    }
+                    false => continue,
+                };
+                match answer {
+                    Answer::Done => return Ok(()),
+                    answer => reason = answer.into_reason(),
+                }
+            }
+            let id = group.id;
+            Err(Problem::unavailable(&format!(
+                "the destruction of group {id} is not confirmed: {reason}. Repeat it, or use `raftctl forget-group {id}` if the group is lost"
+            )))
+        })
+    }
+
+    /// Whether a host's replica with this id belongs to a different group than the record.
+    fn has_rival(&self, host: u64, group: u64) -> bool {
+        let note = || {
+            self.local
+                .copy()?
+                .read()
+                .groups
+                .get(&group)?
+                .notes
+                .get(&host)
+                .copied()
+        };
+        note() == Some(Note::Rival)
+    }
+
+    /// Records a lost group as destroyed, so that it is no longer reported and its name is free. Deletes no data: a group that
+    /// elects a leader again gets its record back. `label` is for an id without a record.
+    ///
+    /// # Errors
+    /// Status 409 if a quorum of the group's voters is heard.
+    pub async fn forget(&self, id: GroupId, label: &str) -> Result<(), Problem> {
+        check_label(label)?;
+        self.refreshed().await?;
+        let group = self.cached(id).filter(|it| it.state == RecordState::Live);
+        if group.is_some_and(|it| is_reachable(&self.hosts(), &it)) {
+            return Err(rejected(&format!(
+                "group {id} is not lost, because a quorum of its voters runs: destroy it instead"
+            )));
+        }
+        let label = label.to_owned();
+        self.commit(&[Command::Group(id.get(), GroupChange::Forget { label })])
+            .await
+    }
+
+    /// Places up to 10,000 groups on this many hosts each, from 1 to 9. With `None`, pins them to their members.
+    ///
+    /// # Errors
+    /// Status 404 if one of them does not exist. None has changed then.
+    pub async fn set_replicas(
+        &self,
+        groups: &[GroupId],
+        replicas: Option<u8>,
+    ) -> Result<(), Problem> {
+        replicas
+            .map_or(Ok(()), check_replicas)
+            .map_err(|reason| invalid(&reason))?;
+        if groups.len() > PAGE_MAX {
+            return Err(invalid(&format!(
+                "{} groups are too many: name at most {PAGE_MAX} at a time",
+                groups.len()
+            )));
+        }
+        self.refreshed().await?.check_complete()?;
+        let mut commands = Vec::new();
+        for id in groups {
+            let group = self
+                .cached(*id)
+                .filter(|it| it.state != RecordState::Destroyed);
+            let group = group.ok_or_else(|| no_group(*id))?;
+            commands.push(Command::Group(group.id, GroupChange::SetReplicas(replicas)));
+        }
+        self.commit(&commands).await
+    }
+
+    /// Expects a host, changes its zone or weight, or takes it back after its removal. A new host that knows any host of the
+    /// cluster joins without this call.
+    ///
+    /// # Errors
+    /// Status 409 for an invalid value, and at the limit of 1,000 hosts.
+    pub async fn add_host(&self, new: NewHost) -> Result<HostRecord, Problem> {
+        let NewHost {
+            id,
+            address,
+            url,
+            zone,
+            weight,
+        } = new;
+        let url = url.map(|it| it.trim_end_matches('/').to_owned());
+        self.change_host(
+            id,
+            HostChange::Add {
+                address,
+                url,
+                zone,
+                weight,
+            },
+        )
+        .await
+    }
+
+    /// Begins to move the replicas of a running or dead host to the others. It is retired when no group has it as a member.
+    /// Pinned groups move only with `moves_pinned`. A new, rebuilt or recovered directory still waits for the host to tell its groups.
+    ///
+    /// # Errors
+    /// Status 409 for an unknown host, and for the last active one.
+    pub async fn remove_host(&self, id: NodeId, moves_pinned: bool) -> Result<HostRecord, Problem> {
+        self.change_host(id.get(), HostChange::Remove { moves_pinned })
+            .await
+    }
+
+    /// As [`Self::remove_host`], for a host whose data is gone permanently. The directory stops waiting for it, so **a name that
+    /// only this host knows can be created again**, as an empty group.
+    ///
+    /// # Errors
+    /// As [`Self::remove_host`], and status 409 if the host answers.
+    pub async fn remove_lost_host(
+        &self,
+        id: NodeId,
+        moves_pinned: bool,
+    ) -> Result<HostRecord, Problem> {
+        if self.answers(id.get()).await {
+            return Err(rejected(&format!(
+                "host {id} is not lost, because it answers: check the id, or remove the host without --lost"
+            )));
+        }
+        self.remove_host(id, moves_pinned).await?;
+        self.change_host(id.get(), HostChange::Lost).await
+    }
+
+    /// A link stays up for a moment after its host has died, and a new directory has no link with some hosts. So this asks.
+    fn answers(&self, host: u64) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let local = &self.local;
+            host == local.id
+                || matches!(
+                    local.ask(host, Question::Observation, ANSWER_WITHIN).await,
+                    Answer::Observation(_)
+                )
+        })
+    }
+
+    async fn change_host(&self, id: u64, change: HostChange) -> Result<HostRecord, Problem> {
+        let current = self.refreshed().await?;
+        let revised = current.copy.read().revised_host(id, &change);
+        let revised = revised.map_err(|reason| rejected(&reason))?;
+        self.commit(&[Command::Host(id, change)]).await?;
+        Ok(revised.record(id, id == self.local.id || self.local.view().hears(id)))
+    }
+
+    /// The cluster as this host sees it. While moves are left, it asks the other hosts for up to a second.
+    pub async fn report(&self) -> DirectoryReport {
+        let report: BoxFuture<'_, _> = Box::pin(report::report(&self.local, &self.sums));
+        report.await
+    }
+
+    /// Up to `limit` groups after the id `after` that are not where they belong, and at most 10,000.
+    ///
+    /// # Errors
+    /// Status 503 if this host has no copy.
+    pub async fn moves(&self, after: Option<GroupId>, limit: usize) -> Result<MoveList, Problem> {
+        report::moves(
+            &self.local,
+            after.map(GroupId::get),
+            limit.clamp(1, PAGE_MAX),
+        )
+        .await
+    }
+
+    /// Begins a new directory on this host, in place of one that has permanently lost its quorum or cannot form. The other hosts
+    /// follow, and fill it from their catalogs and copies. It is ready when every host has done so, or was [removed as lost](Self::remove_lost_host).
+    ///
+    /// # Errors
+    /// Status 409 if any host that answers knows a leader of the directory.
+    pub async fn rebuild(&self) -> Result<(), Problem> {
+        tasks::rebuild(&self.local).await
+    }
+
+    /// Up to `limit` live groups after the id `after` whose label contains `label`, from this host's copy.
+    #[doc(hidden)]
+    pub async fn select(
+        &self,
+        after: Option<u64>,
+        limit: usize,
+        label: &str,
+        wanted: Shortfall,
+    ) -> Vec<GroupRecord> {
+        select(&self.local, after, limit, label, wanted).await
+    }
+
+    /// Whether placement decides the members of this group.
+    #[doc(hidden)]
+    pub fn places(&self, id: GroupId) -> bool {
+        self.cached(id)
+            .is_some_and(|it| it.replicas.is_some() && it.state == RecordState::Live)
+    }
+
+    /// Fails if a creation with explicit members on this host would give the id a second group.
+    #[doc(hidden)]
+    pub async fn check_unused(&self, id: GroupId) -> Result<(), Problem> {
+        if self.local.view().leader().is_some() {
+            // Such a creation needs no directory, so the local copy must do otherwise.
+            let _ = self.refresh().await;
+        }
+        let group = self
+            .cached(id)
+            .filter(|it| it.state != RecordState::Destroyed);
+        let mut holders = group
+            .map(|it| without(&it.voters, &it.missing))
+            .unwrap_or_default();
+        holders.retain(|it| *it != self.local.id);
+        match holders.first() {
+            Some(holder) if self.local.host.group(id).await?.is_none() => Err(rejected(&format!(
+                "group {id} exists on host {holder}: use it, or choose a new id. If it is lost, use `raftctl forget-group {id}` first"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Answers a different host.
+    #[doc(hidden)]
+    pub fn answer(&self, request: Request) -> BoxFuture<'_, Answer> {
+        Box::pin(answer(&self.local, request))
+    }
+
+    /// Allows for an election.
+    async fn refreshed(&self) -> Result<Current, Problem> {
+        let mut retries = Retries::within(self.local.quorum_within());
+        loop {
+            let current = self.local.current()?;
+            match current.refresh().await {
+                Ok(()) => return Ok(current),
+                Err(problem) => retries.pause_after(&problem).await?,
+            }
+        }
+    }
+
+    /// Commits the commands, and waits until this host's copy has them.
+    async fn commit(&self, commands: &[Command]) -> Result<(), Problem> {
+        let mut retries = Retries::within(2 * self.local.quorum_within());
+        loop {
+            match self.local.current()?.propose(commands).await {
+                Ok(None) => return self.refreshed().await.map(drop),
+                Ok(Some(rejection)) => return Err(rejected(&rejection)),
+                Err(problem) => retries.pause_after(&problem).await?,
+            }
+        }
+    }
+}
+
+impl Retries {
+    fn within(time: Duration) -> Self {
+        Self {
+            pause: PAUSE_MIN,
+            deadline: Instant::now() + time,
+        }
+    }
+
+    /// Returns the problem if a further attempt cannot help, or would be too late.
+    async fn pause_after(&mut self, problem: &Problem) -> Result<(), Problem> {
+        if problem.status() != StatusCode::SERVICE_UNAVAILABLE
+            || Instant::now() + self.pause >= self.deadline
+        {
+            return Err(problem.clone());
+        }
+        sleep(self.pause).await;
+        self.pause = PAUSE_MAX.min(2 * self.pause);
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Directory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Directory").field(&self.local.host).finish()
+    }
+}

@@ -1,0 +1,399 @@
+//! The state that the directory's tasks and callers share on one host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use raft_core::host::{Host, LinkState};
+use raft_core::id::GroupId;
+use raft_core::internal::{Holding, HostLayer, ReplicaView};
+use raft_core::node::{Node, ProposeOptions, ReadMode};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use super::messages::{Answer, Hello, Outside, Question, Request};
+use super::options::DirectoryOptions;
+use super::permits::Permits;
+use super::state::{Backlog, Command, LocalCopy, Profile, lock};
+use crate::api::Problem;
+use crate::api::directory::{GroupRecord, HostRecord, HostState};
+
+pub(super) struct Local {
+    pub(super) id: u64,
+    pub(super) host: Host,
+    pub(super) layer: HostLayer,
+    pub(super) options: DirectoryOptions,
+    pub(super) outside: Box<dyn Outside>,
+    pub(super) view: Mutex<Arc<View>>,
+    pub(super) contacts: Mutex<Contacts>,
+    pub(super) permits: Mutex<Permits>,
+    /// The reason for each waiting move of a group that this host leads.
+    pub(super) waits: Mutex<BTreeMap<u64, String>>,
+    /// The hosts that have lately had no room for a new group, with the time and the reason.
+    pub(super) full_hosts: Mutex<BTreeMap<u64, (Instant, String)>>,
+    pub(super) inboxes: Inboxes,
+}
+
+/// The host at its last survey.
+#[derive(Default)]
+pub(super) struct View {
+    pub(super) links: BTreeMap<u64, LinkState>,
+    /// The replica of the directory with the greatest id, which supersedes all others.
+    pub(super) directory: Option<ReplicaView>,
+    pub(super) superseded: Vec<GroupId>,
+}
+
+/// The results of the greetings between hosts.
+#[derive(Default)]
+pub(super) struct Contacts {
+    pub(super) hellos: BTreeMap<u64, Hello>,
+    /// The known hosts that have not answered, for people. `None` before the first greetings.
+    pub(super) unanswered: Option<Vec<String>>,
+    /// The reason why the directory has rejected this host.
+    pub(super) rejection: Option<String>,
+}
+
+/// One for each task.
+#[derive(Default)]
+pub(super) struct Inboxes {
+    pub(super) formation: Inbox,
+    pub(super) roster: Inbox,
+    pub(super) records: Inbox,
+    pub(super) moves: Inbox,
+    pub(super) orphans: Inbox,
+    pub(super) snapshots: Inbox,
+}
+
+#[derive(Default)]
+pub(super) struct Inbox {
+    pub(super) signal: Notify,
+    backlog: Mutex<Backlog>,
+}
+
+/// This host's running replica of the directory.
+pub(super) struct Current {
+    pub(super) node: Node,
+    pub(super) copy: Arc<LocalCopy>,
+    within: Duration,
+}
+
+/// The deadline of a question that a host answers from its memory.
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// The number of groups that one turn of the event loop, or one hold of the copy's lock, handles.
+pub(super) const SLICE: usize = 256;
+
+impl Local {
+    pub(super) fn new(host: Host, options: DirectoryOptions, outside: Box<dyn Outside>) -> Self {
+        Self {
+            id: host.id().get(),
+            layer: HostLayer::new(host.clone()),
+            host,
+            options,
+            outside,
+            view: Mutex::default(),
+            contacts: Mutex::default(),
+            permits: Mutex::default(),
+            waits: Mutex::default(),
+            full_hosts: Mutex::default(),
+            inboxes: Inboxes::default(),
+        }
+    }
+
+    pub(super) fn view(&self) -> Arc<View> {
+        Arc::clone(&lock(&self.view))
+    }
+
+    /// The deadline of a step that needs a quorum. It allows for an election.
+    pub(super) fn quorum_within(&self) -> Duration {
+        ANSWER_WITHIN.max(4 * self.host.config().election_timeout)
+    }
+
+    pub(super) fn copy(&self) -> Option<Arc<LocalCopy>> {
+        self.options.copies.get(self.view().directory_id()?)
+    }
+
+    pub(super) fn current(&self) -> Result<Current, Problem> {
+        let id = self
+            .view()
+            .directory_id()
+            .ok_or_else(|| no_directory(&self.absence()))?;
+        match (self.layer.node(id), self.options.copies.get(id)) {
+            (Some(node), Some(copy)) => Ok(Current {
+                node,
+                copy,
+                within: self.quorum_within(),
+            }),
+            _ => Err(Problem::unavailable(&format!(
+                "the directory's replica on host {} does not run: if that lasts, see the host's log, and restart the host",
+                self.id
+            ))),
+        }
+    }
+
+    /// The replica, once it has all that the directory has committed.
+    pub(super) async fn refreshed(&self) -> Result<Current, Problem> {
+        let current = self.current()?;
+        current.refresh().await?;
+        Ok(current)
+    }
+
+    /// The reason why this host has no directory, with the remedy.
+    fn absence(&self) -> String {
+        let contacts = lock(&self.contacts);
+        let mut hellos = contacts.hellos.values();
+        // A rejection ends with its directory. This host may then be the one that a new directory waits for.
+        let is_lost =
+            !contacts.hellos.is_empty() && hellos.clone().all(|it| it.directory.is_none());
+        if let Some(rejection) = contacts.rejection.as_ref().filter(|_| !is_lost) {
+            return rejection.clone();
+        }
+        match contacts.unanswered.as_deref() {
+            _ if hellos.clone().any(|it| it.is_led) => {
+                format!(
+                    "host {} is joining the cluster: if that lasts, check that the others reach it at {}",
+                    self.id, self.options.address
+                )
+            }
+            _ if hellos.clone().any(|it| it.directory.is_some()) => NO_QUORUM.to_owned(),
+            None | Some([]) => match hellos.find(|it| !it.reaches_all) {
+                Some(waiting) => format!(
+                    "the cluster has no directory until host {} reaches all hosts that it knows. If one is gone permanently, use \
+                     `raftctl hosts rebuild`",
+                    waiting.id
+                ),
+                None => "the hosts are forming the cluster's directory: try again".to_owned(),
+            },
+            Some(hosts) => format!(
+                "the cluster has no directory until these run version 0.1.3 or later, and answer: {}. If they are gone permanently, use \
+                 `raftctl hosts rebuild`",
+                hosts.join(", ")
+            ),
+        }
+    }
+
+    /// The hosts in the directory, in the order of their ids.
+    pub(super) fn roster(&self) -> Vec<HostRecord> {
+        let Some(copy) = self.copy() else {
+            return Vec::new();
+        };
+        let view = self.view();
+        let state = copy.read();
+        state
+            .hosts
+            .iter()
+            .map(|(id, it)| it.record(*id, *id == self.id || view.hears(*id)))
+            .collect()
+    }
+
+    /// The other hosts that the configuration, a membership or any copy names, unless the newest copy has retired them.
+    pub(super) fn known_hosts(&self) -> BTreeSet<u64> {
+        let mut known = BTreeSet::from_iter(self.options.peers.keys().copied());
+        let view = self.view();
+        known.extend(view.links.keys());
+        for (_, copy) in self.options.copies.all().iter().rev() {
+            for (id, host) in &copy.read().hosts {
+                match host.state {
+                    HostState::Retired => known.remove(id),
+                    _ => known.insert(*id),
+                };
+            }
+        }
+        known.retain(|id| *id != self.id && view.links.get(id) != Some(&LinkState::Lone));
+        known
+    }
+
+    /// The group of a name in the newest copy that has one.
+    pub(super) fn find_in_copies(&self, name: &str) -> Option<GroupRecord> {
+        let copies = self.options.copies.all();
+        copies
+            .iter()
+            .find_map(|(_, copy)| copy.read().named(name).map(|(id, it)| it.record(id)))
+    }
+
+    pub(super) async fn holdings(&self, groups: &[u64]) -> Result<Vec<Holding>, Problem> {
+        let ids = groups.iter().copied().map(GroupId::new).collect();
+        Ok(self.layer.holdings(ids).await?)
+    }
+
+    pub(super) fn profile(&self) -> Profile {
+        Profile {
+            address: self.options.address.clone(),
+            url: self.outside.own_url(),
+            zone: self.options.placement.zone.clone(),
+            weight: self.options.placement.weight,
+        }
+    }
+
+    pub(super) fn hello(&self) -> Hello {
+        let view = self.view();
+        Hello {
+            id: self.id,
+            profile: self.profile(),
+            directory: view.directory_id(),
+            epoch: view.directory.as_ref().map_or(0, |it| it.epoch.get()),
+            is_led: view.leader().is_some(),
+            reaches_all: lock(&self.contacts)
+                .unanswered
+                .as_ref()
+                .is_some_and(Vec::is_empty),
+        }
+    }
+
+    /// Asks a different host.
+    pub(super) async fn ask(&self, host: u64, question: Question, within: Duration) -> Answer {
+        let greeted = lock(&self.contacts)
+            .hellos
+            .get(&host)
+            .and_then(|it| it.profile.url.clone());
+        let recorded = || self.copy()?.read().hosts.get(&host)?.profile.url.clone();
+        match greeted.or_else(recorded) {
+            Some(url) => self.ask_at(&url, Some(host), question, within).await,
+            None => Answer::Failed(format!(
+                "host {host} has not told the URL of its admin API: give it one"
+            )),
+        }
+    }
+
+    pub(super) async fn ask_at(
+        &self,
+        url: &str,
+        to: Option<u64>,
+        question: Question,
+        within: Duration,
+    ) -> Answer {
+        let request = Request {
+            cluster: self.host.identity().cluster.to_string(),
+            from: self.id,
+            to,
+            question,
+        };
+        self.outside
+            .ask(url, &request, within)
+            .await
+            .unwrap_or_else(Answer::Failed)
+    }
+}
+
+impl View {
+    pub(super) fn directory_id(&self) -> Option<GroupId> {
+        Some(self.directory.as_ref()?.info.id)
+    }
+
+    /// The leader of the directory.
+    pub(super) fn leader(&self) -> Option<u64> {
+        Some(self.directory.as_ref()?.leader?.get())
+    }
+
+    pub(super) fn hears(&self, host: u64) -> bool {
+        self.links.get(&host) == Some(&LinkState::Up)
+    }
+}
+
+impl Inbox {
+    pub(super) fn wake(&self) {
+        self.signal.notify_one();
+    }
+
+    pub(super) fn add(&self, news: &Backlog) {
+        let mut backlog = lock(&self.backlog);
+        backlog.has_all |= news.has_all;
+        backlog.groups.extend(&news.groups);
+        if news.has_all || !news.groups.is_empty() {
+            self.wake();
+        }
+    }
+
+    /// Moves the news to the task's own backlog.
+    pub(super) fn drain_into(&self, own: &mut Backlog) {
+        let news = std::mem::take(&mut *lock(&self.backlog));
+        own.has_all |= news.has_all;
+        own.groups.extend(news.groups);
+    }
+}
+
+pub(super) const NO_QUORUM: &str = "the cluster's directory has no quorum, so no group is created or moved: start its voters, or use \
+                                    `raftctl hosts rebuild` if they are lost";
+
+impl Current {
+    pub(super) fn epoch(&self) -> u64 {
+        self.node.identity().epoch.get()
+    }
+
+    /// Waits until the copy has all that the directory has committed.
+    pub(super) async fn refresh(&self) -> Result<(), Problem> {
+        match timeout(self.within, self.node.read_barrier(ReadMode::Linearizable)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(Problem::unavailable(&NO_QUORUM)),
+        }
+    }
+
+    /// Fails unless the directory knows every group. A recovery may have cost it its latest records.
+    pub(super) fn check_complete(&self) -> Result<(), Problem> {
+        let state = self.copy.read();
+        if state.is_complete && state.census_epoch == Some(self.epoch()) {
+            return Ok(());
+        }
+        let awaited = Vec::from_iter(state.awaited().iter().map(u64::to_string));
+        Err(Problem::unavailable(&match awaited.is_empty() {
+            true => "the cluster's directory is collecting the groups of the hosts: try again"
+                .to_owned(),
+            false => format!(
+                "the cluster's directory waits for these hosts to tell their groups: {}. Start them, or use \
+                 `raftctl hosts remove ID --lost` for each whose data is gone permanently",
+                awaited.join(", ")
+            ),
+        }))
+    }
+
+    /// Commits the commands, and returns the first rejection. The local copy may not have them yet.
+    pub(super) async fn propose(&self, commands: &[Command]) -> Result<Option<String>, Problem> {
+        let mut rejection = None;
+        for slice in commands.chunks(SLICE) {
+            let encoded = slice.iter().map(Command::encode).collect::<Result<_, _>>();
+            let encoded = encoded.map_err(|error| invalid(&error))?;
+            let options = ProposeOptions::new().forward().deadline(self.within);
+            for outcome in self.node.propose_many_with(encoded, options).await {
+                let applied = outcome.map_err(|error| {
+                    Problem::unavailable(&format!("the cluster's directory has not confirmed a change, which is safe to repeat: {error}"))
+                })?;
+                if !applied.response.is_empty() {
+                    rejection.get_or_insert_with(|| {
+                        String::from_utf8_lossy(&applied.response).into_owned()
+                    });
+                }
+            }
+        }
+        Ok(rejection)
+    }
+
+    /// Commits those of the commands that would change the local copy, and waits until it has them.
+    pub(super) async fn update(&self, mut commands: Vec<Command>) -> Result<(), Problem> {
+        commands.retain(|it| self.copy.read().is_changed_by(it));
+        if !commands.is_empty() {
+            self.propose(&commands).await?;
+            self.refresh().await?;
+        }
+        Ok(())
+    }
+}
+
+/// The error of a request that needs a working cluster directory.
+pub fn no_directory(reason: &dyn Display) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "no_directory", reason)
+}
+
+/// The error for a group that the cluster directory does not have.
+pub fn no_group(group: GroupId) -> Problem {
+    let text = format!("the cluster has no group {group}: `raftctl groups` lists its groups");
+    Problem::new(StatusCode::NOT_FOUND, "no_group", &text)
+}
+
+pub(super) fn rejected(reason: &dyn Display) -> Problem {
+    Problem::new(StatusCode::CONFLICT, "refused", reason)
+}
+
+pub(super) fn invalid(reason: &dyn Display) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, "refused", reason)
+}

@@ -1,0 +1,157 @@
+//! The requests between hosts, which travel as JSON through their admin APIs. Each may be repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use raft_core::id::{FoundingId, GroupId};
+use serde::{Deserialize, Serialize};
+
+use super::state::Profile;
+use crate::api::directory::{GroupRecord, WaitReport};
+use crate::autopilot::dead_hosts::HostObservation;
+
+/// All that the directory needs besides its host and the runtime's clock: the admin API, or the simulation.
+pub trait Outside: Send + Sync + 'static {
+    /// Sends a request to the admin API at `url`. The error is for people.
+    fn ask<'a>(
+        &'a self,
+        url: &'a str,
+        request: &'a Request,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<Answer, String>>;
+
+    /// The URL of this host's admin API, if it is known.
+    fn own_url(&self) -> Option<String>;
+
+    /// The URLs of other hosts in the configuration.
+    fn configured_urls(&self) -> Vec<String>;
+
+    /// The URLs that hosts have announced. Those hosts may be long gone.
+    fn announced_urls(&self) -> Vec<String>;
+
+    /// The size of the files of each group's state machine on this host, as far as it is known.
+    fn state_bytes(&self, _groups: Vec<u64>) -> BoxFuture<'_, BTreeMap<u64, u64>> {
+        Box::pin(async { BTreeMap::new() })
+    }
+
+    /// The seconds since 1970.
+    fn date(&self) -> u64;
+
+    /// Records an event for operators.
+    fn tell(&self, kind: &'static str, text: String);
+}
+
+/// A request from one host to a different one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Request {
+    pub(super) cluster: String,
+    pub(super) from: u64,
+    /// `None` if the sender knows only the URL.
+    pub(super) to: Option<u64>,
+    pub(super) question: Question,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Question {
+    Hello(Hello),
+    /// Register the sender in the directory.
+    Join(Profile),
+    /// Create the replica of this reserved group, and wait for its first leader.
+    Bootstrap(u64),
+    Destroy(u64),
+    /// Look for this name in the local copies.
+    Find(String),
+    /// Does the host take new replicas?
+    Room,
+    /// Replaces all of the sender's permits to move replicas to the receiver.
+    Permits {
+        running: Vec<Claim>,
+        wanted: Vec<Claim>,
+    },
+    /// Why do the host's moves wait? With the groups whose own reasons are needed.
+    Waits(Vec<u64>),
+    Observation,
+}
+
+/// The response to a [`Request`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Answer {
+    /// The request was carried out.
+    Done,
+    /// With the reason, for people.
+    Failed(String),
+    /// As `Failed`, and a repetition would fail too.
+    Rejected(String),
+    /// The receiver's description of itself.
+    Hello(Hello),
+    /// The group with the requested name, if the receiver knows one.
+    Found(Option<GroupRecord>),
+    /// The moves that the receiver permits.
+    Permits(Grant),
+    /// The reasons why the receiver's moves wait.
+    Waits(Waits),
+    /// The state of the receiver and its links.
+    Observation(HostObservation),
+}
+
+/// A host's account of itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    pub(super) id: u64,
+    pub(super) profile: Profile,
+    /// The newest directory of which it has a replica.
+    pub(super) directory: Option<GroupId>,
+    /// The recovery epoch of that replica.
+    pub(super) epoch: u64,
+    /// Whether that replica knows a leader.
+    pub(super) is_led: bool,
+    /// Whether every host that it knows has answered it.
+    pub(super) reaches_all: bool,
+}
+
+/// A replica that is to move to the receiver.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Claim {
+    pub(super) group: u64,
+    pub(super) bootstrap: Option<FoundingId>,
+    pub(super) epoch: u64,
+    pub(super) bytes: u64,
+    pub(super) is_repair: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Grant {
+    /// The wanted moves that may begin.
+    pub(super) granted: BTreeSet<u64>,
+    /// The reason why the host takes no replica at all.
+    pub(super) closed: Option<String>,
+    /// The reasons that concern single groups.
+    pub(super) obstacles: BTreeMap<u64, String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Waits {
+    pub(super) sums: Vec<WaitReport>,
+    pub(super) of_groups: BTreeMap<u64, String>,
+}
+
+impl Hello {
+    /// A host follows one that has a greater rank, if that knows a leader.
+    pub(super) fn rank(&self) -> (Option<GroupId>, u64, bool) {
+        (self.directory, self.epoch, self.is_led)
+    }
+}
+
+impl Answer {
+    /// The reason why this is not the expected answer.
+    pub(super) fn into_reason(self) -> String {
+        match self {
+            Self::Failed(reason) | Self::Rejected(reason) => reason,
+            _ => "a host has answered a different question: check that its URL is that of an admin API".to_owned(),
+        }
+    }
+}

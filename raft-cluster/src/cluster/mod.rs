@@ -1,0 +1,26 @@
+//! The cluster directory and placement.
+//!
+//! `state` is the directory's replicated state machine, and `handle` has the calls on it. `placement` says where a group
+//! belongs, and `step` chooses the next membership change on the way there. `tasks` does that work in the background, and
+//! reaches the other hosts through `messages`.
+
+mod answer;
+mod creation;
+mod handle;
+mod local;
+mod messages;
+mod options;
+mod permits;
+mod placement;
+mod report;
+mod search;
+mod state;
+mod step;
+mod tasks;
+
+pub use handle::Directory;
+pub use local::{no_directory, no_group};
+pub use messages::{Answer, Outside, Request};
+pub use options::{DirectoryOptions, PlacementConfig};
+pub use placement::{needs_zone, place, target};
+pub use search::Shortfall;

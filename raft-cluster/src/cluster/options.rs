@@ -1,0 +1,137 @@
+//! The settings of a host in a cluster.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use raft_core::host::HostBuilder;
+use raft_core::id::NodeId;
+use raft_core::internal::with_internal_machines;
+use raft_core::units::HumanDuration;
+use serde::{Deserialize, Serialize};
+
+use super::state::{Copies, WEIGHT_DEFAULT, check_zone_and_weight};
+use crate::api::directory::REPLICAS_MAX;
+
+/// Gives a host its part in the cluster's directory. Make one for each start of a host, [install](Self::install) it, and pass it
+/// to `raft_admin::server::AdminOptions::directory`.
+#[derive(Clone)]
+pub struct DirectoryOptions {
+    pub(super) address: String,
+    pub(super) peers: BTreeMap<u64, String>,
+    pub(super) placement: PlacementConfig,
+    replicas: u8,
+    pub(super) copies: Copies,
+}
+
+/// The section `[placement]` of a host's configuration file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PlacementConfig {
+    /// The host's failure domain, such as a rack or an availability zone, of at most 64 bytes. Default: empty.
+    pub zone: String,
+    /// The host's share of the replicas, relative to the other hosts, from 1 to 10,000. Default 100.
+    pub weight: u32,
+    /// The number of voters of the groups that are created through this host, from 1 to 9. `None` leaves that to the program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u8>,
+    /// The time for which the hosts must stay the same before replicas move, so that several changes cost one move. Repairs do
+    /// not wait. Default 5 s.
+    pub move_delay: HumanDuration,
+}
+
+const REPLICAS_DEFAULT: u8 = 3;
+
+impl DirectoryOptions {
+    /// For a host whose transport the others reach at `address`.
+    pub fn new(address: impl Into<String>) -> Self {
+        Self {
+            address: address.into(),
+            peers: BTreeMap::new(),
+            placement: PlacementConfig::default(),
+            replicas: REPLICAS_DEFAULT,
+            copies: Copies::default(),
+        }
+    }
+
+    /// Hosts of the cluster, with the addresses of their transports. A new directory waits for them all. Later the addresses are
+    /// tried whenever a host is not reached.
+    #[must_use]
+    pub fn peers<N: Into<NodeId>, A: Into<String>>(
+        mut self,
+        peers: impl IntoIterator<Item = (N, A)>,
+    ) -> Self {
+        self.peers = peers
+            .into_iter()
+            .map(|(id, address)| (id.into().get(), address.into()))
+            .collect();
+        self
+    }
+
+    /// The operator's settings. Call [`PlacementConfig::check`] first: with invalid ones the host cannot join.
+    #[must_use]
+    pub fn placement(mut self, placement: PlacementConfig) -> Self {
+        self.placement = placement;
+        self
+    }
+
+    /// The number of voters of a new group, from 1 to 9, unless [`PlacementConfig::replicas`] is set. Default 3.
+    #[must_use]
+    pub fn replicas(mut self, replicas: u8) -> Self {
+        self.replicas = replicas;
+        self
+    }
+
+    /// Lets the host run its replica of the directory. That replica does not reach the host's own state machines, lists, sums
+    /// and events.
+    pub fn install<H>(&self, builder: HostBuilder<H>) -> HostBuilder<H> {
+        with_internal_machines(builder, Box::new(self.copies.clone()))
+    }
+
+    pub(super) fn default_replicas(&self) -> u8 {
+        self.placement.replicas.unwrap_or(self.replicas)
+    }
+}
+
+impl PlacementConfig {
+    /// Checks every field.
+    ///
+    /// # Errors
+    /// A text for people, which names the key and its limits.
+    pub fn check(&self) -> Result<(), String> {
+        let checked = check_zone_and_weight(&self.zone, self.weight)
+            .and(self.replicas.map_or(Ok(()), check_replicas));
+        checked.map_err(|reason| format!("[placement] {reason}"))
+    }
+}
+
+impl Default for PlacementConfig {
+    fn default() -> Self {
+        Self {
+            zone: String::new(),
+            weight: WEIGHT_DEFAULT,
+            replicas: None,
+            move_delay: HumanDuration(Duration::from_secs(5)),
+        }
+    }
+}
+
+impl fmt::Debug for DirectoryOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DirectoryOptions")
+            .field("address", &self.address)
+            .field("peers", &self.peers)
+            .field("placement", &self.placement)
+            .finish_non_exhaustive()
+    }
+}
+
+pub(super) fn check_replicas(replicas: u8) -> Result<(), String> {
+    match (1..=REPLICAS_MAX).contains(&replicas) {
+        true => Ok(()),
+        false => Err(format!(
+            "replicas is {replicas}: choose a number from 1 to {REPLICAS_MAX}"
+        )),
+    }
+}

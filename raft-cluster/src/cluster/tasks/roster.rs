@@ -1,0 +1,333 @@
+//! The work of the directory's leader. All its times count from the start of its leadership.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::MembershipChange;
+use raft_core::id::{GroupId, NodeId, Term};
+use raft_core::internal::{Holding, ReplicaView};
+use tokio::time::{Instant, timeout};
+
+use super::dead::DeadWatch;
+use super::task::{Round, SECOND, Task};
+use crate::api::directory::{GroupRecord, HostRecord, HostState};
+use crate::autopilot::Autopilot;
+use crate::cluster::creation::initial_voters;
+use crate::cluster::local::{Current, Inbox, Inboxes, Local};
+use crate::cluster::placement::{is_removed, is_silent, target, without};
+use crate::cluster::report::scan;
+use crate::cluster::state::{Backlog, Command, GroupChange, HostChange, Members, Phase};
+
+/// A silent voter of the directory gives its vote to a learner after this time. That moves no data.
+const SILENT_VOTER_LASTS: Duration = Duration::from_secs(30);
+/// A creation that no caller completes is given up after this time.
+const CREATION_LASTS: Duration = Duration::from_secs(60);
+/// A host retires when no record has named it for this long. The record of a move that has just begun may be on its way.
+const RETIRE_AFTER: Duration = Duration::from_secs(2);
+
+pub(super) struct Roster {
+    autopilot: Autopilot,
+    leadership: Option<(GroupId, Term)>,
+    dead: DeadWatch,
+    backlog: Backlog,
+    /// Since when each host is silent.
+    silent: BTreeMap<u64, Instant>,
+    /// Since when each leaving host is in no group.
+    unused: BTreeMap<u64, Instant>,
+    /// Since when each group is being created.
+    creating: BTreeMap<u64, Instant>,
+    /// The hosts as they were last told to operators.
+    told: Vec<HostRecord>,
+}
+
+impl Task for Roster {
+    fn inbox(all: &Inboxes) -> &Inbox {
+        &all.roster
+    }
+
+    async fn round(&mut self, local: &Arc<Local>) -> Round {
+        local.inboxes.roster.drain_into(&mut self.backlog);
+        if local.view().leader() != Some(local.id) {
+            self.backlog = Backlog::default();
+            return Ok(None);
+        }
+        let current = local.current()?;
+        let id = current.node.identity().group;
+        let leadership = Some((id, current.node.watch().borrow().term));
+        if self.leadership != leadership {
+            current.refresh().await?;
+            let register = Command::Host(local.id, HostChange::Register(local.profile()));
+            current
+                .update(vec![
+                    register,
+                    Command::BeginCensus {
+                        epoch: current.epoch(),
+                    },
+                ])
+                .await?;
+            *self = Self::new(self.autopilot.clone());
+            self.leadership = leadership;
+            self.backlog.has_all = true;
+            self.told = local.roster();
+        }
+        let hosts = local.roster();
+        self.tell_changes(local, &hosts);
+        track(
+            &mut self.silent,
+            hosts.iter().filter(|it| it.is_silent).map(|it| it.id),
+        );
+        let Some(Holding::Replica(view)) = local.holdings(&[id.get()]).await?.pop() else {
+            return Ok(None);
+        };
+        let is_in_place = self.keep_members(local, &current, &view, &hosts).await;
+        // The first records must not depend on the disk of the host that has begun the directory.
+        let heard = hosts
+            .iter()
+            .filter(|it| it.state == HostState::Active && !it.is_silent)
+            .count();
+        let is_spread = view.is_committed && Members::of(&view).voters.len() >= heard.min(3);
+        if is_spread {
+            current.update(vec![Command::EndCensus]).await?;
+        }
+        current.check_complete()?;
+        let mut commands = self.retirements(&current, &hosts);
+        commands.extend(self.stuck_creations(local, &current, &hosts).await);
+        commands.extend(self.dead.look(local, &self.autopilot, &hosts).await?);
+        current.update(commands).await?;
+        let is_calm = is_in_place
+            && self.silent.is_empty()
+            && self.unused.is_empty()
+            && self.creating.is_empty();
+        Ok((!is_calm).then_some(SECOND))
+    }
+}
+
+impl Roster {
+    pub(super) fn new(autopilot: Autopilot) -> Self {
+        Self {
+            dead: DeadWatch::new(&autopilot),
+            autopilot,
+            leadership: None,
+            backlog: Backlog::default(),
+            silent: BTreeMap::new(),
+            unused: BTreeMap::new(),
+            creating: BTreeMap::new(),
+            told: Vec::new(),
+        }
+    }
+
+    fn tell_changes(&mut self, local: &Local, hosts: &[HostRecord]) {
+        for host in hosts {
+            let news = match host.state {
+                _ if self
+                    .told
+                    .iter()
+                    .any(|it| it.id == host.id && it.state == host.state) =>
+                {
+                    continue;
+                }
+                HostState::Joining => continue,
+                HostState::Active => "has joined the cluster",
+                HostState::Leaving => "is leaving the cluster",
+                HostState::Retired => "is retired, and may be switched off",
+            };
+            local
+                .outside
+                .tell("directory", format!("host {} {news}", host.id));
+        }
+        self.told = hosts.to_vec();
+    }
+
+    /// Makes one change of the directory's own membership. Returns whether none is needed.
+    async fn keep_members(
+        &self,
+        local: &Local,
+        current: &Current,
+        view: &ReplicaView,
+        hosts: &[HostRecord],
+    ) -> bool {
+        let Some(membership) = &view.membership else {
+            return false;
+        };
+        let members = Members::of(view);
+        let wanted = wanted_members(current, hosts);
+        let voters = self.wanted_voters(view, hosts);
+        let mut changes = Vec::new();
+        if membership
+            .joining()
+            .iter()
+            .any(|it| is_silent(hosts, it.get()))
+        {
+            changes.push(MembershipChange::abort());
+        }
+        // One at a time, so that a host with an invalid address holds up no other.
+        for (id, address) in wanted.iter().filter(|(id, _)| !members.contains(**id)) {
+            changes.push(MembershipChange::new().add_learner(*id, address));
+        }
+        changes.extend(change_of_voters(view, &voters));
+        for id in members
+            .all()
+            .filter(|id| !wanted.contains_key(id) && is_removed(hosts, *id))
+        {
+            changes.push(MembershipChange::new().remove(id));
+        }
+        let is_in_place = changes.is_empty() && voters == members.voters;
+        for change in changes {
+            let change = current
+                .node
+                .change_membership(change.if_unchanged_since(view.membership_at));
+            match timeout(local.quorum_within(), change).await {
+                Ok(Err(error)) => {
+                    // Operators' log filters name the released target.
+                    tracing::debug!(
+                        target: "raft_admin::cluster::tasks::roster",
+                        node = local.id,
+                        %error,
+                        "the directory's membership has not changed"
+                    );
+                }
+                Ok(Ok(_)) | Err(_) => break,
+            }
+        }
+        is_in_place
+    }
+
+    /// Five voters, or three in a smaller cluster, placed like those of any group.
+    fn wanted_voters(&self, view: &ReplicaView, hosts: &[HostRecord]) -> Vec<u64> {
+        let mut voters = Members::of(view).voters;
+        voters.retain(|id| {
+            !hosts
+                .iter()
+                .any(|it| it.id == *id && it.state == HostState::Retired)
+        });
+        let is_candidate = |host: &&HostRecord| match self.silent.get(&host.id) {
+            _ if host.state != HostState::Active => false,
+            Some(since) => voters.contains(&host.id) && since.elapsed() < SILENT_VOTER_LASTS,
+            None => true,
+        };
+        let candidates = Vec::from_iter(hosts.iter().filter(is_candidate).cloned());
+        let group = GroupRecord {
+            id: view.info.id.get(),
+            replicas: Some(if candidates.len() >= 5 { 5 } else { 3 }),
+            voters,
+            ..GroupRecord::default()
+        };
+        let mut wanted = target(&candidates, &group);
+        wanted.sort_unstable();
+        wanted
+    }
+
+    fn retirements(&mut self, current: &Current, hosts: &[HostRecord]) -> Vec<Command> {
+        let leaving = hosts
+            .iter()
+            .filter(|it| it.state == HostState::Leaving)
+            .map(|it| it.id);
+        track(
+            &mut self.unused,
+            leaving.filter(|id| !current.copy.read().is_in_use(*id)),
+        );
+        let due = self
+            .unused
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= RETIRE_AFTER);
+        due.map(|(id, _)| Command::Host(*id, HostChange::Retire))
+            .collect()
+    }
+
+    async fn stuck_creations(
+        &mut self,
+        local: &Local,
+        current: &Current,
+        hosts: &[HostRecord],
+    ) -> Vec<Command> {
+        let Backlog {
+            mut groups,
+            has_all,
+        } = std::mem::take(&mut self.backlog);
+        if has_all {
+            scan(&current.copy, None, |id, entry| {
+                groups.extend((entry.phase == Phase::Creating).then_some(id));
+                true
+            })
+            .await;
+        }
+        groups.extend(self.creating.keys());
+        let creation = |id: &u64| {
+            current
+                .copy
+                .read()
+                .groups
+                .get(id)
+                .filter(|it| it.phase == Phase::Creating)
+                .cloned()
+        };
+        track(
+            &mut self.creating,
+            groups.into_iter().filter(|id| creation(id).is_some()),
+        );
+        let overdue = self
+            .creating
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= CREATION_LASTS);
+        let commands = overdue.filter_map(|(id, _)| {
+            let entry = creation(id)?;
+            if !entry.has_given_id {
+                return Some(Command::Group(*id, GroupChange::Abandon));
+            }
+            // The voters that stay take part in only one of the two attempts, so only one can elect a leader.
+            let mut kept = entry.members.voters.clone();
+            kept.retain(|it| !is_removed(hosts, *it) || !is_silent(hosts, *it));
+            if kept == entry.members.voters {
+                return None;
+            }
+            let voters = initial_voters(local, *id, kept, entry.replicas?).ok()?;
+            Some(Command::Group(*id, GroupChange::Reassign(voters)))
+        });
+        commands.collect()
+    }
+}
+
+/// The hosts that should have a replica of the directory, with their addresses.
+fn wanted_members(current: &Current, hosts: &[HostRecord]) -> BTreeMap<u64, String> {
+    let state = current.copy.read();
+    let is_wanted = |host: &&HostRecord| {
+        let takes_its_address =
+            |it: &HostRecord| it.address == host.address && !it.state.is_removed();
+        let is_replaced = host.state.is_removed() && hosts.iter().any(takes_its_address);
+        // A host of an earlier release states nothing, and could not run the replica.
+        let has_stated = state
+            .hosts
+            .get(&host.id)
+            .is_some_and(|it| it.stated.is_some());
+        has_stated && host.state != HostState::Retired && !is_replaced
+    };
+    hosts
+        .iter()
+        .filter(is_wanted)
+        .map(|it| (it.id, it.address.clone()))
+        .collect()
+}
+
+/// `None` if there is nothing to change, or if the change would cost fault tolerance now.
+fn change_of_voters(view: &ReplicaView, wanted: &[u64]) -> Option<MembershipChange> {
+    let members = Members::of(view);
+    let is_reliable =
+        |id: &u64| members.contains(*id) && !view.unreliable.contains(&NodeId::new(*id));
+    let promoted = without(wanted, &members.voters);
+    let demoted = without(&members.voters, wanted);
+    let is_safe = promoted.iter().all(is_reliable)
+        && (wanted.iter().all(is_reliable) || !demoted.iter().any(is_reliable));
+    let change = promoted
+        .into_iter()
+        .fold(MembershipChange::new(), MembershipChange::promote);
+    let change = demoted.into_iter().fold(change, MembershipChange::demote);
+    (is_safe && wanted != members.voters).then_some(change)
+}
+
+/// Keeps the time since which each of `ids` has been among them without a break.
+fn track(since: &mut BTreeMap<u64, Instant>, ids: impl Iterator<Item = u64>) {
+    *since = ids
+        .map(|id| (id, since.get(&id).copied().unwrap_or_else(Instant::now)))
+        .collect();
+}

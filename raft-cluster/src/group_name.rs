@@ -1,0 +1,36 @@
+//! Derives the id of a group from its name.
+//!
+//! The name is the group's label, and the id shows that it is one. So the hosts' catalogs and the backups have every name,
+//! without the directory. These functions are part of the stored format.
+
+use std::ops::RangeInclusive;
+
+use raft_core::id::GroupId;
+
+/// The ids of names begin here, far from those that people choose. They end below 2^53, so JavaScript reads them exactly.
+const FIRST_ID: u64 = 1 << 52;
+const HASH_BITS: u32 = 36;
+/// Each creation of a name takes the next id of its range.
+const ATTEMPT_BITS: u32 = 16;
+
+/// The ids that a group of this name can have. Different names may share a range.
+pub(crate) fn ids_of(name: &str) -> RangeInclusive<u64> {
+    let hash = name
+        .bytes()
+        .fold(0, |hash, byte| mix(hash ^ u64::from(byte)));
+    let first = FIRST_ID + (hash >> (u64::BITS - HASH_BITS) << ATTEMPT_BITS);
+    first..=first + (1 << ATTEMPT_BITS) - 1
+}
+
+/// Whether the group was created with its label as its name.
+pub fn is_name_of(group: GroupId, label: &str) -> bool {
+    !label.is_empty() && ids_of(label).contains(&group.get())
+}
+
+/// One step of SplitMix64: each bit of the result depends on every bit of `value`.
+pub(crate) fn mix(value: u64) -> u64 {
+    let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ (value >> 31)
+}

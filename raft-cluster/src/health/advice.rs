@@ -1,0 +1,728 @@
+//! The verdict for operators: one line, and each problem with its remedy.
+
+use std::fmt;
+
+use raft_core::internal::SLOW_MACHINE_MILLIS;
+use serde::{Deserialize, Serialize};
+
+use super::foreign::foreign_disk;
+use super::verdict::{Fault, Verdict, can_lose};
+use crate::api::{MemberReport, NodeReport, NodeView, now};
+
+/// The health of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Health {
+    /// Whether the group works.
+    pub state: HealthState,
+    /// How many more voters may fail, whichever they are.
+    pub tolerance: u64,
+    /// The health in a few words: `healthy, can lose 1 more node`.
+    pub summary: String,
+    /// The problems, each with its remedy.
+    pub troubles: Vec<String>,
+}
+
+/// Whether a group works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum HealthState {
+    /// Everything works.
+    Healthy,
+    /// The group works, and an operator has to fix something.
+    Degraded,
+    /// The group cannot commit anything.
+    Unavailable,
+}
+
+/// A disk is reported if it has completed no write for this many milliseconds.
+pub(super) const SLOW_DISK_MILLIS: u64 = 500;
+
+/// A certificate is reported in its last 30 days, or in the last third of its time if that is shorter.
+const CERTIFICATE_DAYS_MIN: u64 = 30;
+const DAY_SECONDS: u64 = 24 * 60 * 60;
+
+/// The kind of an event that a node's view has exactly as long as the node rejects its TLS files. The released report types
+/// have no room for a field.
+pub const TLS_REJECTED: &str = "tls_reload_failed";
+
+/// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
+///
+/// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed,
+/// too.
+pub fn tolerance(leader: &NodeReport) -> u64 {
+    Verdict::new(leader, &[]).tolerance(&[]).unwrap_or(0)
+}
+
+/// The group of a replica on a host, which its URL names. The released report types have no room for a field.
+fn hosted_group(node: &NodeView) -> Option<u64> {
+    let (_, group) = node.url.as_ref()?.rsplit_once("/groups/")?;
+    group.parse().ok()
+}
+
+/// The end of a command for this group. Without it, `raftctl replace` would move all groups of a host.
+fn group_flag(nodes: &[NodeView]) -> String {
+    let group = nodes.iter().find_map(hosted_group);
+    group
+        .map(|group| format!(" --group {group}"))
+        .unwrap_or_default()
+}
+
+/// The remedy for a replica whose data is of no use. The one for a lone node would cost a host its other groups.
+fn start_afresh(node: &NodeView, if_lone: &str) -> String {
+    let id = node.id;
+    match hosted_group(node) {
+        Some(group) => {
+            format!("discard this replica (raftctl discard-group {group} --host {id} --yes)")
+        }
+        None if node.url.is_some() => if_lone.to_owned(),
+        None => format!(
+            "{if_lone}. On a host, which has other groups too, use only `raftctl discard-group`"
+        ),
+    }
+}
+
+/// The fault of a member with its remedy. `None` if it has none, or if the node's own report shows it.
+fn trouble_of(
+    member: &MemberReport,
+    view: Option<&NodeView>,
+    verdict: &Verdict<'_>,
+    group_flag: &str,
+) -> Option<String> {
+    let (id, address, fault) = (member.id, &member.address, verdict.fault(member.id)?);
+    let report = view.and_then(|view| view.report.as_ref());
+    if let Some(obstacle) = report.and_then(foreign_disk) {
+        let remedy = start_afresh(view?, "stop it, move its directory aside, and start it");
+        return Some(format!(
+            "node {id}: {obstacle}. If the leader has the right data, {remedy}"
+        ));
+    }
+    if report.is_some_and(|report| report.recovery_epoch < verdict.leader.recovery_epoch) {
+        return None;
+    }
+    let may_change = verdict.leader.changing_to.is_none() && verdict.commits(&[]);
+    let remedy = match fault {
+        Fault::Silent(_) if report.is_some() => {
+            "it is running, so check its connection to the leader"
+        }
+        Fault::Silent(_) if !may_change => "start it",
+        Fault::Silent(_) if member.voter => {
+            &format!("start it, or replace it (raftctl replace {id} NEW ADDRESS{group_flag})")
+        }
+        Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id}{group_flag})"),
+        Fault::Diverged => {
+            let remedy = start_afresh(view?, "stop it, move its data aside, and start it");
+            return Some(format!("node {id} {fault}: {remedy}"));
+        }
+        Fault::Corrupt => &format!(
+            "keep its data: it gets an intact state from a different member. If none has one, fix the cause that the node's log \
+             names, and run `raftctl verify{group_flag}`"
+        ),
+        Fault::Disputed => &format!(
+            "make the state machine deterministic, restore a backup of the best member, and run `raftctl verify{group_flag}`"
+        ),
+        // The group needs a learner only as a spare.
+        _ if !member.voter => return None,
+        Fault::GivenUp | Fault::DiskFull | Fault::DiskStalled | Fault::Repairing => return None,
+        Fault::OldDisk => {
+            let remedy = start_afresh(view?, "stop it, move its directory aside, and start it");
+            return Some(format!("node {id} {fault}: {remedy}"));
+        }
+        Fault::Probing => "it is starting, or has just failed",
+        Fault::NoVote => "it gets one when it has caught up",
+        Fault::NewDisk => "its disk is new",
+        Fault::ApiSilent => {
+            let (url, error) = (
+                view?.url.as_ref()?,
+                view?.error.as_deref().unwrap_or("no answer"),
+            );
+            return Some(format!(
+                "the admin API of node {id} does not answer at {url}: the node is starting, or cannot be reached ({error})"
+            ));
+        }
+        // It is behind.
+        _ => "wait until it has caught up before you stop another node",
+    };
+    let kind = if member.voter { "node" } else { "learner" };
+    Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
+}
+
+/// A membership change in progress. It blocks every other one.
+fn pending_change(leader: &NodeReport, group_flag: &str) -> Option<String> {
+    let goal = leader.changing_to.as_ref()?;
+    let is_joint = leader.voter_sets.len() > 1;
+    let remedy = match is_joint {
+        true => "wait for it",
+        false => &format!("wait for it, or abort it (raftctl abort{group_flag})"),
+    };
+    Some(format!(
+        "a membership change is in progress, to {goal}: {remedy}"
+    ))
+}
+
+/// Which voters to start, as far as the nodes that answer know them.
+fn missing(reports: &[&NodeReport]) -> String {
+    let Some(newest) = reports.iter().max_by_key(|report| report.last) else {
+        return "no node answers: check that the nodes are running, and that these are their URLs"
+            .into();
+    };
+    if newest.members.is_empty() {
+        return "no node answers that knows the members: check that the nodes are running, and that these are their URLs"
+            .into();
+    }
+    let answers = |member: &MemberReport| reports.iter().any(|report| report.id == member.id);
+    let voters = newest.members.iter().filter(|member| member.voter);
+    let silent = voters.filter(|voter| !answers(voter));
+    let silent: Vec<String> = silent
+        .map(|voter| format!("{} ({})", voter.id, voter.address))
+        .collect();
+    match silent.is_empty() {
+        true if reports.iter().any(|it| foreign_disk(it).is_some()) => "no node leads: a quorum of the voters needs disks of the same cluster".into(),
+        true => "no node leads: an election takes a moment. If it lasts, check the network between the nodes. Only if \
+                 half of the voters or more have lost their data, recover the group (raftctl recover)"
+            .into(),
+        false => format!(
+            "no node that answers leads. Start the other voters, or ask them, too: {}",
+            silent.join(", ")
+        ),
+    }
+}
+
+/// The remedy for a node that runs and is no member any more.
+fn removed(node: &NodeView, leader: &NodeReport) -> Option<String> {
+    let report = node.report.as_ref()?;
+    let is_member = leader.members.iter().any(|member| member.id == report.id);
+    // A node that has lost its data was a member once, and would wait for its repair in vain.
+    let waits_to_be_added = report.members.is_empty() && report.rebuilding.is_none();
+    // Otherwise the leader's report is older, or the node has another remedy.
+    let leader_knows = report.recovery_epoch == leader.recovery_epoch
+        && report.membership_at <= leader.membership_at;
+    (!is_member && !waits_to_be_added && leader_knows).then(|| {
+        let remedy = start_afresh(
+            node,
+            "stop it, and keep its data until the group is healthy",
+        );
+        format!("node {} was removed from the group: {remedy}", report.id)
+    })
+}
+
+/// The remedy for a node with a lower recovery epoch than its leader.
+fn given_up(node: &NodeView, leader: &NodeReport) -> Option<String> {
+    let id = node.id;
+    let epoch = node
+        .report
+        .as_ref()
+        .filter(|it| foreign_disk(it).is_none())?
+        .recovery_epoch;
+    (epoch < leader.recovery_epoch).then(|| {
+        let if_lone = format!(
+            "stop it, move its directory aside, and let it follow (raftctl recover DIRECTORY --follow PLAN --node {id} \
+             --store STORE --yes)"
+        );
+        format!(
+            "node {id} was given up by a recovery of the group (it is of epoch {epoch}), and what it acknowledges is \
+             not in the group: {}",
+            start_afresh(node, &if_lone)
+        )
+    })
+}
+
+impl Health {
+    /// Judges the health by what is known about the nodes.
+    pub fn of(nodes: &[NodeView]) -> Self {
+        let reports = nodes.iter().filter_map(|node| node.report.as_ref());
+        let reports: Vec<&NodeReport> = reports.collect();
+        let Some(verdict) = Verdict::of(nodes) else {
+            let mut health = Self::without_report_of_leader(&reports);
+            health.troubles.extend(nodes.iter().filter_map(tls_trouble));
+            return health;
+        };
+        let leader = verdict.leader;
+        let group_flag = group_flag(nodes);
+        let of_members = leader.members.iter().filter_map(|member| {
+            let view = nodes.iter().find(|node| node.id == member.id);
+            trouble_of(member, view, &verdict, &group_flag)
+        });
+        let mut troubles: Vec<String> = of_members
+            .chain(pending_change(leader, &group_flag))
+            .collect();
+        troubles.extend(reports.iter().copied().flat_map(troubles_within));
+        troubles.extend(nodes.iter().filter_map(tls_trouble));
+        let removed = nodes.iter().filter_map(|node| removed(node, leader));
+        troubles.extend(removed);
+        let given_up = nodes.iter().filter_map(|node| given_up(node, leader));
+        troubles.extend(given_up);
+        let state = match troubles.is_empty() {
+            true => HealthState::Healthy,
+            false if !verdict.commits(&[]) => HealthState::Unavailable,
+            false => HealthState::Degraded,
+        };
+        Self::new(state, verdict.tolerance(&[]).unwrap_or(0), troubles)
+    }
+
+    fn without_report_of_leader(reports: &[&NodeReport]) -> Self {
+        let newest = reports
+            .iter()
+            .max_by_key(|report| (report.recovery_epoch, report.term));
+        if let Some((report, leader)) = newest.and_then(|report| Some((report, report.leader?))) {
+            let trouble = format!(
+                "node {} says that node {leader} leads, but node {leader} was not asked or does not answer: without \
+                 it, the state of the others is not known",
+                report.id
+            );
+            return Self::new(HealthState::Degraded, 0, vec![trouble]);
+        }
+        let obstacles = reports.iter().filter_map(|report| {
+            let obstacle = report.obstacle.as_ref()?;
+            Some(format!("node {}: {obstacle}", report.id))
+        });
+        // An obstacle names one cause, and there may be more: a missing voter, or a disk that keeps a node from voting.
+        let mut troubles: Vec<String> = obstacles.chain([missing(reports)]).collect();
+        troubles.extend(reports.iter().copied().flat_map(troubles_within));
+        Self::new(HealthState::Unavailable, 0, troubles)
+    }
+
+    fn new(state: HealthState, tolerance: u64, troubles: Vec<String>) -> Self {
+        let can_lose = can_lose(tolerance);
+        let summary = match state {
+            HealthState::Healthy => format!("healthy, {can_lose}"),
+            HealthState::Degraded => format!("works, {can_lose}"),
+            HealthState::Unavailable => "UNAVAILABLE".to_owned(),
+        };
+        Self {
+            state,
+            tolerance,
+            summary,
+            troubles,
+        }
+    }
+
+    /// Whether the group can commit anything.
+    pub fn is_available(&self) -> bool {
+        self.state != HealthState::Unavailable
+    }
+}
+
+/// For how many more days a node's certificate is valid. `None` if it need not be replaced yet.
+pub fn days_of_old_certificate(validity: Option<(u64, u64)>) -> Option<u64> {
+    let (begin, end) = validity?;
+    let left = end.saturating_sub(now() / 1000);
+    let limit = (CERTIFICATE_DAYS_MIN * DAY_SECONDS).min(end.saturating_sub(begin) / 3);
+    (left < limit).then_some(left / DAY_SECONDS)
+}
+
+fn tls_trouble(node: &NodeView) -> Option<String> {
+    let event = node.events.iter().find(|it| it.kind == TLS_REJECTED)?;
+    Some(format!(
+        "node {} {}",
+        node.id,
+        rejected_tls_files(&event.text)
+    ))
+}
+
+/// The rest of a sentence that begins with a node or a host.
+pub(super) fn rejected_tls_files(reason: &str) -> String {
+    format!(
+        "rejects its changed TLS files ({reason}): fix them, because a revocation may not apply, and its next start may fail"
+    )
+}
+
+/// The problems that a node reports about itself.
+fn troubles_within(report: &NodeReport) -> Vec<String> {
+    let id = report.id;
+    let mut troubles = Vec::new();
+    if report.disk_waits >= SLOW_DISK_MILLIS {
+        let waits = report.disk_waits;
+        troubles.push(format!(
+            "the disk of node {id} has completed no write for {waits} ms: check that disk and its load"
+        ));
+    }
+    if report.disk_is_full {
+        troubles.push(format!(
+            "the disk of node {id} is nearly full: free some space there, or give it a larger disk"
+        ));
+    }
+    if let Some(days) = days_of_old_certificate(report.certificate) {
+        troubles.push(format!(
+            "the certificate of node {id} is valid for {days} more days: renew its files (raftctl certs --renew \
+             --cluster NAME --node {id} --directory DIRECTORY), or replace its CA if that expires first"
+        ));
+    }
+    if report.apply_lag >= SLOW_MACHINE_MILLIS {
+        let lag = report.apply_lag;
+        troubles.push(format!(
+            "the state machine of node {id} is {lag} ms behind what is committed"
+        ));
+    }
+    if let Some(damage) = &report.rebuilding {
+        troubles.push(format!(
+            "node {id} is repairing its data from the other nodes: {damage}"
+        ));
+    }
+    troubles
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.summary)?;
+        let mut troubles = self.troubles.iter();
+        troubles.try_for_each(|trouble| write!(f, "\n  {trouble}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::internal::LAG_MAX;
+
+    use super::*;
+    use crate::api::samples::{follower, leader, views, views_without_third};
+    use crate::api::{EventReport, ProgressReport};
+    use crate::health::ClusterReport;
+    use crate::health::verdict::readiness;
+
+    /// A follower in a group of three that knows no leader.
+    fn leaderless(id: u64) -> NodeReport {
+        let mut report = follower(id);
+        report.leader = None;
+        report
+    }
+
+    /// The health of a group in which only these nodes have answered.
+    fn health(reports: &[NodeReport]) -> Health {
+        Health::of(&views(reports))
+    }
+
+    /// Ways in which node 3 fails, as changes of the leader's report and of its own view.
+    const FAULTS: [fn(&mut ProgressReport, &mut NodeView); 9] = [
+        |progress, _| progress.last_contact = 9_000,
+        |progress, _| progress.state = "probe".into(),
+        |progress, _| progress.state = "snapshot".into(),
+        |progress, _| progress.vote_counts = false,
+        |_, view| view.report.as_mut().unwrap().disk_is_full = true,
+        |_, view| view.report.as_mut().unwrap().disk_waits = 9_000,
+        |_, view| view.report.as_mut().unwrap().rebuilding = Some("a flipped bit".into()),
+        |_, view| view.report.as_mut().unwrap().incarnation = 8,
+        |_, view| (view.report, view.url) = (None, Some("http://node-3/raft".into())),
+    ];
+
+    #[test]
+    fn a_voter_may_be_stopped_exactly_if_the_tolerance_allows_it() {
+        let healthy = ClusterReport::new(views(&[leader([0, 0]), follower(2), follower(3)]));
+        assert!((1..=3).all(|id| healthy.can_stop(id).safe));
+        assert!(!healthy.can_stop(7).safe, "a mistyped id");
+        for fail in FAULTS {
+            let mut nodes = healthy.nodes.clone();
+            let [first, _, third] = &mut nodes[..] else {
+                panic!("three nodes");
+            };
+            let member = &mut first.report.as_mut().unwrap().members[2];
+            fail(member.progress.as_mut().unwrap(), third);
+            let group = ClusterReport::new(nodes);
+            let health = &group.health;
+            assert_eq!(
+                (health.state, health.tolerance),
+                (HealthState::Degraded, 0),
+                "{health}"
+            );
+            let safe = [1, 2, 3].map(|id| group.can_stop(id).safe);
+            assert_eq!(safe, [false, false, true], "{health}");
+            assert!(group.can_stop(1).reason.contains("node 3"), "{health}");
+        }
+        let unknown = ClusterReport::new(views(&[follower(2), follower(3)]));
+        assert!(!unknown.can_stop(2).safe, "the leader does not answer");
+    }
+
+    #[test]
+    fn no_node_is_safe_to_stop_while_the_voters_may_change() {
+        let (mut waiting, mut uncommitted) = (leader([0, 0]), leader([0, 0]));
+        waiting.changing_to = Some("voters 1, 2, 3, 4".into());
+        uncommitted.membership_at.index = raft_core::id::LogIndex::new(5);
+        for leads in [waiting, uncommitted] {
+            let verdict = ClusterReport::new(views(&[leads])).can_stop(2);
+            assert!(!verdict.safe && verdict.reason.contains("membership change"));
+        }
+    }
+
+    #[test]
+    fn stalled_disks_and_missing_votes_make_an_outage_with_a_remedy() {
+        let mut leads = leader([0, 0]);
+        leads.members[1].progress.as_mut().unwrap().vote_counts = false;
+        let mut stalled = follower(3);
+        stalled.disk_waits = 9_000;
+        assert!(!health(&[leads, stalled.clone()]).is_available());
+        stalled.leader = None;
+        stalled.obstacle = Some("the group exists".into());
+        let text = health(&[stalled]).to_string();
+        for remedy in ["check that disk", "Start the other voters"] {
+            assert!(text.contains(remedy), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_removed_node_that_has_lost_its_data_is_not_left_waiting() {
+        let empty = NodeReport {
+            id: 8,
+            rebuilding: Some("a flipped bit".into()),
+            ..NodeReport::default()
+        };
+        let text = health(&[leader([0, 0]), empty]).to_string();
+        assert!(text.contains("node 8 was removed"), "{text}");
+    }
+
+    #[test]
+    fn a_full_disk_and_a_stalled_one_are_no_outage_together() {
+        let (mut full, mut stalled) = (follower(2), follower(3));
+        (full.disk_is_full, stalled.disk_waits) = (true, 9_000);
+        assert!(health(&[leader([0, 0]), full, stalled]).is_available());
+    }
+
+    #[test]
+    fn an_empty_node_alone_does_not_suggest_an_election() {
+        let text = health(&[NodeReport::default()]).to_string();
+        assert!(text.contains("check that the nodes are running"), "{text}");
+    }
+
+    #[test]
+    fn a_ready_node_has_a_vote_room_and_the_newest_epoch() {
+        let mut report = follower(3);
+        assert_eq!(readiness(&report, true, 0), Ok(()));
+        let reason =
+            |report: &NodeReport, has_vote, epoch| readiness(report, has_vote, epoch).unwrap_err();
+        assert_eq!(reason(&report, false, 0), "this node has no vote yet");
+        assert!(reason(&report, true, 7).contains("given up"));
+        report.members[2].voter = false;
+        assert_eq!(readiness(&report, false, 0), Ok(()), "a learner");
+        report.disk_is_full = true;
+        assert!(reason(&report, false, 0).contains("full disk"));
+    }
+
+    #[test]
+    fn a_new_disk_is_not_called_old_while_it_catches_up() {
+        let mut leads = leader([0, 0]);
+        leads.members[2].progress.as_mut().unwrap().vote_counts = false;
+        let mut new = follower(3);
+        new.superseded_by = Some(9);
+        let mut announced = views(&[leads.clone(), new.clone()]);
+        announced[1].events.push(EventReport {
+            at: 0,
+            node: 3,
+            kind: "rebuilding".into(),
+            text: String::new(),
+        });
+        leads.membership_at.index = raft_core::id::LogIndex::new(5);
+        for health in [Health::of(&announced), health(&[leads, new])] {
+            let expected =
+                "node 3 (node-3:7000) has no vote yet: it gets one when it has caught up";
+            assert_eq!(health.troubles, [expected]);
+        }
+    }
+
+    #[test]
+    fn no_remedy_is_a_command_that_would_be_rejected_or_is_needless() {
+        let mut leads = leader([0, 9_000]);
+        let running = health(&[leads.clone(), follower(3)]).to_string();
+        assert!(running.contains("it is running, so check"), "{running}");
+        leads.changing_to = Some("voters 1, 2, 3, 4".into());
+        let changing = health(&[leads.clone()]).to_string();
+        assert!(
+            changing.contains("in progress, to voters 1, 2, 3, 4"),
+            "{changing}"
+        );
+        assert!(
+            changing.contains("raftctl abort") && !changing.contains("raftctl replace"),
+            "{changing}"
+        );
+        leads.voter_sets.push(vec![1, 2]);
+        let joint = health(&[leads]).to_string();
+        assert!(!joint.contains("raftctl"), "{joint}");
+    }
+
+    #[test]
+    fn of_two_processes_with_one_id_that_of_the_newest_epoch_counts() {
+        let mut recovered = leader([0, 0]);
+        recovered.recovery_epoch = 7;
+        let group = ClusterReport::new(views(&[leader([0, 0]), recovered]));
+        assert_eq!(group.leader().unwrap().recovery_epoch, 7);
+    }
+
+    #[test]
+    fn a_silent_voter_is_named_and_counts_against_the_tolerance() {
+        let text = |report: NodeReport| health(&[report]).to_string();
+        assert_eq!(text(leader([0, 40])), "healthy, can lose 1 more node");
+        let worse = text(leader([0, 9_000]));
+        assert!(
+            worse.starts_with("works, cannot lose another node"),
+            "{worse}"
+        );
+        assert!(
+            worse.contains("node 3 (node-3:7000) was not heard for 9 s"),
+            "{worse}"
+        );
+    }
+
+    #[test]
+    fn a_voter_that_is_far_behind_or_starting_keeps_the_group_from_being_healthy() {
+        let mut leads = leader([0, 0]);
+        leads.last += LAG_MAX;
+        assert_eq!(health(&[leads.clone()]).tolerance, 1);
+        leads.last += 1;
+        let text = health(&[leads]).to_string();
+        assert!(text.contains("works, cannot lose another node"), "{text}");
+        assert!(text.contains("is 100001 entries behind"), "{text}");
+
+        let mut nodes = views_without_third(&[leader([0, 0])]);
+        let health = Health::of(&nodes);
+        assert_eq!(health.state, HealthState::Degraded, "{health}");
+        nodes[1].url = None; // It has never told one.
+        assert_eq!(Health::of(&nodes).state, HealthState::Healthy);
+    }
+
+    #[test]
+    fn a_node_that_has_just_started_or_failed_keeps_the_group_from_being_healthy() {
+        let mut leads = leader([0, 0]);
+        let mut starts = follower(3);
+        starts.incarnation = 8;
+        let text = health(&[leads.clone(), starts]).to_string();
+        assert!(text.contains("its disk is new"), "{text}");
+        leads.members[2].progress.as_mut().unwrap().state = "probe".into();
+        let text = health(&[leads]).to_string();
+        assert!(
+            text.starts_with("works, cannot lose another node"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn an_old_disk_gets_no_vote_by_waiting() {
+        let mut leads = leader([0, 0]);
+        leads.members[2].progress.as_mut().unwrap().vote_counts = false;
+        let mut old = follower(3);
+        old.superseded_by = Some(9);
+        let health = health(&[leads, old]);
+        assert_eq!(health.troubles.len(), 1, "{health}");
+        assert!(
+            health.troubles[0].contains("move its directory aside"),
+            "{health}"
+        );
+        assert_eq!(health.tolerance, 0);
+    }
+
+    /// One of each that can occur.
+    fn all_troubles() -> Vec<String> {
+        let mut leads = leader([0, 9_000]);
+        leads.disk_waits = SLOW_DISK_MILLIS;
+        leads.disk_is_full = true;
+        leads.apply_lag = SLOW_MACHINE_MILLIS;
+        leads.rebuilding = Some("a flipped bit".into());
+        leads.certificate = Some((0, now() / 1000 + 12 * DAY_SECONDS));
+        let progress = leads.members[1].progress.as_mut();
+        progress.unwrap().vote_counts = false;
+        leads.recovery_epoch = 7;
+        leads.superseded_by = Some(9);
+        let mut learner = leads.members[2].clone();
+        (learner.id, learner.voter) = (4, false);
+        leads.members.push(learner);
+        let mut lags = leader([0, 0]);
+        lags.last = 500_000;
+        lags.members[1].progress.as_mut().unwrap().state = "probe".into();
+        let mut alone = leaderless(1);
+        alone.members.truncate(1);
+        let answers: [&[NodeReport]; 6] = [
+            &[leads, leaderless(1)],
+            &[lags, follower(8)],
+            &[follower(2)],
+            &[leaderless(1)],
+            &[alone],
+            &[],
+        ];
+        let mut troubles = answers.map(|reports| health(reports).troubles).concat();
+        let mut old = follower(2);
+        old.superseded_by = Some(9);
+        let nodes = views_without_third(&[leader([0, 0]), old]);
+        troubles.extend(Health::of(&nodes).troubles);
+        troubles
+    }
+
+    #[test]
+    fn no_remedy_destroys_data() {
+        for trouble in all_troubles() {
+            let destroys = ["delete", "empty its", "remove the directory", "wipe"];
+            let is_safe = !destroys.iter().any(|words| trouble.contains(words));
+            assert!(is_safe, "{trouble}");
+        }
+    }
+
+    #[test]
+    fn each_set_of_voters_needs_its_majority() {
+        let mut joint = leader([0, 9_000]);
+        joint.voter_sets = vec![vec![1, 2], vec![1, 2, 3]];
+        assert_eq!(tolerance(&joint), 0);
+        joint.members[2] = leader([0, 0]).members.remove(2);
+        assert_eq!(tolerance(&joint), 0, "both of the smaller set are needed");
+        joint.voter_sets.remove(0);
+        assert_eq!(tolerance(&joint), 1);
+    }
+
+    #[test]
+    fn a_certificate_is_reported_in_time_and_not_too_early() {
+        let today = now() / 1000 + 60;
+        let days = |before: u64, left: u64| {
+            let (begin, end) = (today - before * DAY_SECONDS, today + left * DAY_SECONDS);
+            days_of_old_certificate(Some((begin, end)))
+        };
+        assert_eq!([days(335, 31), days(335, 29)], [None, Some(29)]);
+        assert_eq!([days(3, 4), days(5, 2)], [None, Some(2)], "a week in all");
+        assert_eq!(days(365, 0), Some(0));
+    }
+
+    #[test]
+    fn a_leader_that_was_not_asked_is_not_missing() {
+        let health = health(&[follower(2)]);
+        assert!(health.is_available());
+        assert!(health.troubles[0].contains("node 1 leads"), "{health}");
+    }
+
+    #[test]
+    fn a_leader_that_a_recovery_has_given_up_does_not_count() {
+        let mut recovered = leader([0, 0]);
+        recovered.recovery_epoch = 7;
+        let mut old = leader([0, 9_000]);
+        (old.id, old.term) = (2, 100);
+        let text = health(&[old, recovered]).to_string();
+        assert!(text.starts_with("works, cannot lose"), "{text}");
+        assert!(!text.contains("node 3"), "the old leader's view: {text}");
+        assert!(text.contains("node 2 was given up"), "{text}");
+    }
+
+    #[test]
+    fn without_a_leader_the_voters_that_do_not_answer_are_named() {
+        let health = health(&[leaderless(1)]);
+        assert!(!health.is_available());
+        let text = health.to_string();
+        assert!(text.contains("2 (node-2:7000), 3 (node-3:7000)"), "{text}");
+    }
+
+    #[test]
+    fn a_remedy_for_a_hosted_replica_touches_no_other_group() {
+        let mut recovered = leader([0, 0]);
+        recovered.recovery_epoch = 5;
+        let mut old_disk = follower(2);
+        old_disk.superseded_by = Some(9);
+        for (reports, remedy) in [
+            ([recovered, follower(2)], "discard-group 7 --host 2"),
+            ([leader([0, 0]), old_disk], "discard-group 7 --host 2"),
+            ([leader([0, 0]), follower(8)], "discard-group 7 --host 8"),
+            ([leader([0, 9_000]), follower(2)], "ADDRESS --group 7"),
+        ] {
+            let mut nodes = views(&reports);
+            for node in &mut nodes {
+                node.url = Some(format!("http://host-{}/raft/groups/7", node.id));
+            }
+            let text = Health::of(&nodes).to_string();
+            assert!(text.contains(remedy), "{text}");
+            assert!(
+                !text.contains("directory") && !text.contains("stop it"),
+                "{text}"
+            );
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Collects the evidence for a host's readiness. It uses no clock and no I/O, so the simulator runs it too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use raft_core::host::{Finding, HostStatus, LinkState};
+use raft_core::id::NodeId;
+use tokio::time::Instant;
+
+use super::host_readiness::{Answers, HostReadiness, Observation};
+use crate::api::{HostReport, HostVerdict, missing_replicas};
+
+/// The pause between two questions to the other hosts, until this one has entered service.
+pub const ASK_EVERY: Duration = Duration::from_secs(1);
+
+/// The readiness probe of one process.
+#[derive(Debug)]
+pub struct HostProbe {
+    readiness: HostReadiness,
+    answers: Answers,
+    /// For each host that has answered, the number of its groups that have this host as a member.
+    expected: BTreeMap<NodeId, usize>,
+}
+
+impl HostProbe {
+    /// The probe of a host that starts `now`.
+    pub fn new(answers: Answers, now: Instant) -> Self {
+        Self {
+            readiness: HostReadiness::new(now),
+            answers,
+            expected: BTreeMap::new(),
+        }
+    }
+
+    /// Whether the host has entered service since it started.
+    pub fn is_in_service(&self) -> bool {
+        self.readiness.is_in_service()
+    }
+
+    /// Takes the reports of the hosts behind each URL that was asked.
+    pub fn hear(&mut self, own: NodeId, answers: &[Vec<HostReport>]) {
+        let others = answers.iter().flatten().filter(|host| host.id != own.get());
+        let mut expected = BTreeMap::new();
+        let mut named = BTreeSet::new();
+        let mut is_complete = answers.iter().all(|hosts| !hosts.is_empty());
+        for host in others {
+            let shared = host.peers.iter().find(|peer| peer.id == own.get());
+            expected.insert(NodeId::new(host.id), shared.map_or(0, |it| it.groups));
+            named.extend(host.peers.iter().map(|peer| NodeId::new(peer.id)));
+            // A replica knows its members only when it runs.
+            is_complete &= host.groups.starting == 0;
+        }
+        is_complete &= named
+            .iter()
+            .all(|id| *id == own || expected.contains_key(id));
+        self.answers = match (is_complete, expected.is_empty()) {
+            (true, true) => Answers::NobodyToAsk,
+            (true, false) => Answers::All,
+            (false, true) => Answers::Nobody,
+            (false, false) => Answers::Some,
+        };
+        self.expected = expected;
+    }
+
+    /// Adds the readiness to a verdict. `fenced_with_leader` counts the replicas that a recovery has given up, and that
+    /// would pass for ready.
+    pub fn complete(
+        &mut self,
+        mut verdict: HostVerdict,
+        status: &HostStatus,
+        fenced_with_leader: usize,
+        now: Instant,
+    ) -> HostVerdict {
+        let groups = status.groups;
+        let running = groups.leader + groups.follower + groups.leaderless;
+        let ready = running.saturating_sub(verdict.count(Finding::Unready) + fenced_with_leader);
+        if !self.is_in_service() {
+            let mut expected = self.expected.clone();
+            // The links are more recent.
+            expected.extend(&status.health.expected);
+            verdict.missing = missing_replicas(status, &expected);
+        }
+        let mut down = status.peers.iter().filter(|it| it.link == LinkState::Down);
+        let observation = Observation {
+            groups,
+            verdict,
+            ready,
+            disk_is_full: status.disk_is_full,
+            disk_is_stalled: status.disk_is_stalled,
+            peers_are_electing: status.health.peers_are_electing,
+            has_unheard_peer: down.any(|peer| peer.last_contact.is_none()),
+            answers: self.answers,
+        };
+        HostVerdict {
+            unready: self.readiness.check(&observation, now).err(),
+            ..observation.verdict
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! Decides whether a host is ready, from the sums of its replicas' verdicts and from what its peers expect it to hold.
+//!
+//! An orchestrator takes the next host as soon as this one is ready. So a host that has started *enters service* only when
+//! its groups can rely on it. From then on it is ready while any replica is, so that one bad group does not cost all others
+//! a host.
+
+use std::time::Duration;
+
+use raft_core::host::{Finding, GroupCounts};
+use tokio::time::Instant;
+
+use super::host_advice::counted;
+use super::verdict::SILENT_MILLIS;
+use crate::api::HostVerdict;
+
+/// The time in which a running peer links with a host that has started: four times the default `backoff_max`.
+const PEERS_LINK_WITHIN: Duration = Duration::from_secs(2);
+/// A few replicas that make no progress for this long are taken for bad groups.
+const PROGRESS_WITHIN: Duration = Duration::from_secs(10);
+/// A host may enter service without the data of one group for this many ready replicas, and in any case of one.
+const READY_PER_LOST: usize = 10;
+
+/// The state of a host at one moment.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observation {
+    pub(crate) groups: GroupCounts,
+    pub(crate) verdict: HostVerdict,
+    /// The number of replicas that have a leader and no fault, and were not given up.
+    pub(crate) ready: usize,
+    pub(crate) disk_is_full: bool,
+    pub(crate) disk_is_stalled: bool,
+    pub(crate) peers_are_electing: bool,
+    /// Whether a host that shares a group with this one was never heard.
+    pub(crate) has_unheard_peer: bool,
+    pub(crate) answers: Answers,
+}
+
+/// Which of the other hosts' admin APIs have told what they expect of this host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Answers {
+    /// No URL of a different host is known, so only the links can tell.
+    #[default]
+    NobodyToAsk,
+    /// The first requests are on their way.
+    Awaited,
+    /// No host has answered.
+    Nobody,
+    /// Only some hosts have answered.
+    Some,
+    /// Every host has answered.
+    All,
+}
+
+/// The memory of a host's readiness probe.
+#[derive(Debug)]
+pub(crate) struct HostReadiness {
+    started: Instant,
+    is_in_service: bool,
+    /// The least number of replicas that were awaited since `progressed`.
+    least_awaited: usize,
+    progressed: Instant,
+}
+
+impl HostReadiness {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            started: now,
+            is_in_service: false,
+            least_awaited: usize::MAX,
+            progressed: now,
+        }
+    }
+
+    pub(crate) fn is_in_service(&self) -> bool {
+        self.is_in_service
+    }
+
+    /// The error is the reason why the host is not ready. Clients without credentials read it, so it has only counts.
+    pub(crate) fn check(&mut self, host: &Observation, now: Instant) -> Result<(), String> {
+        if let Err(reason) = serves(host) {
+            self.progressed = now;
+            return Err(reason);
+        }
+        if self.is_in_service {
+            return Ok(());
+        }
+        let has_waited = now >= self.started + PEERS_LINK_WITHIN;
+        self.has_replicas(host, now)?;
+        has_heard_peers(host, has_waited)?;
+        // Otherwise a host that was not heard yet may still expect replicas here.
+        self.is_in_service = host.answers == Answers::All || (has_waited && host.ready > 0);
+        Ok(())
+    }
+
+    fn has_replicas(&mut self, host: &Observation, now: Instant) -> Result<(), String> {
+        let verdict = &host.verdict;
+        let catching_up = verdict.count(Finding::CatchingUp);
+        // An unrepaired replica that knows no members also counts as missing.
+        let lost = verdict.missing.max(verdict.count(Finding::Unrepaired))
+            + verdict.count(Finding::OldDisk)
+            + verdict.count(Finding::SlowMachine);
+        let opening = host.groups.starting;
+        let with_data = (host.groups.leaderless).saturating_sub(verdict.count(Finding::Unrepaired));
+        let electing = verdict.count(Finding::Electing).min(with_data);
+        let awaited = lost + opening + electing;
+        let is_under_way = catching_up > 0 || (lost > 0 && host.peers_are_electing);
+        if is_under_way || awaited < self.least_awaited || awaited == 0 {
+            self.least_awaited = awaited;
+            self.progressed = now;
+        }
+        let is_stuck = now >= self.progressed + PROGRESS_WITHIN;
+        let are_few = lost <= (host.ready / READY_PER_LOST).max(1);
+        if catching_up > 0 || !are_few || (awaited > 0 && !is_stuck) {
+            let replicas = counted(awaited + catching_up, "replica");
+            return Err(format!(
+                "this host waits for the data, the vote or the leader of {replicas}"
+            ));
+        }
+        let not_running = opening + host.groups.stopped;
+        if not_running > host.ready.max(1) {
+            return Err(format!("{not_running} replicas on this host do not run"));
+        }
+        Ok(())
+    }
+}
+
+/// Checks what a host needs at any time.
+fn serves(host: &Observation) -> Result<(), String> {
+    let groups = &host.groups;
+    let reason = match () {
+        () if host.disk_is_stalled || host.verdict.disk_waits >= SILENT_MILLIS => {
+            "the disk of this host is stalled"
+        }
+        () if host.disk_is_full => "the disk of this host is nearly full",
+        () if host.ready > 0 => return Ok(()),
+        () if host.verdict.given_up > 0 => "a recovery has given up the replicas of this host",
+        () if groups.leader + groups.follower > 0 => {
+            "no replica on this host has its data and its vote"
+        }
+        () if groups.leaderless > 0 => "no replica on this host knows a leader: check its links",
+        () if host.verdict.missing > 0 => "this host lacks the replicas that its peers expect",
+        () if groups.stopped > 1 => "no replica on this host runs",
+        () => return Ok(()),
+    };
+    Err(reason.to_owned())
+}
+
+/// Only its peers can tell an empty host whether it is new, or has lost its disk.
+fn has_heard_peers(host: &Observation, has_waited: bool) -> Result<(), String> {
+    let is_empty = host.groups.total() == 0;
+    let has_heard = match host.answers {
+        Answers::All => true,
+        Answers::Awaited => false,
+        Answers::Nobody if is_empty => false,
+        Answers::Nobody | Answers::Some | Answers::NobodyToAsk => {
+            has_waited || !(is_empty || host.has_unheard_peer)
+        }
+    };
+    match has_heard {
+        true => Ok(()),
+        false => {
+            Err("this host waits for the other hosts to tell which replicas it should have".into())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::name;
+
+    /// A host with this many ready replicas, whose peers have all answered.
+    fn host(ready: usize) -> Observation {
+        let mut host = Observation {
+            ready,
+            answers: Answers::All,
+            ..Observation::default()
+        };
+        host.groups.follower = ready;
+        host
+    }
+
+    fn with_finding(finding: Finding) -> Observation {
+        let mut host = host(100);
+        host.verdict.findings.insert(name(finding), 1);
+        host
+    }
+
+    fn lacking(missing: usize) -> Observation {
+        let mut host = host(100);
+        host.verdict.missing = missing;
+        host
+    }
+
+    /// The second after its start in which a host that does not change becomes ready.
+    fn ready_after(host: &Observation) -> Option<u64> {
+        let start = Instant::now();
+        let mut readiness = HostReadiness::new(start);
+        (0..100).find(|it| {
+            readiness
+                .check(host, start + Duration::from_secs(*it))
+                .is_ok()
+        })
+    }
+
+    #[test]
+    fn an_empty_host_is_ready_only_if_its_peers_expect_nothing() {
+        for (answers, after) in [
+            (Answers::All, Some(0)),
+            (Answers::Some, Some(2)),
+            (Answers::NobodyToAsk, Some(2)),
+            (Answers::Nobody, None),
+            (Answers::Awaited, None),
+        ] {
+            let mut empty = Observation { answers, ..host(0) };
+            assert_eq!(ready_after(&empty), after, "{answers:?}");
+            empty.verdict.missing = 1;
+            assert_eq!(ready_after(&empty), None, "{answers:?}");
+        }
+    }
+
+    #[test]
+    fn a_host_waits_for_a_repair_that_is_under_way_however_long_it_takes() {
+        assert_eq!(ready_after(&with_finding(Finding::CatchingUp)), None);
+        let mut awaits_leader = lacking(1);
+        awaits_leader.peers_are_electing = true;
+        assert_eq!(ready_after(&awaits_leader), None);
+    }
+
+    #[test]
+    fn a_few_bad_groups_only_delay_a_host_and_many_keep_it_out_of_service() {
+        assert_eq!(ready_after(&lacking(10)), Some(10));
+        assert_eq!(ready_after(&lacking(11)), None);
+        assert_eq!(ready_after(&with_finding(Finding::OldDisk)), Some(10));
+        assert_eq!(ready_after(&with_finding(Finding::Unrepaired)), Some(10));
+        assert_eq!(ready_after(&with_finding(Finding::QuorumLost)), Some(0));
+        let mut stopped = host(1);
+        stopped.groups.stopped = 1;
+        assert_eq!(ready_after(&stopped), Some(0));
+        stopped.groups.stopped = 2;
+        assert_eq!(ready_after(&stopped), None);
+    }
+
+    #[test]
+    fn a_host_in_service_stays_ready_during_a_repair_but_not_with_a_full_disk() {
+        let now = Instant::now();
+        let mut readiness = HostReadiness::new(now);
+        readiness.check(&host(100), now).unwrap();
+        let mut repairs = with_finding(Finding::CatchingUp);
+        readiness.check(&repairs, now).unwrap();
+        repairs.disk_is_full = true;
+        readiness.check(&repairs, now).unwrap_err();
+    }
+
+    #[test]
+    fn a_late_peer_takes_back_the_readiness_of_an_empty_host() {
+        let start = Instant::now();
+        let later = start + 2 * PROGRESS_WITHIN;
+        let mut readiness = HostReadiness::new(start);
+        readiness.check(&Observation::default(), later).unwrap();
+        readiness.check(&lacking(1), later).unwrap_err();
+    }
+}

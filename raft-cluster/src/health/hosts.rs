@@ -1,0 +1,504 @@
+//! The health of a cluster of hosts, from the sums of its groups' verdicts that each host keeps, and from the directory.
+
+use std::fmt;
+
+use raft_core::host::Finding;
+use serde::{Deserialize, Serialize};
+
+use super::advice::HealthState;
+use super::host_advice::{as_member, counted, faults_of, last_copies, troubles_of, without_leader};
+use super::placement::{Placement, expected_hosts};
+use crate::api::directory::{DirectoryReport, DirectoryState};
+use crate::api::{HostReport, HostView};
+
+/// The response to `GET /hosts`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HostsReport {
+    /// The verdict on the whole cluster.
+    pub health: HostHealth,
+    /// By id.
+    pub hosts: Vec<HostView>,
+    /// `None` if the host keeps no directory.
+    pub directory: Option<DirectoryReport>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HostHealth {
+    /// Unavailable if any group cannot commit or is in conflict, or any running replica knows no leader and is not about to be repaired.
+    pub state: HealthState,
+    /// How many more hosts every group can lose. `None` without groups, and if a host of an older release leads some.
+    pub tolerance: Option<u64>,
+    /// Whether every group keeps its quorum without any one zone. `None` without zones or without groups.
+    can_lose_zone: Option<bool>,
+    /// The zones without which some group is not known to keep its quorum.
+    #[serde(default)]
+    needed_zones: Vec<String>,
+    /// The number of groups that cannot commit or have a replica without a leader, at least.
+    #[serde(default)]
+    unavailable_groups: usize,
+    /// The number of groups that commit, and lack a member or cannot rely on one, at least.
+    #[serde(default)]
+    under_replicated_groups: usize,
+    pub summary: String,
+    /// Each problem, with its remedy.
+    pub troubles: Vec<String>,
+}
+
+impl HostsReport {
+    /// Puts views together. Of several views of one host, the first one with a report counts. Of several reports of the
+    /// directory, that of the best connected host counts.
+    pub fn new(
+        mut hosts: Vec<HostView>,
+        directories: impl IntoIterator<Item = DirectoryReport>,
+    ) -> Self {
+        let directory = directories.into_iter().min_by_key(|it| {
+            let silent = it.hosts.iter().filter(|host| host.is_silent).count();
+            (
+                it.hosts.is_empty(),
+                it.state != DirectoryState::Ready,
+                silent,
+            )
+        });
+        hosts.sort_by_key(|host| (host.id, host.report.is_none()));
+        hosts.dedup_by_key(|host| host.id);
+        let peers = hosts
+            .iter()
+            .flat_map(|it| &it.report)
+            .flat_map(|it| &it.peers);
+        let mut expected: Vec<u64> = peers.map(|peer| peer.id).collect();
+        expected.extend(
+            directory
+                .iter()
+                .flat_map(expected_hosts)
+                .map(|host| host.id),
+        );
+        // A host that was replaced or retired, and then stopped, is no longer of interest.
+        hosts.retain(|host| host.report.is_some() || expected.contains(&host.id));
+        let health = HostHealth::of(
+            &hosts,
+            directory.as_ref().unwrap_or(&DirectoryReport::default()),
+        );
+        Self {
+            health,
+            hosts,
+            directory,
+        }
+    }
+
+    /// The first reason why some group cannot rely on this host. `None` if all can.
+    pub fn fault(&self, id: u64) -> Option<String> {
+        let reports = reports_of(&self.hosts);
+        let Some(host) = reports.iter().find(|it| it.id == id) else {
+            return Some(format!("host {id} does not answer"));
+        };
+        let Some(verdict) = &host.verdict else {
+            return Some(format!(
+                "host {id} runs an older release, and has no verdict: add --group"
+            ));
+        };
+        let not_running = verdict
+            .missing
+            .max(host.groups.stopped)
+            .max(host.groups.starting);
+        let unready = verdict.count(Finding::Unready).max(verdict.given_up);
+        match &verdict.unready {
+            Some(reason) => Some(format!("host {id} is not ready: {reason}")),
+            None if not_running > 0 || unready > 0 => {
+                Some(format!("not all replicas of host {id} are ready"))
+            }
+            None => as_member(id, &reports).into_iter().next(),
+        }
+    }
+}
+
+impl HostHealth {
+    fn of(hosts: &[HostView], directory: &DirectoryReport) -> Self {
+        let reports = reports_of(hosts);
+        let led = reports
+            .iter()
+            .copied()
+            .map(groups_led)
+            .fold(0, usize::saturating_add);
+        let placement = Placement {
+            directory,
+            reports: &reports,
+            led,
+        };
+        let silent = hosts.iter().filter(|host| host.report.is_none());
+        // These may lead groups, or may have died a moment ago.
+        let uncertain = silent
+            .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
+        let uncertain = uncertain.count() as u64;
+        let knows_all_leaders = uncertain == 0 && reports.iter().all(|it| it.verdict.is_some());
+        let has_outage = placement.unreachable() > 0
+            || reports.iter().any(|host| {
+                has_outage(host, &reports)
+                    || (knows_all_leaders && has_stopped_group(host, &reports))
+            });
+        // Clients of such a group may read and write two different states.
+        let has_conflict =
+            directory.conflicts.count > 0 || reports.iter().copied().any(leads_conflict);
+        let is_unavailable = has_outage || has_conflict;
+        let mut troubles = placement.urgent_troubles();
+        if has_outage {
+            troubles.extend(reports.iter().copied().filter_map(last_copies));
+        }
+        troubles.extend(troubles_of_hosts(hosts, &placement, has_outage));
+        troubles.extend(placement.troubles());
+        let (state, word) = match () {
+            () if is_unavailable => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
+            () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
+            () => (HealthState::Degraded, "works"),
+        };
+        let tolerance = match is_unavailable {
+            true => Some(0),
+            false => least_tolerance(&reports).map(|it| it.saturating_sub(uncertain)),
+        };
+        let can_lose = match tolerance.filter(|_| !is_unavailable) {
+            None => String::new(),
+            Some(0) => "; not every group can lose another host".to_owned(),
+            Some(1) => "; every group can lose 1 more host".to_owned(),
+            Some(more) => format!("; every group can lose {more} more hosts"),
+        };
+        let needed_zones = placement.needed_zones(tolerance.unwrap_or(0));
+        let can_lose_zone = tolerance
+            .filter(|_| !directory.zones.is_empty())
+            .map(|hosts| hosts > 0 && needed_zones.is_empty());
+        let of_zones = match can_lose_zone.filter(|_| tolerance > Some(0)) {
+            None => String::new(),
+            Some(true) => ", or any zone".to_owned(),
+            Some(false) => {
+                let names = Vec::from_iter(needed_zones.iter().map(|name| format!("{name:?}")));
+                format!(", but not zone {}", names.join(" or "))
+            }
+        };
+        let set_aside = match reports
+            .iter()
+            .flat_map(|it| &it.verdict)
+            .any(|it| !it.copy_groups.is_empty())
+        {
+            true => "; replicas are set aside, see `copies`",
+            false => "",
+        };
+        let summary = format!(
+            "{word}: {} of {} hosts answer, and lead {}{can_lose}{of_zones}{set_aside}",
+            reports.len(),
+            hosts.len(),
+            counted(led, "group")
+        );
+        let cannot_commit = sum_of(Finding::Unavailable, &reports);
+        let leaderless = reports
+            .iter()
+            .map(|host| without_leader(host, &reports))
+            .max();
+        let degraded = sum_of(Finding::Degraded, &reports).saturating_sub(cannot_commit);
+        Self {
+            state,
+            tolerance,
+            can_lose_zone,
+            needed_zones,
+            unavailable_groups: placement
+                .unreachable()
+                .max(cannot_commit.saturating_add(leaderless.unwrap_or(0))),
+            under_replicated_groups: degraded.max(directory.under_replicated.count),
+            summary,
+            troubles,
+        }
+    }
+
+    pub fn is_available(&self) -> bool {
+        self.state != HealthState::Unavailable
+    }
+}
+
+fn troubles_of_hosts(
+    hosts: &[HostView],
+    placement: &Placement<'_>,
+    has_outage: bool,
+) -> Vec<String> {
+    let reports = placement.reports;
+    let mut troubles = Vec::new();
+    for host in hosts {
+        let id = host.id;
+        match &host.report {
+            Some(report) => troubles.extend(troubles_of(report, reports)),
+            None if has_link(id, "lone", reports) => troubles.push(format!(
+                "node {id} is still a lone node: see `status --group ID`, and turn it into a host"
+            )),
+            None => {
+                let error = host.error.as_deref().unwrap_or_default();
+                let remedy = match has_outage {
+                    true => {
+                        "start it, because a group without a quorum cannot replace it".to_owned()
+                    }
+                    false => placement.remedy_for_silence(id),
+                };
+                troubles.push(format!("host {id} does not answer ({error}): {remedy}"));
+                troubles.extend(as_member(id, reports));
+            }
+        }
+    }
+    troubles
+}
+
+fn sum_of(finding: Finding, all: &[&HostReport]) -> usize {
+    let verdicts = all.iter().flat_map(|host| &host.verdict);
+    verdicts
+        .map(|it| it.count(finding))
+        .fold(0, usize::saturating_add)
+}
+
+fn reports_of(hosts: &[HostView]) -> Vec<&HostReport> {
+    hosts.iter().flat_map(|host| &host.report).collect()
+}
+
+/// Whether any host has a link in this state with the node `id`.
+fn has_link(id: u64, state: &str, all: &[&HostReport]) -> bool {
+    let mut peers = all.iter().flat_map(|it| &it.peers);
+    peers.any(|peer| peer.id == id && peer.link == state)
+}
+
+fn has_outage(host: &HostReport, all: &[&HostReport]) -> bool {
+    let verdict = host.verdict.as_ref();
+    without_leader(host, all) > 0 || verdict.is_some_and(|it| it.count(Finding::Unavailable) > 0)
+}
+
+/// A follower's report of a conflict may be outdated. A leader's comes with a fault of the member that it ignores.
+fn leads_conflict(host: &HostReport) -> bool {
+    let verdict = host.verdict.as_ref();
+    verdict.is_some_and(|it| it.count(Finding::Conflict) > 0 && it.count(Finding::Degraded) > 0)
+}
+
+/// Whether the host has a stopped replica that no leader misses. Its group then has none.
+fn has_stopped_group(host: &HostReport, all: &[&HostReport]) -> bool {
+    let missed = faults_of(host.id, all).into_values();
+    host.groups.stopped > missed.fold(0, usize::saturating_add)
+}
+
+/// A leader that a recovery has given up would count its group a second time.
+fn groups_led(host: &HostReport) -> usize {
+    let given_up = host.verdict.as_ref().map_or(0, |it| it.given_up_leaders);
+    host.groups.leader.saturating_sub(given_up)
+}
+
+fn least_tolerance(all: &[&HostReport]) -> Option<u64> {
+    let leading = all.iter().filter(|host| host.groups.leader > 0);
+    leading.map(|host| host.verdict.as_ref()?.tolerance).min()?
+}
+
+impl fmt::Display for HostHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.summary)?;
+        (self.troubles.iter()).try_for_each(|trouble| write!(f, "\n  {trouble}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::directory::{HostRecord, WaitReport, ZoneReport};
+    use crate::api::{FaultCount, HostVerdict, PeerReport};
+
+    /// Six hosts in the zones `a`, `b` and `c`. Each leads one group, which can lose one host.
+    fn in_zones() -> (Vec<HostView>, DirectoryReport) {
+        let mut directory = DirectoryReport {
+            state: DirectoryState::Ready,
+            groups: 6,
+            ..DirectoryReport::default()
+        };
+        for (name, hosts) in [("a", [1, 2]), ("b", [3, 4]), ("c", [5, 6])] {
+            directory
+                .hosts
+                .extend(hosts.map(|id| HostRecord::active(id, name, 100)));
+            directory.zones.push(ZoneReport {
+                name: name.into(),
+                hosts: hosts.into(),
+                ..ZoneReport::default()
+            });
+        }
+        let hosts = (1..=6).map(|id| {
+            let mut report = HostReport {
+                id,
+                ..HostReport::default()
+            };
+            report.groups.leader = 1;
+            report.verdict.get_or_insert_default().tolerance = Some(1);
+            HostView {
+                id,
+                report: Some(report),
+                ..HostView::default()
+            }
+        });
+        (hosts.collect(), directory)
+    }
+
+    #[test]
+    fn a_fault_that_only_a_leader_knows_makes_the_other_zones_indispensable() {
+        let (mut hosts, directory) = in_zones();
+        let health = HostHealth::of(&hosts, &directory);
+        assert!(
+            health.summary.ends_with("1 more host, or any zone"),
+            "{health}"
+        );
+        let verdict = hosts[0].report.as_mut().unwrap().verdict.as_mut().unwrap();
+        verdict.faults.push(FaultCount {
+            member: 3,
+            fault: "disk_full".into(),
+            groups: 1,
+        });
+        let health = HostHealth::of(&hosts, &directory);
+        assert!(
+            health.summary.ends_with(r#"but not zone "a" or "c""#),
+            "{health}"
+        );
+    }
+
+    #[test]
+    fn a_host_that_is_cut_off_from_working_groups_reports_its_link_and_no_outage() {
+        let (hosts, connected) = in_zones();
+        let mut cut_off = connected.clone();
+        cut_off.hosts[5].is_silent = true;
+        cut_off.unreachable.add(6);
+        let health = HostHealth::of(&hosts, &cut_off);
+        assert_eq!(health.state, HealthState::Degraded, "{health}");
+        assert!(
+            health.troubles[0].starts_with("host 6 answers, but"),
+            "{health}"
+        );
+        let all = [DirectoryReport::default(), cut_off, connected.clone()];
+        assert_eq!(HostsReport::new(hosts, all).directory, Some(connected));
+    }
+
+    #[test]
+    fn the_lack_of_a_directory_is_healthy_and_the_loss_of_its_quorum_is_not_an_outage() {
+        let (hosts, mut directory) = in_zones();
+        directory.problem = Some("a reason".into());
+        for (state, health) in [
+            (DirectoryState::Absent, HealthState::Healthy),
+            (DirectoryState::NoQuorum, HealthState::Degraded),
+        ] {
+            directory.state = state;
+            assert_eq!(HostHealth::of(&hosts, &directory).state, health);
+        }
+    }
+
+    #[test]
+    fn a_conflict_fails_the_status_unless_only_a_follower_reports_it() {
+        let (mut hosts, directory) = in_zones();
+        for (finding, state) in [
+            ("conflict", HealthState::Degraded),
+            ("degraded", HealthState::Unavailable),
+        ] {
+            let verdict = hosts[0].report.as_mut().unwrap().verdict.as_mut().unwrap();
+            verdict.findings.insert(finding.into(), 1);
+            assert_eq!(HostHealth::of(&hosts, &directory).state, state);
+        }
+    }
+
+    #[test]
+    fn each_move_is_reported_as_waiting_or_as_under_way() {
+        let (hosts, mut directory) = in_zones();
+        directory.moves = 3;
+        directory.waits.push(WaitReport {
+            reason: "no space".into(),
+            groups: 2,
+            example: 7,
+        });
+        let troubles = HostHealth::of(&hosts, &directory).troubles;
+        assert_eq!(troubles[0], "a move waits in 2 groups, such as 7: no space");
+        assert!(troubles[1].contains("moved in 1 group:"), "{troubles:?}");
+        directory.state = DirectoryState::NoQuorum;
+        let troubles = HostHealth::of(&hosts, &directory).troubles;
+        assert_eq!(
+            troubles[1],
+            "a move waits in 1 group: the directory is not ready"
+        );
+    }
+
+    #[test]
+    fn a_lone_node_is_not_taken_for_a_dead_host() {
+        let peers = [(2, "lone"), (3, "down")].map(|(id, link)| PeerReport {
+            id,
+            link: link.into(),
+            ..PeerReport::default()
+        });
+        let mut hosts = [1, 2, 3].map(|id| HostView {
+            id,
+            ..HostView::default()
+        });
+        hosts[0].report = Some(HostReport {
+            id: 1,
+            peers: peers.into(),
+            ..HostReport::default()
+        });
+        let troubles = HostsReport::new(hosts.into(), None).health.troubles;
+        assert!(
+            troubles[0].starts_with("node 2 is still a lone node"),
+            "{troubles:?}"
+        );
+        assert!(
+            troubles[1].starts_with("host 3 does not answer"),
+            "{troubles:?}"
+        );
+    }
+
+    #[test]
+    fn replicas_that_do_not_finish_their_start_point_to_the_disk() {
+        let mut report = HostReport::default();
+        report.groups.starting = 2;
+        let troubles = troubles_of(&report, &[&report]);
+        assert!(troubles[0].contains("check its disk"), "{troubles:?}");
+    }
+
+    /// Host 2 has a replica without a leader, and these findings. Host 1 leads a group in which host 2 has this fault.
+    fn health_with(findings: &[&str], fault: &str) -> HostHealth {
+        let mut leading = HostReport {
+            id: 1,
+            ..HostReport::default()
+        };
+        leading.groups.leader = 1;
+        leading.verdict = Some(HostVerdict {
+            faults: vec![FaultCount {
+                member: 2,
+                fault: fault.into(),
+                groups: 1,
+            }],
+            ..HostVerdict::default()
+        });
+        let mut emptied = HostReport {
+            id: 2,
+            ..HostReport::default()
+        };
+        emptied.groups.leaderless = 1;
+        emptied.verdict = Some(HostVerdict {
+            findings: findings
+                .iter()
+                .map(|name| ((*name).to_owned(), 1))
+                .collect(),
+            ..HostVerdict::default()
+        });
+        let hosts = [leading, emptied].map(|report| HostView {
+            id: report.id,
+            report: Some(report),
+            ..HostView::default()
+        });
+        HostsReport::new(hosts.into(), None).health
+    }
+
+    #[test]
+    fn an_empty_replica_is_an_outage_only_if_no_leader_waits_for_it() {
+        for fault in ["silent", "probing", "no_vote"] {
+            let health = health_with(&["unrepaired"], fault);
+            assert_eq!(health.state, HealthState::Degraded, "{health}");
+            assert!(!health.to_string().contains("recover"), "{health}");
+        }
+        for health in [
+            health_with(&["unrepaired"], "disk_full"),
+            health_with(&["unrepaired", "catching_up"], "no_vote"),
+            health_with(&[], "silent"),
+        ] {
+            assert_eq!(health.state, HealthState::Unavailable, "{health}");
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! One group in the lists of several hosts, and whether it can do without one of them.
+
+use std::collections::BTreeMap;
+
+use raft_core::host::Finding;
+
+use super::verdict::StopEffect;
+use crate::api::GroupReport;
+
+/// A group as its replicas have listed it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Listed {
+    /// The report of the replica that knows most.
+    pub report: GroupReport,
+    /// The hosts that have listed it, beginning with that of the report.
+    pub hosts: Vec<u64>,
+    /// Those of them whose replica finds no fault in itself. `None` if one is of an older release, and has no verdict.
+    pub ready: Option<Vec<u64>>,
+}
+
+impl Listed {
+    /// Puts the lists of hosts together, each with the host's id.
+    pub fn merge(lists: Vec<(u64, Vec<GroupReport>)>) -> BTreeMap<u64, Self> {
+        let mut groups = BTreeMap::<u64, Self>::new();
+        for (host, list) in lists {
+            for report in list {
+                match groups.get_mut(&report.id) {
+                    Some(known) => known.add(host, report),
+                    None => {
+                        groups.insert(report.id, Self::new(host, report));
+                    }
+                }
+            }
+        }
+        groups
+    }
+
+    /// Whether the group keeps its quorum without the host `id`.
+    /// `None` if a host of an older release has listed the group, without a verdict.
+    pub fn can_stop(&self, id: u64) -> Option<bool> {
+        let leader = &self.report;
+        if leader.state != "leader" {
+            return Some(false);
+        }
+        let verdict = leader.verdict.as_ref()?;
+        let ready = self.ready.as_ref()?;
+        let voters = leader.members.iter().filter(|it| it.voter).map(|it| it.id);
+        // A replica knows of its new disk before its leader does, and a host that has just died lists nothing.
+        let is_reliable = |host| ready.contains(&host) && !verdict.unreliable.contains(&host);
+        let is_changing = verdict.has(Finding::Changing);
+        Some(StopEffect::of(id, &[voters.collect()], is_changing, is_reliable).is_safe())
+    }
+
+    fn new(host: u64, report: GroupReport) -> Self {
+        Self {
+            hosts: vec![host],
+            ready: with_ready(Some(Vec::new()), host, &report),
+            report,
+        }
+    }
+
+    fn add(&mut self, host: u64, report: GroupReport) {
+        self.ready = with_ready(self.ready.take(), host, &report);
+        if report.authority() > self.report.authority() {
+            self.report = report;
+            self.hosts.insert(0, host);
+        } else {
+            self.hosts.push(host);
+        }
+    }
+}
+
+/// Adds `host` to [`Listed::ready`] if its replica is ready.
+fn with_ready(ready: Option<Vec<u64>>, host: u64, report: &GroupReport) -> Option<Vec<u64>> {
+    let mut ready = ready?;
+    let is_ready = !report.verdict.as_ref()?.has(Finding::Unready) && report.leader.is_some();
+    ready.extend(is_ready.then_some(host));
+    Some(ready)
+}

@@ -1,0 +1,17 @@
+//! The health of a group: whether it works, what to fix, and which nodes are safe to stop.
+
+pub(crate) mod advice;
+mod cluster;
+pub(crate) mod foreign;
+mod host_advice;
+pub(crate) mod host_probe;
+pub(crate) mod host_readiness;
+pub(crate) mod hosts;
+pub(crate) mod listed;
+mod placement;
+pub(crate) mod verdict;
+
+pub use advice::{Health, HealthState, tolerance};
+pub use cluster::ClusterReport;
+pub use verdict::StopVerdict;
+pub(crate) use verdict::{Fault, SILENT_MILLIS, Verdict};

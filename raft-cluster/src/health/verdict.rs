@@ -1,0 +1,263 @@
+//! The one judgement of a group: which members the group can rely on, and what follows from that.
+//!
+//! It is a pure function of the nodes' reports. The readiness probe, `raftctl`, the web UI, the metrics and the
+//! autopilot all read it. Its rules are in `raft-core`, where a host applies them to each of its replicas.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use raft_core::consensus::RaftStatus;
+use raft_core::internal::{Evidence, commits, spare_voters};
+pub use raft_core::internal::{Fault, SILENT_MILLIS};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{MemberReport, NodeReport, NodeView};
+
+/// The state of a group that has a leader.
+#[derive(Debug)]
+pub struct Verdict<'a> {
+    /// The leader's report.
+    pub leader: &'a NodeReport,
+    evidence: BTreeMap<u64, Evidence>,
+}
+
+/// The effect of stopping one node on a group that has a leader.
+#[derive(Clone, Copy)]
+pub(crate) enum StopEffect {
+    /// A membership change may give the node a vote, take that of a working node, or be rolled back.
+    Uncertain,
+    /// The node is not a voter.
+    Nothing,
+    /// This many more voters may fail afterwards.
+    Tolerance(u64),
+    QuorumLost,
+}
+
+/// Whether a node can be stopped without an outage of its group. It holds for one node at a time: after a node was
+/// stopped, ask again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StopVerdict {
+    /// The node.
+    pub node: u64,
+    /// Whether the other voters are known to form a quorum. `false` if the leader's report is missing.
+    pub safe: bool,
+    /// The reason, for people.
+    pub reason: String,
+}
+
+impl<'a> Verdict<'a> {
+    /// Judges by everything that is known about the nodes. `None` without a report of the newest leader.
+    pub fn of(nodes: &'a [NodeView]) -> Option<Self> {
+        let reports = nodes.iter().filter_map(|node| node.report.as_ref());
+        let newest = reports.max_by_key(|report| report.authority())?;
+        (newest.role == "leader").then(|| Self::new(newest, nodes))
+    }
+
+    /// Judges by the report of a leader, and by the views of any number of nodes.
+    pub fn new(leader: &'a NodeReport, nodes: &[NodeView]) -> Self {
+        let evidence = leader.members.iter().filter_map(|member| {
+            let view = nodes.iter().find(|node| node.id == member.id);
+            Some((member.id, evidence_of(member, leader, view)?))
+        });
+        Self {
+            leader,
+            evidence: evidence.collect(),
+        }
+    }
+
+    /// For facts about a member that are not from its report. `None` if the node is not a member.
+    pub(crate) fn evidence_mut(&mut self, id: u64) -> Option<&mut Evidence> {
+        self.evidence.get_mut(&id)
+    }
+
+    /// `None` if the group can rely on this member.
+    pub fn fault(&self, id: u64) -> Option<Fault> {
+        self.evidence.get(&id)?.fault()
+    }
+
+    /// How many more voters may fail, whichever they are, once the nodes `removed` have left the group. `None` if the
+    /// reliable voters do not form a quorum.
+    pub fn tolerance(&self, removed: &[u64]) -> Option<u64> {
+        spare_voters(self.voter_sets(removed), |id| self.fault(id).is_none())
+    }
+
+    /// Whether a quorum stores commands, once the nodes `removed` have left the group. Unlike [`Self::tolerance`], it
+    /// overlooks the faults that only delay a commit.
+    pub fn commits(&self, removed: &[u64]) -> bool {
+        let evidence = |id| self.evidence.get(&id).copied().unwrap_or_default();
+        commits(self.voter_sets(removed), evidence)
+    }
+
+    fn voter_sets(
+        &self,
+        removed: &[u64],
+    ) -> impl Iterator<Item = impl Iterator<Item = u64>> + Clone {
+        let sets = self.leader.voter_sets.iter();
+        sets.map(|voters| voters.iter().copied().filter(|id| !removed.contains(id)))
+    }
+
+    /// The unreliable voters except `id`, in words. Empty if there are none.
+    pub fn other_faults(&self, id: u64) -> String {
+        let voters = self.leader.members.iter();
+        let voters = voters.filter(|member| member.voter && member.id != id);
+        let each = voters.filter_map(|it| Some(format!("node {} {}", it.id, self.fault(it.id)?)));
+        match each.collect::<Vec<_>>().as_slice() {
+            [] => String::new(),
+            faults => format!(" ({})", faults.join("; ")),
+        }
+    }
+}
+
+fn evidence_of(
+    member: &MemberReport,
+    leader: &NodeReport,
+    view: Option<&NodeView>,
+) -> Option<Evidence> {
+    let progress = member.progress.as_ref()?;
+    let report = view.and_then(|view| view.report.as_ref());
+    let own = report.map(|report| own_evidence(report, leader.recovery_epoch));
+    let mut evidence = own.unwrap_or_default();
+    evidence.silent_millis = progress.last_contact;
+    evidence.has_old_disk = view.is_some_and(|view| has_old_disk(view, leader));
+    evidence.is_probing = progress.state == "probe";
+    evidence.lacks_vote = member.voter && !progress.vote_counts;
+    evidence.is_identified = progress.incarnation.is_some();
+    evidence.lag = leader.last.saturating_sub(progress.matched);
+    evidence.must_catch_up = progress.state == "snapshot";
+    evidence.has_diverged = progress.state == "diverged";
+    evidence.is_disputed = progress.state == "disputed";
+    evidence.is_corrupt = progress.state == "corrupt";
+    evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
+    let heard = progress.incarnation.zip(report);
+    evidence.has_new_disk = heard.is_some_and(|(heard, report)| heard != report.incarnation);
+    Some(evidence)
+}
+
+/// The facts in a node's own report. `epoch` is the newest known recovery epoch of its group.
+fn own_evidence(report: &NodeReport, epoch: u64) -> Evidence {
+    let mut evidence = Evidence::default();
+    evidence.is_given_up = report.recovery_epoch < epoch;
+    evidence.disk_is_full = report.disk_is_full;
+    evidence.disk_is_stalled = report.disk_waits >= SILENT_MILLIS;
+    evidence.is_repairing = report.rebuilding.is_some();
+    evidence
+}
+
+/// A node with a new disk also reports that a different incarnation has its vote: until the leader has taken the vote
+/// from that one, and the node has got that entry. It announces its repair by an event.
+fn has_old_disk(view: &NodeView, leader: &NodeReport) -> bool {
+    let kinds = view.events.iter().map(|event| event.kind.as_str());
+    let mut repairs = kinds.filter(|kind| matches!(*kind, "rebuilding" | "rebuilt"));
+    let is_repairing = repairs.next_back() == Some("rebuilding");
+    view.report.as_ref().is_some_and(|report| {
+        let is_current = report.membership_at == leader.membership_at;
+        report.superseded_by.is_some() && is_current && !is_repairing
+    })
+}
+
+/// Whether the membership of a node records its current incarnation.
+pub fn has_vote(raft: &RaftStatus) -> bool {
+    raft.membership.incarnation(raft.id) == Some(raft.incarnation)
+}
+
+/// Checks what a ready node needs besides a successful linearizable read. `epoch` is the newest recovery epoch that it
+/// has heard of.
+///
+/// The other members do not matter here: if their faults made a node unready, one failure would take the whole group
+/// out of service.
+///
+/// # Errors
+///
+/// Returns the reason why the node is not ready, for people.
+pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), String> {
+    let mut evidence = own_evidence(report, epoch);
+    // A fault of the node itself explains more than the lack of a leader.
+    if evidence.fault().is_none() {
+        report.leader.ok_or("no leader is known")?;
+        let member = report.members.iter().find(|member| member.id == report.id);
+        let member = member.ok_or("this node is not a member of the group")?;
+        evidence.lacks_vote = member.voter && !has_vote;
+        evidence.lag = report.heard_commit.saturating_sub(report.applied);
+    }
+    match evidence.fault() {
+        Some(fault) => Err(format!("this node {fault}")),
+        None => Ok(()),
+    }
+}
+
+impl StopEffect {
+    pub(crate) fn of(
+        node: u64,
+        voter_sets: &[Vec<u64>],
+        is_changing: bool,
+        is_reliable: impl Fn(u64) -> bool,
+    ) -> Self {
+        if is_changing {
+            return Self::Uncertain;
+        }
+        if !voter_sets.iter().any(|voters| voters.contains(&node)) {
+            return Self::Nothing;
+        }
+        let sets = voter_sets.iter().map(|voters| voters.iter().copied());
+        let spare = spare_voters(sets, |id| id != node && is_reliable(id));
+        spare.map_or(Self::QuorumLost, Self::Tolerance)
+    }
+
+    pub(crate) fn is_safe(self) -> bool {
+        matches!(self, Self::Nothing | Self::Tolerance(_))
+    }
+}
+
+impl StopVerdict {
+    pub(super) fn of(nodes: &[NodeView], node: u64) -> Self {
+        let answer = |safe, reason| Self { node, safe, reason };
+        let Some(verdict) = Verdict::of(nodes) else {
+            let reason = "no leader answers, so the state of the other voters is not known";
+            return answer(false, reason.into());
+        };
+        let mut members = verdict.leader.members.iter();
+        if !members.any(|member| member.id == node) && nodes.iter().all(|view| view.id != node) {
+            return answer(
+                false,
+                "the group does not know this node: check its id".into(),
+            );
+        }
+        let leader = verdict.leader;
+        let is_changing =
+            leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed;
+        let is_reliable = |id| verdict.fault(id).is_none();
+        let effect = StopEffect::of(node, &leader.voter_sets, is_changing, is_reliable);
+        let reason = match effect {
+            StopEffect::Uncertain => {
+                "a membership change is in progress, so the voters are not certain".into()
+            }
+            StopEffect::Nothing => "it is not a voter".into(),
+            StopEffect::Tolerance(spare) => format!("without it, the group {}", can_lose(spare)),
+            StopEffect::QuorumLost => {
+                let faults = verdict.other_faults(node);
+                format!("the group would lose its quorum{faults}")
+            }
+        };
+        answer(effect.is_safe(), reason)
+    }
+}
+
+/// A tolerance in words.
+pub fn can_lose(tolerance: u64) -> String {
+    match tolerance {
+        0 => "cannot lose another node".to_owned(),
+        1 => "can lose 1 more node".to_owned(),
+        more => format!("can lose {more} more nodes"),
+    }
+}
+
+impl fmt::Display for StopVerdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { node, safe, reason } = self;
+        match safe {
+            true => write!(f, "node {node} can be stopped: {reason}"),
+            false => write!(f, "do not stop node {node}: {reason}"),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The items that `raft-admin` uses besides the public API.
+//!
+//! Only that crate of the same version may use this module, and the methods that the documentation hides. Any of them may
+//! change in any release.
+
+#[cfg(feature = "server")]
+pub mod api {
+    pub use crate::api::directory::REPLICAS_MAX;
+    pub use crate::api::host::{link_name, state_name};
+    pub use crate::api::host_health::name;
+    pub use crate::api::node::now;
+    pub use crate::api::settings::with_values;
+}
+
+#[cfg(feature = "server")]
+pub mod autopilot {
+    pub use crate::autopilot::dead_hosts::{DeadHosts, HostObservation};
+    pub use crate::autopilot::pilot::{CHANGE_WITHIN, LOOK_EVERY, Pilot};
+
+    pub mod hosted {
+        pub use crate::autopilot::hosted::{affected, decide};
+    }
+}
+
+#[cfg(feature = "server")]
+pub mod cluster {
+    pub use crate::cluster::{
+        Answer, Outside, Request, Shortfall, needs_zone, no_directory, no_group,
+    };
+}
+
+pub mod group_name {
+    pub use crate::group_name::is_name_of;
+}
+
+#[cfg(feature = "server")]
+pub mod health {
+    pub use crate::health::advice::{TLS_REJECTED, days_of_old_certificate};
+    pub use crate::health::foreign::mark_foreign_disks;
+    pub use crate::health::host_probe::{ASK_EVERY, HostProbe};
+    pub use crate::health::host_readiness::Answers;
+    pub use crate::health::hosts::HostsReport;
+    pub use crate::health::listed::Listed;
+    pub use crate::health::verdict::{
+        Fault, SILENT_MILLIS, Verdict, can_lose, has_vote, readiness,
+    };
+}
+
+#[cfg(feature = "server")]
+pub mod join {
+    pub use crate::join::{Step, next_step, request, unmark_promoted};
+}
+
+pub mod printable {
+    pub use crate::printable::{line, lines};
+}
+
+#[cfg(feature = "server")]
+pub mod samples {
+    pub use crate::api::samples::{follower, leader, views, views_without_third};
+}
