@@ -62,6 +62,7 @@ pub fn request(
         id,
         address: address.to_owned(),
     };
+
     let mut request = ChangeRequest::default();
     match member(verdict.leader, id) {
         _ if !own.members.is_empty() && own.disk_is_full => {
@@ -92,6 +93,7 @@ pub fn request(
         // The group sends its data to a member by itself.
         Some(_) => return Ok(None),
     }
+
     Ok(Some(request))
 }
 

@@ -145,6 +145,7 @@ impl S3Config {
         let trimmed =
             |text: Option<String>| Some(text?.trim().to_owned()).filter(|it| !it.is_empty());
         let variable = |name| trimmed(variable(name));
+
         let Some(bucket) = self.bucket.clone().filter(|name| is_plain(name)) else {
             return invalid(
                 "backup.s3.bucket must be the name of a bucket, without s3:// or a folder",
@@ -153,6 +154,7 @@ impl S3Config {
         if object_store::path::Path::parse(&self.prefix).is_err() {
             return invalid("backup.s3.prefix must be a folder such as \"prod/orders\"");
         }
+
         let region = self
             .region
             .clone()
@@ -164,6 +166,7 @@ impl S3Config {
                 "backup.s3.region, AWS_REGION or AWS_DEFAULT_REGION must be a name such as \"eu-west-1\"",
             );
         }
+
         let amazon = format!("https://s3.{region}.amazonaws.com");
         let endpoint = self
             .endpoint
@@ -176,6 +179,7 @@ impl S3Config {
                  \"https://s3.example.com\", without credentials or a query",
             );
         }
+
         let credentials = match (self.access_key_id.clone(), self.secret_access_key.clone()) {
             (None, None) => (
                 variable("AWS_ACCESS_KEY_ID"),
@@ -190,12 +194,14 @@ impl S3Config {
                  or both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
             );
         };
+
         let fits_header = |text: &String| text.bytes().all(|byte| byte.is_ascii_graphic());
         if !token.iter().chain([&key_id]).all(fits_header) {
             return invalid(
                 "the bucket's access key or session token contains an invalid character",
             );
         }
+
         Ok(BucketAccess {
             bucket,
             prefix: self.prefix.clone(),

@@ -90,11 +90,13 @@ impl Schedule {
         let mut round = Round::default();
         // A round that begins in the middle wraps around, so one without failures has seen every group.
         let mut must_wrap = self.after.is_some();
+
         loop {
             let page = replicas
                 .leaders(self.after, PAGE)
                 .await
                 .map_err(io::Error::other)?;
+
             let mut known = self.take_known(page.next);
             let mut jobs = Vec::new();
             for (node, membership) in page.replicas {
@@ -106,12 +108,14 @@ impl Schedule {
                 };
                 jobs.push(self.back_up(replicas, node, led, &now));
             }
+
             let results: Vec<_> = iter(jobs).buffer_unordered(BACKUPS_MAX).collect().await;
             for (group, led, result) in results {
                 round.newest = round.newest.max(led.archive.newest());
                 round.count(replicas.host().map(|_| group), result);
                 self.led.insert(group, led);
             }
+
             self.after = page.next;
             let is_last = self.after.is_none() && !std::mem::take(&mut must_wrap);
             if is_last || round.failed >= FAILURES_MAX {
@@ -146,6 +150,7 @@ impl Schedule {
         if led.done_in == interval {
             return (identity.group, led, Ok(Done::default()));
         }
+
         let within = every.max(BACKUP_WITHIN_MIN);
         let work = Box::pin(self.write_and_prune(replicas, &node, &mut led.archive, now));
         let late = |_| Err(io::Error::other(format!("it took more than {within:?}")));
@@ -153,11 +158,13 @@ impl Schedule {
             Replicas::Lone(_) => work.await,
             Replicas::Hosted(_) => timeout(within, work).await.unwrap_or_else(late),
         };
+
         led.done_in = interval.filter(|_| {
             result
                 .as_ref()
                 .is_ok_and(|done| done.retention_error.is_none())
         });
+
         let leadership = node.watch();
         let leads =
             leadership.has_changed().is_ok() && leadership.borrow().leader == Some(node.id());
@@ -198,9 +205,11 @@ impl Schedule {
                 }
             }));
         }
+
         // A new leader's own commit index may lack writes that were acknowledged.
         let committed = node.read_barrier(ReadMode::Linearizable).await;
         let committed = committed.map_err(io::Error::other)?.get();
+
         let source = async {
             let source = Source::of(node, replicas.host(), self.cluster_name.clone()).await;
             source.map_err(io::Error::other)
@@ -212,6 +221,7 @@ impl Schedule {
         if let Some(location) = &written {
             tracing::debug!(node = %node.id(), %location, "wrote and verified a scheduled backup");
         }
+
         Ok(Done {
             written,
             retention_error: archive.prune().await.err(),

@@ -61,6 +61,7 @@ impl Overview {
         let about = |id| abouts.get(&id).cloned().unwrap_or_default();
         let verdict = Verdict::of(&report.nodes);
         let verdict = verdict.as_ref();
+
         let details = report.nodes.iter().map(|node| {
             let (condition, fault) = condition(node, verdict);
             let mut about = about(node.id);
@@ -75,6 +76,7 @@ impl Overview {
             }
         });
         let details: Vec<Details> = details.collect();
+
         // Another node may be one whose configuration has the wrong name.
         let of_newest = report.newest().and_then(|it| about(it.id).cluster_name);
         let of_any = || details.iter().find_map(|it| it.about.cluster_name.clone());

@@ -270,6 +270,7 @@ mod tests {
             buffer_bytes_max: ByteSize(256 << 10),
             ..HttpLimits::default()
         };
+
         let collect = async |_: Bytes| ();
         let wait = async |body: Bytes| {
             drop(body);
@@ -288,12 +289,14 @@ mod tests {
             let text = String::from_request(request, &()).await;
             text.map(|text| format!("{text} {size:?}"))
         };
+
         let router = Router::new()
             .route("/echo", post(echo))
             .route("/collect", post(collect))
             .route("/wait", post(wait))
             .route("/stream", post(stream))
             .route("/large", post(large));
+
         let budget = Budget::new(watch::channel(limits).1);
         Server { router, budget }
     }

@@ -77,6 +77,7 @@ impl Connector {
             Trust::Node(credentials, cluster) => Some(credentials.https_client(*cluster).into()),
             Trust::Fixed(config) => Some(Arc::clone(config)),
         };
+
         let stream = match self.chosen {
             Some(address) => TcpStream::connect(address).await?,
             None => connect_to_any(lookup_host((host, port)).await?, TcpStream::connect).await?,
@@ -85,8 +86,10 @@ impl Connector {
         let Some(config) = config else {
             return Ok(Box::new(stream));
         };
+
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(config).connect(name, stream).await?;
+
         let chain = stream.get_ref().1.peer_certificates();
         let distrusted = match &self.trust {
             Trust::Node(credentials, _) => {

@@ -122,6 +122,7 @@ impl HttpServer {
                 None => std::future::pending().await,
             }
         };
+
         let stopping = watch::Sender::new(false);
         let shared = Arc::new(Shared {
             // Without a state, axum would build a handler and its layers again for each request.
@@ -133,17 +134,20 @@ impl HttpServer {
             stopping,
             limits: self.limits,
         });
+
         let mut open = JoinSet::new();
         tokio::select! {
             () = stop => {}
             () = follow_files => {}
             () = accept(&self.listener, &shared, &mut open) => {}
         }
+
         // Clients that have connected already get an answer.
         while let Some(Ok((stream, address))) = self.listener.accept().now_or_never() {
             shared.serve(stream, address, &mut open);
         }
         drop(self.listener);
+
         shared.stopping.send_replace(true);
         let finish = async { while open.join_next().await.is_some() {} };
         // The requests that are not finished by then are aborted.
@@ -230,6 +234,7 @@ impl Shared {
         let connections = OpenConnections(Arc::downgrade(self));
         let mut stopping = self.stopping.subscribe();
         let reusable = reusable_for(limits.idle_timeout.0);
+
         let has_asked = Notify::new();
         let service = service_fn(|mut request: Request<Incoming>| {
             has_asked.notify_one();
@@ -240,6 +245,7 @@ impl Shared {
             if let Some(certificate) = &certificate {
                 extensions.insert(certificate.clone());
             }
+
             let buffers = self.budget.buffers();
             let answered = respond(self.router.clone(), request, buffers, limits.idle_timeout.0);
             let reusable = reusable.clone();
@@ -248,6 +254,7 @@ impl Shared {
                 Ok::<_, Infallible>(answer)
             })
         });
+
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             // Hyper's own buffers are outside `buffer_bytes_max`, and grow to 400 KiB each by default.
@@ -256,6 +263,7 @@ impl Shared {
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();
         let mut connection = pin!(connection);
+
         // Fails if the server has ended.
         let stops = async { drop(stopping.wait_for(|is_stopping| *is_stopping).await) };
         tokio::select! {
@@ -270,6 +278,7 @@ impl Shared {
                 }
             }
         }
+
         // Ends now if there is no request, otherwise after the answer.
         connection.as_mut().graceful_shutdown();
         connection.await.map_err(io::Error::other)

@@ -242,10 +242,12 @@ impl Endpoint {
             if let Some(address) = address {
                 request.extensions_mut().insert(ConnectTo(address));
             }
+
             let answer = self.send(self.in_own_name(request)).await?;
             let status = answer.status();
             let body = to_bytes(answer.into_body(), ANSWER_BYTES_MAX).await;
             let body = body.map_err(|error| unanswered(&format!("{url}: {error}")))?;
+
             if !status.is_success() {
                 let problem = serde_json::from_slice::<Problem>(&body);
                 return Err(match problem {

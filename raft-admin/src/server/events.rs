@@ -91,6 +91,7 @@ impl RecentEvents {
     ) -> mpsc::Receiver<io::Result<Bytes>> {
         let (lines, body) = mpsc::channel(1);
         let recent = Arc::clone(self);
+
         // Ends with the node or the server, or when the client has gone.
         tokio::spawn(async move {
             let mut added = recent.added.subscribe();
@@ -107,12 +108,14 @@ impl RecentEvents {
                     }
                 }
             };
+
             tokio::select! {
                 () = told => {}
                 () = lines.closed() => {}
                 () = stream.server_stops() => {}
             }
         });
+
         body
     }
 
@@ -159,6 +162,7 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
         SnapshotNotSent, SnapshotReceived, SnapshotSent, SnapshotTaken, SnapshotUnreadable,
         Stopped,
     };
+
     match event {
         LeadershipChanged(now) => ("leadership_changed", led(now)),
         Leaderless { lasts, reason } => {

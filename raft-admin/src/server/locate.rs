@@ -91,6 +91,7 @@ pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
         Err(problem) if problem.code != NO_REPLICA => return problem,
         Err(_) => {}
     }
+
     // The directory learns of a pinned group a moment late. So the hosts have the first word.
     let whereabouts = search(api, group, &BTreeSet::new()).await;
     if !matches!(whereabouts, Whereabouts::Found(_))
@@ -108,6 +109,7 @@ pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
             Err(_) => {}
         }
     }
+
     match whereabouts {
         Whereabouts::Found(host) => elsewhere(group, host),
         Whereabouts::Nowhere => nonexistent(group),

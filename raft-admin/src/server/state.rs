@@ -67,6 +67,7 @@ impl Admin {
         if !is_lone {
             endpoint.urls.mark_as_host();
         }
+
         let recent = match &replicas {
             Replicas::Lone(node) => RecentEvents::of(node),
             Replicas::Hosted(host) => RecentEvents::of_host(host),
@@ -76,6 +77,7 @@ impl Admin {
             round_ended: Some(Instant::now()),
             ..BackupMeter::default()
         };
+
         let endpoint = Arc::new(endpoint);
         let directory = match (&replicas, options.directory.clone()) {
             (Replicas::Hosted(host), Some(directory)) => {
@@ -93,6 +95,7 @@ impl Admin {
             }
             _ => None,
         };
+
         Arc::new(Self {
             replicas,
             endpoint,

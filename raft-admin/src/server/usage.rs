@@ -78,6 +78,7 @@ impl UsageMeter {
         {
             return Ok(report.clone());
         }
+
         let before = match last.take() {
             Some((progress, _)) if progress.at.elapsed() < RATE_PERIOD_MAX => progress,
             Some(_) | None => {
@@ -86,9 +87,11 @@ impl UsageMeter {
                 progress
             }
         };
+
         let mut groups = led_groups(host).await?;
         let progress = Progress::of(&groups);
         let seconds = (progress.at - before.at).as_secs_f64();
+
         let stored_bytes = self.measure_files(host, endpoint, &groups).await;
         let sizes = self.sizes.lock().await;
         for group in &mut groups {
@@ -98,11 +101,13 @@ impl UsageMeter {
                 .size_bytes
                 .max(sizes.get(&group.id).copied().unwrap_or(0));
         }
+
         groups.sort_by_key(|group| Reverse(group.size_bytes));
         let largest = groups.iter().take(RANKED_MAX).cloned().collect();
         groups.retain(|group| group.entries_per_second > 0.0);
         groups.sort_by(|one, other| other.entries_per_second.total_cmp(&one.entries_per_second));
         groups.truncate(RANKED_MAX);
+
         let report = UsageReport {
             node: host.id().get(),
             stored_bytes,

@@ -210,10 +210,12 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
     let (release, released) = std::sync::mpsc::channel::<()>();
     // A paused clock does not advance by itself while a blocking task runs.
     tokio::task::spawn_blocking(move || released.recv());
+
     let mut group = Group::unstarted(1);
     group.start_replica(1, Last::default()).await;
     let node = group.node(1);
     let api = group.router(1, tokens("", "secret"));
+
     let send = async |mut request: Request| {
         let token = "Bearer secret".parse().unwrap();
         request.headers_mut().insert("authorization", token);
@@ -226,6 +228,7 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
         get_request("/backup"),
         post_json("/restore", "not a backup"),
     ];
+
     let election = async {
         // The first attempts were made before this one, and have failed too.
         node.read_barrier(ReadMode::Linearizable).await.unwrap_err();
@@ -233,6 +236,7 @@ async fn every_request_that_needs_a_leader_waits_for_one() {
         node.propose("the leader is ready").await.unwrap();
         tokio::time::resume();
     };
+
     let (answers, ()) = join(join_all(requests.map(send)), election).await;
     assert_eq!(
         answers,

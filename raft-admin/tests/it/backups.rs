@@ -231,6 +231,7 @@ async fn a_backup_is_rejected_if_a_different_member_has_no_space_for_it() {
     serve(&mut service.group, 2, "prod").await;
     let add = MembershipChange::new().add_learner(2, "b:1");
     service.group.node(1).change_membership(add).await.unwrap();
+
     let is_known = async || {
         let status = service.raftctl("status --json", Vec::new()).await;
         let cluster: ClusterReport = serde_json::from_str(&status.unwrap()).unwrap();
@@ -247,15 +248,18 @@ async fn a_backup_is_rejected_if_a_different_member_has_no_space_for_it() {
         has_measured && membership.goal().is_none()
     };
     until(is_known, |is_known| *is_known).await;
+
     let learner = service.group.node(2);
     disk.set_free_bytes(1);
     let free = async || succeeds(learner.status()).await.disk_free;
     until(free, |free| *free == Some(1)).await;
+
     let said = service.restore(&service.backup, "--yes").await;
     assert!(
         said.as_ref().unwrap_err().contains("node 2 has"),
         "{said:?}"
     );
+
     disk.set_free_bytes(1 << 40);
     // The leader learns of the room with the learner's next response.
     let restore = async || service.restore(&service.backup, "--yes").await;

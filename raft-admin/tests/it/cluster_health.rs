@@ -196,6 +196,7 @@ async fn a_search_pages_through_the_groups_of_all_hosts_and_lists_each_once() {
             &Membership::of_voters([(2, "b:1")]).unwrap(),
         )
         .await;
+
     for (query, groups, next) in [
         ("limit=2", vec![0, 1], json!(1)),
         ("limit=3&after=1", vec![2, 3, 4], json!(4)),
@@ -207,6 +208,7 @@ async fn a_search_pages_through_the_groups_of_all_hosts_and_lists_each_once() {
         assert_eq!(ids(&page["groups"]), groups, "{query}");
         assert_eq!(page["next"], next, "{query}");
     }
+
     for query in [
         "problem=lost",
         "state=lost",

@@ -23,15 +23,18 @@ async fn groups_are_listed_in_pages_and_by_filters() {
     let mut hosts = Hosts::steady(3).await;
     hosts.create(1..=3, 3).await;
     hosts.create([10, u64::MAX], 1).await;
+
     let (_, page) = hosts.get(1, "/groups?limit=2&after=1").await;
     assert_eq!(page["groups"][0]["label"], "shard 2");
     assert_eq!(page["groups"][1]["members"][2]["address"], "c:1");
     assert_eq!(page["next"], 3);
+
     assert_eq!(hosts.ids(1, "after=3").await, [10, u64::MAX]);
     assert_eq!(hosts.ids(1, "label=d+1%30").await, [10]);
     assert_eq!(hosts.ids(1, "member=2").await, [1, 2, 3]);
     assert_eq!(hosts.ids(1, "node=2").await, [1, 2, 3]);
     assert_eq!(hosts.ids(1, "leader=1&after=3&limit=1").await, [10]);
+
     for (query, words) in [
         ("state=lost", "leaderless"),
         ("member=x", "must be an id"),
@@ -40,10 +43,12 @@ async fn groups_are_listed_in_pages_and_by_filters() {
     ] {
         fails(hosts.get(1, &format!("/groups?{query}")).await, 400, words);
     }
+
     hosts.post(2, "/drain", "").await;
     hosts.stop(3).await;
     hosts.await_ids(1, "behind", &[1, 2, 3]).await;
     assert_eq!(hosts.get(2, "/readyz").await.0, 200);
+
     hosts.stop(1).await;
     // A follower forgets its leader when it campaigns, which spares the wait for an election timeout.
     for group in (1..=3).map(GroupId::new) {
@@ -52,6 +57,7 @@ async fn groups_are_listed_in_pages_and_by_filters() {
     hosts.await_ids(2, "state=leaderless", &[1, 2, 3]).await;
     fails(hosts.get(2, "/readyz").await, 503, "knows a leader");
     assert_eq!(hosts.get(2, "/healthz").await.0, 200);
+
     hosts.host(2).shutdown().await.unwrap();
     fails(hosts.get(2, "/healthz").await, 503, "has stopped");
 }
@@ -181,6 +187,7 @@ async fn the_metrics_of_a_host_do_not_grow_with_its_groups() {
         let names = samples.map(|line| line.rsplit_once(' ').unwrap().0.to_owned());
         names.collect()
     };
+
     hosts.create([0], 1).await;
     let of_one = scrape().await;
     let count = if std::env::var_os("RAFT_LONG").is_some() {
@@ -190,10 +197,12 @@ async fn the_metrics_of_a_host_do_not_grow_with_its_groups() {
     };
     hosts.create(1..count, 1).await;
     let of_many = scrape().await;
+
     assert_eq!(series(&of_one), series(&of_many));
     assert!(!of_many.contains("group="), "{of_many}");
     let leaders = format!("raft_host_replicas{{node=\"1\",state=\"leader\"}} {count}\n");
     assert!(of_many.contains(&leaders), "{of_many}");
+
     let page = include_str!("../../../docs/reference/metrics.md");
     for line in of_many.lines().filter_map(|it| it.strip_prefix("# TYPE ")) {
         let row = format!("| `{} |", line.replace(' ', "` | "));
@@ -207,6 +216,7 @@ async fn the_metrics_of_a_host_do_not_grow_with_its_groups() {
         // This host has no peer, so it has no sample of some metrics.
         assert!(page.contains(&format!("| `raft_host_{name}` |")), "{name}");
     }
+
     let (_, own) = hosts.get(1, "/groups/7/metrics").await;
     assert!(
         own.as_str()

@@ -30,11 +30,13 @@ pub(crate) fn json_of(output: &Output) -> Value {
 async fn an_operator_creates_a_group_changes_it_through_any_host_and_destroys_it() {
     let hosts = &Hosts::start(3).await;
     let run = async |words| run(hosts, 3, words).await;
+
     says(
         &run("create-group 7 1=a:1 2=b:1 --label a&b\u{202e}").await,
         0,
         "group 7 is created",
     );
+
     says(&run("create-group 7 3=c:1").await, 1, "exists on host 1");
     says(
         &run("create-group 7 3=c:1 --if-absent").await,
@@ -52,16 +54,20 @@ async fn an_operator_creates_a_group_changes_it_through_any_host_and_destroys_it
         "group 7 exists",
     );
     says(&run("create-group 8 9=i:1").await, 1, "host 9 is not known");
+
     says(&run("groups --label a&b").await, 0, r"a&b\u{202e}");
     assert_eq!(json_of(&run("groups --label a&c --json").await), json!([]));
+
     // Host 3 has no replica of the group.
     comes_to(hosts, 3, "status --group 7", 0, "membership of entry").await;
     says(&run("add 3 c:1 --group 7").await, 0, "node 3 is a member");
     says(&run("snapshot --group 9").await, 1, "no replica of group 9");
     says(&run("snapshot").await, 1, "--group");
     says(&run("groups --group 7").await, 2, "--group");
+
     says(&run("restart-group 7 --host 2").await, 0, "on host 2 runs");
     says(&run("discard-group 7 --yes").await, 2, "--host");
+
     says(&run("destroy-group 7").await, 1, "add --yes");
     assert_eq!(hosts.ids(1, "").await, [7]);
     says(
@@ -97,9 +103,11 @@ async fn a_host_is_drained_and_stopped_and_the_status_shows_what_is_missing() {
         0,
         "healthy: 3 of 3 hosts answer",
     );
+
     says(&run(&hosts, 2, "drain 1").await, 0, "resume 1");
     comes_to(&hosts, 2, "status", 0, "drained").await;
     hosts.await_ids(1, "state=leader", &[]).await;
+
     says(&run(&hosts, 2, "resume 1").await, 0, "may lead again");
     let leaders = async || {
         says(
@@ -110,15 +118,18 @@ async fn a_host_is_drained_and_stopped_and_the_status_shows_what_is_missing() {
         hosts.ids(1, "state=leader").await
     };
     until(leaders, |led| !led.is_empty()).await;
+
     says(
         &run(&hosts, 2, "can-stop 3 --within 60s").await,
         0,
         "keeps its quorum",
     );
+
     hosts.stop(3).await;
     says(&run(&hosts, 1, "can-stop 2").await, 1, "do not stop host 2");
     comes_to(&hosts, 1, "hosts", 0, "host 3 does not answer").await;
     comes_to(&hosts, 1, "status", 0, "groups --behind").await;
+
     hosts.stop(2).await;
     comes_to(&hosts, 1, "status", 1, "9 replicas without a leader").await;
 }
@@ -158,6 +169,7 @@ async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
     hosts.create(1..=6, 3).await;
     hosts.create([7], 4).await;
     hosts.stop(1).await;
+
     let moved = r#"{"add": [{"id": 4, "address": "d:1"}], "remove": [1]}"#;
     until(
         async || hosts.post(2, "/groups/1/members", moved).await,
@@ -170,6 +182,7 @@ async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
         |it| it.0 == 200,
     )
     .await;
+
     // The command gives up, and leaves changes that wait for the new host.
     hosts.network.isolate(4);
     says(
@@ -178,10 +191,12 @@ async fn the_replacement_of_a_dead_host_goes_on_where_it_was_interrupted() {
         "repeat the command",
     );
     hosts.network.heal();
+
     let first = run(&hosts, 2, "replace 1 4 --json").await;
     says(&first, 1, "group 7: host 4 is already a member");
     let failed = &json_of(&first)["failed"];
     assert_eq!(failed.as_object().unwrap().len(), 1, "{failed}");
+
     says(&run(&hosts, 2, "remove 1 --group 7").await, 0, "is removed");
     says(&run(&hosts, 2, "replace 1 4").await, 0, "replicas moved");
     hosts.await_ids(4, "member=1", &[]).await;

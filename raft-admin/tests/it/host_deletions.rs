@@ -49,6 +49,7 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
     let run = async |words| run(hosts, 2, words).await;
     hosts.create([7], 1).await;
     stop_replica(hosts, 1).await;
+
     says(
         &run("discard-group 7 --host 1 --yes").await,
         1,
@@ -56,6 +57,7 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
     );
     says(&run("destroy-group 7 --yes --erase").await, 2, "--erase");
     says(&run("bring-back 7 --host 1").await, 1, "no such copy");
+
     says(
         &run("discard-group 7 --host 1 --yes --accept-loss").await,
         0,
@@ -65,12 +67,14 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
     assert_eq!(json_of(&run("copies 8 --json").await), json!([]));
     says(&run("drop-copy 7 --host 1").await, 1, "add --yes");
     says(&run("drop-copy 7 --host 1 --yes").await, 1, "last data");
+
     says(
         &run("bring-back 7 --host 1").await,
         0,
         "brought back copy 1",
     );
     write(hosts).await;
+
     says(
         &run("discard-group 7 --host 1 --yes --accept-loss --erase").await,
         0,
@@ -161,6 +165,7 @@ async fn a_replica_that_cannot_be_copied_is_erased_only_if_its_group_has_the_dat
 async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
     let hosts = Hosts::start(2).await;
     hosts.create([7], 1).await;
+
     assert_rejected(
         hosts.post(1, "/drain?host=2", "").await,
         400,
@@ -170,6 +175,7 @@ async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
         .post(1, "/resume?trace=1", r#"{"reason": "test"}"#)
         .await;
     assert_eq!(resumed.0, 200);
+
     for action in ["discard", "destroy", "bring-back", "drop-copy"] {
         let route = format!("/groups/7/{action}");
         for (query, body, words) in [
@@ -186,6 +192,7 @@ async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
             );
         }
     }
+
     assert_rejected(
         hosts.post(1, "/groups/7/discard?accept_loss=no", "").await,
         400,

@@ -265,6 +265,7 @@ async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative
     drop(DirectoryPerGroup::new(place.path(3), |_| unreachable!()).unwrap());
     let new = r#"[{"id": 1, "address": "a:1"}, {"id": 5, "address": "e:1"}]"#;
     fs::write(place.path("new.json"), new).unwrap();
+
     let before = place.files();
     for (command, words) in [
         ("migrate --from 1 --to 2 --to-store redb", "is not empty"),
@@ -294,6 +295,7 @@ async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative
         place.run(command, 1, words);
     }
     assert!(place.files() == before && !place.path(4).exists());
+
     place.run("recover 1 --group 7 --resume --yes", 0, "had not stopped");
     let undo = "recover 1 --group 7 --undo-restore";
     place.run(&format!("{undo} 1"), 0, "Nothing was changed");

@@ -127,10 +127,12 @@ async fn a_replica_without_a_vote_counts_nowhere() {
     let mut served = Served::start(|it| it.config.rejoin_with_empty_stores = false).await;
     served.lose_disk(3).await;
     served.restart(3).await;
+
     served
         .status_says(0, "host 3 has no vote in 3 groups")
         .await;
     served.status_says(0, "not every group can lose").await;
+
     says(&served.run("can-stop 2").await, 1, "1, 2, 3");
     says(
         &served.run("can-stop 3 --within 60s").await,
@@ -142,11 +144,13 @@ async fn a_replica_without_a_vote_counts_nowhere() {
         0,
         "warning: do not stop host 2",
     );
+
     says(
         &served.run("groups --finding old_disk").await,
         0,
         "follower",
     );
+
     let (_, metrics) = served.get(3, "/metrics").await;
     assert!(
         metrics.contains("raft_host_is_ready{node=\"3\"} 0"),

@@ -95,6 +95,7 @@ impl Hosts {
         let mut cluster = orders(count as u64);
         cluster.config = config;
         cluster.limits = limits;
+
         let mut hosts = Vec::new();
         let mut admins = Vec::new();
         let mut zones = zones.iter();
@@ -108,12 +109,14 @@ impl Hosts {
                 builder = directory.install(builder);
                 options = options.directory(directory);
             }
+
             let host = builder.start().await.unwrap();
             let admin = HostAdmin::new(host.clone(), options.url(url).others(&urls));
             servers.push(serve(listener, admin.router()));
             admins.push(admin);
             hosts.push(host);
         }
+
         Self {
             network: cluster.network,
             hosts,

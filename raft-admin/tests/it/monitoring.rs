@@ -72,6 +72,7 @@ async fn every_metric_that_is_used_exists_and_measures() {
     let metrics = metrics().await;
     let samples = metrics.lines().filter(|line| !line.starts_with('#'));
     let existing: BTreeSet<&str> = samples.filter_map(|line| line.split('{').next()).collect();
+
     for text in [ALERTS, DASHBOARD] {
         let used = named(text);
         assert!(used.len() > 10, "{used:?}");
@@ -90,15 +91,18 @@ async fn every_metric_that_is_used_exists_and_measures() {
             });
         assert_eq!(missing.collect::<Vec<_>>(), [&""; 0]);
     }
+
     let types = metrics.lines().filter_map(|it| it.strip_prefix("# TYPE "));
     for (name, kind) in types.map(|line| line.split_once(' ').unwrap()) {
         let row = format!("| `{name}` | {kind} |");
         assert!(PAGE.contains(&row), "docs/reference/metrics.md lacks {row}");
     }
+
     for measured in ["log_sync", "commit", "apply", "round_trip", "snapshot"] {
         let count = value(&metrics, &format!("raft_{measured}_seconds_count"));
         assert!(count >= 1.0, "{measured}: {metrics}");
     }
+
     let version = env!("CARGO_PKG_VERSION");
     let info = format!(r#",cluster_name="or\"ders\\\n",version="{version}"}} 1"#);
     assert!(metrics.contains(&info), "{metrics}");

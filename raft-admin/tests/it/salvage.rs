@@ -58,11 +58,13 @@ impl Group {
             last = entry.link();
             entry
         });
+
         let group = Self {
             place: TempDir::new().unwrap(),
             kind,
             entries: entries.collect(),
         };
+
         for node in 1..=3 {
             let mut stores = group.store(node).open().unwrap();
             identity(node).save(stores.stable.as_mut()).unwrap();
@@ -75,6 +77,7 @@ impl Group {
                 stores.log.sync().unwrap();
             }
         }
+
         group
     }
 

@@ -74,6 +74,7 @@ async fn a_bundle_has_every_node_and_no_secret_and_needs_no_leader() {
         true => group(2, 0).await,
         false => group(1, 1).await,
     };
+
     let url = &group.urls[0];
     let bundle = async || {
         let output = prints(url, "debug -", "raftctl_version").await;
@@ -88,11 +89,13 @@ async fn a_bundle_has_every_node_and_no_secret_and_needs_no_leader() {
         ];
         parts.iter().all(|part| part.is_array())
     };
+
     let bundle = until(bundle, |it| {
         is_whole(&it["nodes"][0]) && is_whole(&it["nodes"][1])
     })
     .await;
     assert_eq!(bundle["status"]["cluster_name"], "orders");
+
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("bundle.json");
     let debug = format!("debug {}", file.display());

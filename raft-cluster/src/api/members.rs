@@ -74,18 +74,21 @@ impl ChangeRequest {
         if let Some(entry) = self.unchanged_since {
             change = change.if_unchanged_since(entry);
         }
+
         for NewMember { id, address } in self.add {
             change = change.add_voter(id, address);
         }
         for NewMember { id, address } in self.add_learners {
             change = change.add_learner(id, address);
         }
+
         for NewMember { id, address } in self.set_address {
             change = change.set_address(id, address);
         }
         for (id, priority) in self.set_priority {
             change = change.set_priority(id, priority);
         }
+
         change = self
             .promote
             .into_iter()

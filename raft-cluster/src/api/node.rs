@@ -202,6 +202,7 @@ impl NodeReport {
             priority: member.priority.get(),
             progress: progress(raft, *id),
         });
+
         Self {
             id: identity.node.get(),
             cluster: identity.cluster.to_string(),

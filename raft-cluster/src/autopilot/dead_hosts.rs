@@ -110,9 +110,11 @@ impl DeadHosts {
         let (before, mut findings) = (std::mem::take(&mut self.silent), Findings::default());
         // The first look begins the measurement.
         let time = |looks: u32| LOOK_EVERY * looks.saturating_sub(1);
+
         for id in own.peers(LinkState::Down) {
             let mut silence = before.get(&id).copied().unwrap_or_default();
             silence.down = silence.down.saturating_add(1);
+
             let says = |link| others.iter().find(|it| it.links.get(&id) == Some(&link));
             let doubt = if let Some(fault) = own.own_fault() {
                 silence.confirmed = 0;
@@ -129,6 +131,7 @@ impl DeadHosts {
                 silence.confirmed = silence.confirmed.saturating_add(1);
                 None
             };
+
             match doubt {
                 None if time(silence.confirmed) >= self.dead_after => {
                     findings.dead.insert(id, time(silence.confirmed));
@@ -142,6 +145,7 @@ impl DeadHosts {
             }
             self.silent.insert(id, silence);
         }
+
         findings
     }
 }

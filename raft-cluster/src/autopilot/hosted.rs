@@ -41,8 +41,10 @@ pub fn decide(
         }
     }
     joining.retain(|id| dead.contains_key(&id.get()));
+
     let mut pilot = Pilot::new(settings);
     let look = pilot.judge(report, &joining)?;
+
     // A host that cannot store entries is neither a spare nor part of the tolerance. Nor is one that has not answered: it may
     // have died too recently for the group to notice.
     let mut verdict = Verdict::new(&look.report, &[]);
@@ -54,5 +56,6 @@ pub fn decide(
             evidence.disk_is_stalled = answer.is_some_and(|host| host.disk_is_stalled);
         }
     }
+
     Some(pilot.act(&look, &verdict))
 }

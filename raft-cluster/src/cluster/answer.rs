@@ -105,9 +105,11 @@ async fn permit(
     if !local.current()?.copy.read().is_active(id) {
         room.closed = Some(format!("host {id} is not active"));
     }
+
     wanted.truncate(SLICE);
     let claims = Vec::from_iter(running.iter().take(SLICE).chain(&wanted));
     let groups = Vec::from_iter(claims.iter().map(|it| it.group));
+
     let mut obstacles = Vec::new();
     for (claim, holding) in claims.into_iter().zip(local.holdings(&groups).await?) {
         let is_running = running.iter().any(|it| it.group == claim.group);
@@ -127,6 +129,7 @@ async fn permit(
         };
         obstacles.push((claim.group, reason));
     }
+
     wanted.retain(|claim| obstacles.iter().all(|(group, _)| *group != claim.group));
     let mut grant = lock(&local.permits).grant(leader, running, &wanted, &room);
     grant.obstacles.extend(obstacles);

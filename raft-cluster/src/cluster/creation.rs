@@ -61,6 +61,7 @@ impl<'a> Creation<'a> {
     pub(super) async fn advance(&mut self) -> Result<GroupRecord, Problem> {
         let current = self.local.refreshed().await?;
         current.check_complete()?;
+
         let mut rejection = None;
         if self.claim(&current)?.is_none() {
             rejection = current.propose(&[self.reservation(&current)?]).await?;
@@ -74,6 +75,7 @@ impl<'a> Creation<'a> {
         if entry.phase == Phase::Live {
             return Ok(entry.record(id));
         }
+
         self.attempt.take_if(|(former, _)| *former != id);
         let (_, began) = *self.attempt.get_or_insert((id, Instant::now()));
         let answer = self.ask_voter(id, &entry.members.voters).await;
@@ -84,6 +86,7 @@ impl<'a> Creation<'a> {
         {
             return Ok(entry.record(id));
         }
+
         let obstacle = self.obstacle(&entry.members.voters).await;
         if obstacle.is_some()
             || matches!(answer, Answer::Rejected(_))
@@ -107,6 +110,7 @@ impl<'a> Creation<'a> {
         let Some(id) = self.new.id else {
             return Ok(named.map(|(id, it)| (id, it.clone())));
         };
+
         if let Some((other, _)) =
             named.filter(|(other, _)| *other != id && is_name_of(GroupId::new(id), label))
         {
@@ -114,6 +118,7 @@ impl<'a> Creation<'a> {
                 "group {other} has the name {label:?}: use that group, or destroy it first"
             )));
         }
+
         match state
             .groups
             .get(&id)

@@ -250,11 +250,13 @@ impl Directory {
     ) -> BoxFuture<'a, Result<(), Problem>> {
         // A host tries the group's log for 16 election timeouts.
         let within = 6 * self.local.quorum_within();
+
         Box::pin(async move {
             let local = &self.local;
             let mut reason = "its voters are silent".to_owned();
             let mut voters = group.voters.clone();
             voters.retain(|it| !self.has_rival(*it, group.id));
+
             for voter in voters {
                 let answer = match voter == local.id {
                     true => destroy_here(local, group.id)
@@ -270,6 +272,7 @@ impl Directory {
                     answer => reason = answer.into_reason(),
                 }
             }
+
             let id = group.id;
             Err(Problem::unavailable(&format!(
                 "the destruction of group {id} is not confirmed: {reason}. Repeat it, or use `raftctl forget-group {id}` if the group is lost"

@@ -143,12 +143,14 @@ impl Local {
     fn absence(&self) -> String {
         let contacts = lock(&self.contacts);
         let mut hellos = contacts.hellos.values();
+
         // A rejection ends with its directory. This host may then be the one that a new directory waits for.
         let is_lost =
             !contacts.hellos.is_empty() && hellos.clone().all(|it| it.directory.is_none());
         if let Some(rejection) = contacts.rejection.as_ref().filter(|_| !is_lost) {
             return rejection.clone();
         }
+
         match contacts.unanswered.as_deref() {
             _ if hellos.clone().any(|it| it.is_led) => {
                 format!(

@@ -60,11 +60,13 @@ pub(super) fn fill(
     if chosen.len() >= count {
         return chosen;
     }
+
     let active = || hosts.iter().filter(|it| it.state == HostState::Active);
     // The logarithm keeps the order of the hashes, so equal weights do not need it.
     let is_weighted = active()
         .zip(active().skip(1))
         .any(|(one, next)| one.weight != next.weight);
+
     let seed = mix(group);
     let mut candidates = Vec::with_capacity(hosts.len());
     for host in active().filter(|it| !chosen.contains(&it.id)) {
@@ -82,6 +84,7 @@ pub(super) fn fill(
             zone: &host.zone,
         });
     }
+
     while chosen.len() < count {
         let Some(best) = candidates.iter().min().copied() else {
             break;
@@ -92,6 +95,7 @@ pub(super) fn fill(
             candidate.in_zone += 1;
         }
     }
+
     chosen
 }
 

@@ -40,6 +40,7 @@ pub(super) async fn report(local: &Local, sums: &Sums) -> DirectoryReport {
         Some(copy) => sums.of(&copy, local.roster()).await,
         None => DirectoryReport::default(),
     };
+
     let view = local.view();
     report.group = view.directory_id().map(GroupId::get);
     report.leader = view.leader();
@@ -50,11 +51,13 @@ pub(super) async fn report(local: &Local, sums: &Sums) -> DirectoryReport {
         .unwrap_or_default()
         .voters;
     (report.state, report.problem) = condition(local);
+
     let mut heard = report.voters.clone();
     heard.retain(|id| !is_silent(&report.hosts, *id));
     for zone in &mut report.zones {
         zone.holds_directory = without(&heard, &zone.hosts).len() <= report.voters.len() / 2;
     }
+
     if report.moves > 0 {
         for waits in all_waits(local, &[]).await {
             waits
@@ -152,19 +155,23 @@ fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
         Phase::Creating => return report.creating.add(id),
         Phase::Abandoned | Phase::Forgotten | Phase::Destroyed => return,
     }
+
     let hosts = &report.hosts;
     let group = entry.record(id);
     let gap = Gap::of(hosts, &group);
+
     report.groups += 1;
     report.pinned += usize::from(group.replicas.is_none());
     if entry.has_conflict(id) {
         report.conflicts.add(id);
     }
+
     for share in &mut report.shares {
         let stays_learner = group.learners.contains(&share.id) && !gap.surplus.contains(&share.id);
         share.replicas += usize::from(entry.members.contains(share.id));
         share.target += usize::from(gap.target.contains(&share.id) || stays_learner);
     }
+
     if let Some(planned) = planned_move(hosts, &group, &gap) {
         report.moves += 1;
         if let Some(reason) = planned.waits {
@@ -178,9 +185,11 @@ fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
             );
         }
     }
+
     if !is_reachable(hosts, &group) {
         return report.unreachable.add(id);
     }
+
     let usable = usable_voters(hosts, &group);
     if lacks_voters(hosts, &group, &gap) {
         report.under_replicated.add(id);
@@ -234,6 +243,7 @@ pub(super) async fn moves(
 ) -> Result<MoveList, Problem> {
     let copy = local.current()?.copy;
     let hosts = local.roster();
+
     let mut list = MoveList::default();
     scan(&copy, after, |id, entry| {
         if entry.phase == Phase::Live {
@@ -248,6 +258,7 @@ pub(super) async fn moves(
     if list.moves.is_empty() {
         return Ok(list);
     }
+
     let groups = Vec::from_iter(list.moves.iter().map(|it| it.group));
     let waits = all_waits(local, &groups).await;
     let mut reasons = BTreeMap::from_iter(waits.into_iter().flat_map(|it| it.of_groups));
@@ -255,6 +266,7 @@ pub(super) async fn moves(
     for planned in list.moves.iter_mut().filter(|it| it.waits.is_none()) {
         planned.waits = problem.clone().or(reasons.remove(&planned.group));
     }
+
     Ok(list)
 }
 

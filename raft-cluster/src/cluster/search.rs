@@ -37,6 +37,7 @@ pub(super) async fn select(
     let Some(copy) = local.copy() else {
         return found;
     };
+
     let hosts = local.roster();
     scan(&copy, after, |id, entry| {
         if entry.phase == Phase::Live {
@@ -55,5 +56,6 @@ pub(super) async fn select(
         found.len() < limit
     })
     .await;
+
     found
 }

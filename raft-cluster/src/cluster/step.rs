@@ -85,6 +85,7 @@ impl Gap {
                 is_repair: true,
             });
         }
+
         let mut adds = Vec::from_iter(self.incoming.iter().copied().map(Some));
         adds.retain(|add| add.is_some_and(|id| !is_silent(hosts, id)));
         match self.incoming.first() {
@@ -96,11 +97,13 @@ impl Gap {
             }
             Some(_) => {}
         }
+
         let is_faulty = |id: u64| unreliable.contains(&id) || is_silent(hosts, id);
         let mut removes = Vec::from_iter(self.outgoing.iter().copied().map(Some));
         if voters.len() < self.target.len() && !self.outgoing.iter().any(|id| is_faulty(*id)) {
             removes = vec![None];
         }
+
         let steps = adds.iter().flat_map(|add| {
             removes.iter().map(|remove| Step {
                 add: *add,
@@ -117,6 +120,7 @@ impl Gap {
             )
         });
         let mut step = best.ok_or("the group is where it belongs")?;
+
         if let Some(id) = voters.iter().find(|id| !step.is_repair && is_faulty(**id)) {
             if self.stranded.contains(id) {
                 return Err(self.obstacle_for(hosts, *id));
@@ -125,6 +129,7 @@ impl Gap {
                 "the voter on host {id} is silent or behind, and the group keeps its other voters meanwhile"
             ));
         }
+
         // Two members cannot share an address, so a dead host leaves before the one that has taken its place joins.
         let address = |id: Option<u64>| Some(&host(hosts, id?)?.address);
         if step.is_repair && address(step.add) == address(step.remove) {

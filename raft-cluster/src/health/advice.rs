@@ -99,6 +99,7 @@ fn trouble_of(
     if report.is_some_and(|report| report.recovery_epoch < verdict.leader.recovery_epoch) {
         return None;
     }
+
     let may_change = verdict.leader.changing_to.is_none() && verdict.commits(&[]);
     let remedy = match fault {
         Fault::Silent(_) if report.is_some() => {
@@ -142,6 +143,7 @@ fn trouble_of(
         // It is behind.
         _ => "wait until it has caught up before you stop another node",
     };
+
     let kind = if member.voter { "node" } else { "learner" };
     Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
 }
@@ -236,6 +238,7 @@ impl Health {
             health.troubles.extend(nodes.iter().filter_map(tls_trouble));
             return health;
         };
+
         let leader = verdict.leader;
         let group_flag = group_flag(nodes);
         let of_members = leader.members.iter().filter_map(|member| {
@@ -251,6 +254,7 @@ impl Health {
         troubles.extend(removed);
         let given_up = nodes.iter().filter_map(|node| given_up(node, leader));
         troubles.extend(given_up);
+
         let state = match troubles.is_empty() {
             true => HealthState::Healthy,
             false if !verdict.commits(&[]) => HealthState::Unavailable,
@@ -330,6 +334,7 @@ pub(super) fn rejected_tls_files(reason: &str) -> String {
 fn troubles_within(report: &NodeReport) -> Vec<String> {
     let id = report.id;
     let mut troubles = Vec::new();
+
     if report.disk_waits >= SLOW_DISK_MILLIS {
         let waits = report.disk_waits;
         troubles.push(format!(
@@ -341,12 +346,14 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
             "the disk of node {id} is nearly full: free some space there, or give it a larger disk"
         ));
     }
+
     if let Some(days) = days_of_old_certificate(report.certificate) {
         troubles.push(format!(
             "the certificate of node {id} is valid for {days} more days: renew its files (raftctl certs --renew \
              --cluster NAME --node {id} --directory DIRECTORY), or replace its CA if that expires first"
         ));
     }
+
     if report.apply_lag >= SLOW_MACHINE_MILLIS {
         let lag = report.apply_lag;
         troubles.push(format!(
@@ -358,6 +365,7 @@ fn troubles_within(report: &NodeReport) -> Vec<String> {
             "node {id} is repairing its data from the other nodes: {damage}"
         ));
     }
+
     troubles
 }
 
@@ -618,14 +626,18 @@ mod tests {
         progress.unwrap().vote_counts = false;
         leads.recovery_epoch = 7;
         leads.superseded_by = Some(9);
+
         let mut learner = leads.members[2].clone();
         (learner.id, learner.voter) = (4, false);
         leads.members.push(learner);
+
         let mut lags = leader([0, 0]);
         lags.last = 500_000;
         lags.members[1].progress.as_mut().unwrap().state = "probe".into();
+
         let mut alone = leaderless(1);
         alone.members.truncate(1);
+
         let answers: [&[NodeReport]; 6] = [
             &[leads, leaderless(1)],
             &[lags, follower(8)],
@@ -635,6 +647,7 @@ mod tests {
             &[],
         ];
         let mut troubles = answers.map(|reports| health(reports).troubles).concat();
+
         let mut old = follower(2);
         old.superseded_by = Some(9);
         let nodes = views_without_third(&[leader([0, 0]), old]);

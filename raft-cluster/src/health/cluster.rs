@@ -44,6 +44,7 @@ impl ClusterReport {
         let members = newest
             .map(|report| report.members.as_slice())
             .unwrap_or_default();
+
         let mut nodes: Vec<NodeView> = Vec::new();
         let missing = members.iter().map(|member| NodeView {
             id: member.id,
@@ -58,15 +59,18 @@ impl ClusterReport {
                 None => nodes.push(view),
             }
         }
+
         for node in &mut nodes {
             if let Some(member) = members.iter().find(|member| member.id == node.id) {
                 node.address.clone_from(&member.address);
             }
         }
+
         // A node that was removed and stopped is no longer of interest.
         let is_member = |node: &NodeView| members.iter().any(|member| member.id == node.id);
         nodes.retain(|node| node.report.is_some() || is_member(node));
         nodes.sort_by_key(|node| node.id);
+
         let health = Health::of(&nodes);
         Self { health, nodes }
     }

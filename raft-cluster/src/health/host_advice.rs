@@ -180,6 +180,7 @@ fn of_findings(
             // The summary, the members' faults and the replicas' states tell these.
             _ => return None,
         };
+
         Some(format!("host {id} {text}. See `groups --finding {}`", name(finding)))
     })
 }
@@ -215,12 +216,14 @@ fn of_machine(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
     let id = host.id;
     let waits = verdict.disk_waits;
     let mut troubles = Vec::new();
+
     if let Some(file) = &verdict.unnamed_loss {
         troubles.push(format!(
             "host {id} may have lost whole groups to corruption: check that none is missing, restore missing ones from \
              backups, and then delete {file}"
         ));
     }
+
     if host.disk_is_full {
         troubles.push(format!(
             "the disk of host {id} is full: free some space, or add a host"
@@ -235,12 +238,14 @@ fn of_machine(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
             "the disk of host {id} has completed no write for {waits} ms: check that disk and its load"
         ));
     }
+
     if days_of_old_certificate(host.certificate).is_some() {
         troubles.push(format!("the certificate of host {id} is due for renewal"));
     }
     if let Some(reason) = &verdict.tls_rejection {
         troubles.push(format!("host {id} {}", rejected_tls_files(reason)));
     }
+
     troubles
 }
 

@@ -74,12 +74,14 @@ impl HostProbe {
         let groups = status.groups;
         let running = groups.leader + groups.follower + groups.leaderless;
         let ready = running.saturating_sub(verdict.count(Finding::Unready) + fenced_with_leader);
+
         if !self.is_in_service() {
             let mut expected = self.expected.clone();
             // The links are more recent.
             expected.extend(&status.health.expected);
             verdict.missing = missing_replicas(status, &expected);
         }
+
         let mut down = status.peers.iter().filter(|it| it.link == LinkState::Down);
         let observation = Observation {
             groups,

@@ -104,11 +104,13 @@ impl HostReadiness {
         let with_data = (host.groups.leaderless).saturating_sub(verdict.count(Finding::Unrepaired));
         let electing = verdict.count(Finding::Electing).min(with_data);
         let awaited = lost + opening + electing;
+
         let is_under_way = catching_up > 0 || (lost > 0 && host.peers_are_electing);
         if is_under_way || awaited < self.least_awaited || awaited == 0 {
             self.least_awaited = awaited;
             self.progressed = now;
         }
+
         let is_stuck = now >= self.progressed + PROGRESS_WITHIN;
         let are_few = lost <= (host.ready / READY_PER_LOST).max(1);
         if catching_up > 0 || !are_few || (awaited > 0 && !is_stuck) {
@@ -117,6 +119,7 @@ impl HostReadiness {
                 "this host waits for the data, the vote or the leader of {replicas}"
             ));
         }
+
         let not_running = opening + host.groups.stopped;
         if not_running > host.ready.max(1) {
             return Err(format!("{not_running} replicas on this host do not run"));

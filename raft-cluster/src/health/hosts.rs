@@ -60,8 +60,10 @@ impl HostsReport {
                 silent,
             )
         });
+
         hosts.sort_by_key(|host| (host.id, host.report.is_none()));
         hosts.dedup_by_key(|host| host.id);
+
         let peers = hosts
             .iter()
             .flat_map(|it| &it.report)
@@ -75,6 +77,7 @@ impl HostsReport {
         );
         // A host that was replaced or retired, and then stopped, is no longer of interest.
         hosts.retain(|host| host.report.is_some() || expected.contains(&host.id));
+
         let health = HostHealth::of(
             &hosts,
             directory.as_ref().unwrap_or(&DirectoryReport::default()),
@@ -125,12 +128,14 @@ impl HostHealth {
             reports: &reports,
             led,
         };
+
         let silent = hosts.iter().filter(|host| host.report.is_none());
         // These may lead groups, or may have died a moment ago.
         let uncertain = silent
             .filter(|it| has_link(it.id, "up", &reports) || has_link(it.id, "lone", &reports));
         let uncertain = uncertain.count() as u64;
         let knows_all_leaders = uncertain == 0 && reports.iter().all(|it| it.verdict.is_some());
+
         let has_outage = placement.unreachable() > 0
             || reports.iter().any(|host| {
                 has_outage(host, &reports)
@@ -140,17 +145,20 @@ impl HostHealth {
         let has_conflict =
             directory.conflicts.count > 0 || reports.iter().copied().any(leads_conflict);
         let is_unavailable = has_outage || has_conflict;
+
         let mut troubles = placement.urgent_troubles();
         if has_outage {
             troubles.extend(reports.iter().copied().filter_map(last_copies));
         }
         troubles.extend(troubles_of_hosts(hosts, &placement, has_outage));
         troubles.extend(placement.troubles());
+
         let (state, word) = match () {
             () if is_unavailable => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
             () => (HealthState::Degraded, "works"),
         };
+
         let tolerance = match is_unavailable {
             true => Some(0),
             false => least_tolerance(&reports).map(|it| it.saturating_sub(uncertain)),
@@ -161,6 +169,7 @@ impl HostHealth {
             Some(1) => "; every group can lose 1 more host".to_owned(),
             Some(more) => format!("; every group can lose {more} more hosts"),
         };
+
         let needed_zones = placement.needed_zones(tolerance.unwrap_or(0));
         let can_lose_zone = tolerance
             .filter(|_| !directory.zones.is_empty())
@@ -173,6 +182,7 @@ impl HostHealth {
                 format!(", but not zone {}", names.join(" or "))
             }
         };
+
         let set_aside = match reports
             .iter()
             .flat_map(|it| &it.verdict)
@@ -187,6 +197,7 @@ impl HostHealth {
             hosts.len(),
             counted(led, "group")
         );
+
         let cannot_commit = sum_of(Finding::Unavailable, &reports);
         let leaderless = reports
             .iter()
@@ -317,6 +328,7 @@ mod tests {
                 ..ZoneReport::default()
             });
         }
+
         let hosts = (1..=6).map(|id| {
             let mut report = HostReport {
                 id,
@@ -330,6 +342,7 @@ mod tests {
                 ..HostView::default()
             }
         });
+
         (hosts.collect(), directory)
     }
 
@@ -466,6 +479,7 @@ mod tests {
             }],
             ..HostVerdict::default()
         });
+
         let mut emptied = HostReport {
             id: 2,
             ..HostReport::default()
@@ -478,6 +492,7 @@ mod tests {
                 .collect(),
             ..HostVerdict::default()
         });
+
         let hosts = [leading, emptied].map(|report| HostView {
             id: report.id,
             report: Some(report),

@@ -223,11 +223,13 @@ impl StopVerdict {
                 "the group does not know this node: check its id".into(),
             );
         }
+
         let leader = verdict.leader;
         let is_changing =
             leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed;
         let is_reliable = |id| verdict.fault(id).is_none();
         let effect = StopEffect::of(node, &leader.voter_sets, is_changing, is_reliable);
+
         let reason = match effect {
             StopEffect::Uncertain => {
                 "a membership change is in progress, so the voters are not certain".into()

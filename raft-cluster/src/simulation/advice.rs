@@ -94,6 +94,7 @@ fn remedies(text: &str, ids: &[u64]) -> Vec<Remedy> {
     };
     let id = numbers(text).first().copied().unwrap_or_default();
     let start_all = |ids: &[u64]| ids.iter().copied().map(Remedy::Start).collect();
+
     let phrases = [
         ("start it, or replace it", Remedy::StartOrReplace(id)),
         ("start it, or remove it", Remedy::StartOrRemove(id)),
@@ -105,6 +106,7 @@ fn remedies(text: &str, ids: &[u64]) -> Vec<Remedy> {
         ("raftctl abort", Remedy::Abort),
         ("recover the group", Remedy::Recover),
     ];
+
     match text.split_once("Start the other voters") {
         Some((_, voters)) => start_all(&numbers(voters)),
         None if text.contains("check that the nodes are running") => start_all(ids),
@@ -155,12 +157,14 @@ fn follow(group: &mut Group, remedy: Remedy) -> Outcome<bool> {
         Remedy::Recover => return Err(format!("{PROPERTY}: it advises a needless recovery")),
         Remedy::RecoverIfDataIsLost => {}
     }
+
     let Some((leader, _)) = group
         .leader()
         .filter(|_| change != ChangeRequest::default())
     else {
         return Ok(false);
     };
+
     group.events.push("command");
     let reply = group.change(Requester::Operator, leader, change);
     match group.answer(reply, Duration::ZERO)? {

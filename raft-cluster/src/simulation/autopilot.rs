@@ -47,6 +47,7 @@ fn check(group: &mut Group) -> Outcome {
         keep: BTreeSet::from([group.chance().between(1, 12)]),
     };
     group.begin()?;
+
     let mut faults = group.some_of(&Fault::ALL);
     faults.extend([
         Fault::Joiner,
@@ -58,6 +59,7 @@ fn check(group: &mut Group) -> Outcome {
         group.strike(Fault::Spare, 0);
         group.run_for(SECOND)?;
     }
+
     let mut truth = Truth::default();
     for _ in 0..8 {
         group.strike_any(&faults);
@@ -70,6 +72,7 @@ fn check(group: &mut Group) -> Outcome {
             truth.tick(group, true)?;
         }
     }
+
     // After a restart, a joiner must continue, and one that was demoted must not.
     let newest = group.machines.len() as u64;
     group.strike(Fault::Demotion, newest);
@@ -78,6 +81,7 @@ fn check(group: &mut Group) -> Outcome {
         group.crash(id);
     }
     group.fix_all();
+
     let mut open = Vec::new();
     let (calm, end) = (
         group.sim.now() + 3 * SECOND,
@@ -87,6 +91,7 @@ fn check(group: &mut Group) -> Outcome {
         truth.tick(group, false)?;
         open = group.in_each(|group, of| Some((of, truth.open_work(group)?)));
     }
+
     for (of, work) in open.into_iter().flatten() {
         // Without a quorum, nothing can be completed.
         if group.within(of, Group::serves)? {
@@ -100,6 +105,7 @@ impl Truth {
     /// Lets a moment pass, and judges its requests. With `strikes`, joiners may fail just after they have asked.
     fn tick(&mut self, group: &mut Group, strikes: bool) -> Outcome {
         group.run_for(TICK)?;
+
         let ids = group.ids();
         for one in ids.iter().copied().filter(|id| group.sim.answers(*id)) {
             for other in ids.iter().copied() {
@@ -114,6 +120,7 @@ impl Truth {
                 };
             }
         }
+
         let requests = std::mem::take(&mut group.requests);
         for request in &requests {
             if let Some(harm) = self.harm_of(group, request) {
@@ -121,6 +128,7 @@ impl Truth {
             }
             self.record(group, request);
         }
+
         // Only now, because a request cannot be blamed for a fault that follows it.
         for Requested { change, .. } in &requests {
             let added = change.add_learners.iter().map(|new| new.id);
@@ -148,6 +156,7 @@ impl Truth {
                 .filter(|_| aborts)
                 .map(|id| id.get()),
         );
+
         self.spares.extend(
             change
                 .demote
@@ -157,6 +166,7 @@ impl Truth {
         for new in &change.add_learners {
             self.spares.remove(&new.id); // It was removed, and has lost its disk.
         }
+
         group.events.push(match request.by {
             Requester::Operator => "operator",
             Requester::Joiner if change.promote.is_empty() => "join",
@@ -173,19 +183,23 @@ impl Truth {
             let spare = change.promote.iter().find(|id| self.spares.contains(id));
             return spare.map(|id| format!("promotes node {id}, which is a spare"));
         }
+
         let is_automatic = request.by == Requester::Autopilot;
         let dead = *change.remove.first().filter(|_| is_automatic)?;
+
         let missed = |id| self.contacts[&(request.at, id)].missed;
         // A node has failed if it is down, or if the leader has had the time to notice the cut link.
         let works = |id: u64| {
             let is_cut = missed(id) > NOTICED + SECOND && !group.are_in_touch(request.at, id);
             group.sim.answers(id) && !is_cut && !group.machines[&id].is_full
         };
+
         let voters = before.voters().iter().map(|id| id.get());
         let left: Vec<u64> = voters.filter(|id| *id != dead).collect();
         let working = left.iter().filter(|id| works(**id)).count();
         let settings = &group.autopilot;
         let shrinks = before.is_voter(dead.into()) && change.promote.is_empty();
+
         Some(match () {
             () if settings.keep.contains(&dead) => {
                 format!("removes node {dead}, which is to be kept")
@@ -209,6 +223,7 @@ impl Truth {
         let Some((leader, membership)) = group.leader() else {
             return Some("there is no leader".into());
         };
+
         if let Some(host) = group.sim.host_status(leader) {
             // A host that reaches no majority of the hosts doubts its own network.
             let lost = host
@@ -219,6 +234,7 @@ impl Truth {
                 return None;
             }
         }
+
         let machines = || group.machines.iter().map(|(id, it)| (NodeId::new(*id), it));
         let is_dead = |id: &NodeId| {
             group.machines[&id.get()].is_lost && !group.autopilot.keep.contains(&id.get())
@@ -230,6 +246,7 @@ impl Truth {
         if let Some((dead, (spare, _))) = dead.zip(spare) {
             return Some(format!("node {spare} does not replace node {dead}"));
         }
+
         // A change that waits for a dead node ends after a thousand election timeouts.
         let is_blocked = membership
             .joining()

@@ -74,6 +74,7 @@ impl Group {
             }
         }
         self.note(&format!("{fault:?} {id}, group {}", self.sim.selected()));
+
         let mut change = ChangeRequest::default();
         match fault {
             Fault::Crash => self.crash(id),
@@ -130,6 +131,7 @@ impl Group {
             Fault::Removal => change.remove.push(id),
             _ => {}
         }
+
         if let Some((leader, membership)) = self.leader()
             && change != ChangeRequest::default()
             && (membership.voters().len() > 2 || !matches!(fault, Fault::Demotion | Fault::Removal))

@@ -136,6 +136,7 @@ impl Group {
         if seed.is_multiple_of(2) {
             (config.snapshot_entries, config.trailing_entries) = (20, 5);
         }
+
         let plan = Plan {
             nodes: drawn.nodes.clamp(3, 5),
             config,
@@ -150,6 +151,7 @@ impl Group {
             mishaps: Mishaps::default(),
             ..drawn
         };
+
         let initial = |id| {
             let machine = Machine {
                 is_initial: true,
@@ -572,12 +574,14 @@ impl Group {
         if answer.is_none() && now < *until {
             return;
         }
+
         let has_read = std::mem::take(&mut process.is_reading) && answer == Some(Ok(()));
         let pauses = reply.is_some() && !has_read;
         process.joining = Some(Waiting(now + SECOND, None));
         let Some(own) = self.report(id).filter(|_| !pauses) else {
             return;
         };
+
         match next_step(&own, has_read) {
             Step::Wait => {}
             Step::Done => process.joining = None,

@@ -41,6 +41,7 @@ fn holds(layout: Layout, check: Check, quick: u64, events: &[&str]) {
     let events = if chosen.is_some() { &[] } else { events };
     let lists_all = chosen.is_some();
     let seeds = chosen.or(long).unwrap_or(0..quick);
+
     let (mut counts, mut failed) = (BTreeMap::<_, u64>::new(), Vec::new());
     for seed in seeds.start.. {
         let missing = events.iter().find(|event| !counts.contains_key(**event));
@@ -48,6 +49,7 @@ fn holds(layout: Layout, check: Check, quick: u64, events: &[&str]) {
             None if seed >= seeds.end => break,
             _ => assert!(seed < seeds.end + LONG_SEEDS, "no run has {missing:?}"),
         }
+
         let mut group = Group::new(layout, seed, None);
         if let Err(violation) = check(&mut group) {
             let log = group.log.join("\n");
@@ -60,6 +62,7 @@ fn holds(layout: Layout, check: Check, quick: u64, events: &[&str]) {
             *counts.entry(event).or_default() += 1;
         }
     }
+
     println!("{counts:?}");
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
 }

@@ -62,6 +62,7 @@ fn replace_every_disk(group: &mut Group) -> Outcome {
     let mut order = group.ids();
     let first = group.chance().below(order.len() as u64);
     order.rotate_left(usize::try_from(first).unwrap());
+
     for id in order {
         let leads = group.leader().is_some_and(|(leader, _)| leader == id);
         group.events.push(if leads { "leader" } else { "follower" });
@@ -70,6 +71,7 @@ fn replace_every_disk(group: &mut Group) -> Outcome {
         if group.chance().coin() && !group.serves()? {
             return Err(format!("{ROLLING}: there is an outage without node {id}"));
         }
+
         group.replace_disk(id, false);
         let mut served = (group.sim.acknowledged(), group.sim.now());
         let is_ready = group.wait_for(Duration::from_secs(60), MOMENT, |group| {
@@ -87,6 +89,7 @@ fn replace_every_disk(group: &mut Group) -> Outcome {
             return Err(format!("{ROLLING}: node {id} does not become ready"));
         }
     }
+
     let acknowledged = group.sim.acknowledged();
     let has_all = |group: &mut Group| {
         let mut all = group.machines.keys().map(|id| group.sim.status(*id));
@@ -128,18 +131,21 @@ fn probe_host(group: &mut Group, id: u64) -> Outcome {
         group.events.push("not ready");
         return Ok(());
     }
+
     group.events.push("ready");
     if group.machine(id).is_full {
         return Err(format!(
             "{PROPERTY}: host {id} is ready, and its disk is full"
         ));
     }
+
     let has_replica = group
         .host_report(id)
         .is_some_and(|it| it.groups.total() > 0);
     if !has_replica || !group.all_serve()? {
         return Ok(());
     }
+
     let mut reads: Vec<Reply> = Vec::new();
     let is_true = group.wait_for(OUTAGE, TICK, |group| {
         let has_read = reads.iter_mut().any(|read| read.take() == Some(Ok(())));
@@ -149,6 +155,7 @@ fn probe_host(group: &mut Group, id: u64) -> Outcome {
         reads.extend(group.in_each(|group, _| group.sim.read(id)));
         Ok(has_read || is_empty || !group.is_ready(id)?)
     })?;
+
     match is_true {
         true => Ok(()),
         false => Err(format!(

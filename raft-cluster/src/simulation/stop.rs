@@ -12,18 +12,21 @@ const PROPERTY: &str = "safe to stop";
 fn check(group: &mut Group) -> Outcome {
     group.begin()?;
     let faults = group.some_of(&Fault::ALL);
+
     for _ in 0..6 {
         for _ in 0..group.chance().between(1, 2) {
             let pause = group.chance().duration(Duration::ZERO, SECOND);
             group.run_for(pause)?;
             group.strike_any(&faults);
         }
+
         // A cut link or a stalled disk shows only as a delay. The verdict has to know every other fault at once.
         let is_hidden = !group.cuts.is_empty() || group.machines.values().any(|it| it.is_stalled);
         if is_hidden {
             group.all_serve()?;
             group.run_for(Duration::from_millis(SILENT_MILLIS) + SECOND)?;
         }
+
         let mut id = group.any_node();
         if group.chance().below(3) == 0 {
             // The vote of a new node is about to count.
@@ -33,6 +36,7 @@ fn check(group: &mut Group) -> Outcome {
             let pause = group.chance().duration(Duration::ZERO, longest);
             group.run_for(pause)?;
         }
+
         stop_when_safe(group, id)?;
         if group.chance().coin() {
             group.fix_all();

@@ -129,6 +129,7 @@ impl Archive {
         if let Some(name) = self.unread.filter(is_current) {
             return self.read_back(name).await.map(Some);
         }
+
         // The backup comes first. Retention needs the list too, and reports its error.
         let files = self.list().await.unwrap_or_default();
         let names = self.usable(&files, now);
@@ -138,11 +139,13 @@ impl Archive {
                 return Ok(None);
             }
         }
+
         self.delete_incomplete(&files, now).await;
         let written = match source.await {
             Ok(source) => self.write(now, source, &files).await,
             Err(error) => Err(error),
         };
+
         for name in names.into_iter().filter(|name| !is_current(name)) {
             // After a failure, the alerts need the age of the last backup, which a different leader may have written.
             if self.newest < Some(name.time) && self.is_own(name).await {

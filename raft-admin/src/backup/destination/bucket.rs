@@ -123,6 +123,7 @@ impl Destination for Bucket {
                 delimiter: Some("/".into()),
                 ..PaginatedListOptions::default()
             };
+
             let mut names = Vec::new();
             for _ in 0..PAGES_MAX {
                 let page = timed(
@@ -130,17 +131,20 @@ impl Destination for Bucket {
                         .list_paginated(Some(prefix.as_ref()), options.clone()),
                 )
                 .await?;
+
                 let found = page
                     .result
                     .objects
                     .iter()
                     .filter_map(|object| object.location.filename());
                 names.extend(found.map(str::to_owned));
+
                 options.page_token = page.page_token.filter(|token| !token.is_empty());
                 if options.page_token.is_none() {
                     return Ok(names);
                 }
             }
+
             Err(io::Error::other(format!(
                 "the list has more than {PAGES_MAX} pages: delete old backups"
             )))

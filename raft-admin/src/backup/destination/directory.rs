@@ -48,6 +48,7 @@ impl Destination for Directory {
     fn write<'a>(&'a self, name: &'a str, file: BackupStream, reserve: u64) -> Pending<'a, ()> {
         let (name, aside) = (name.to_owned(), format!("{name}{INCOMPLETE}"));
         let needed = file.length.saturating_add(reserve);
+
         Box::pin(async move {
             let (created, published) = (aside.clone(), aside.clone());
             let out = self.blocking(move |directory| {
@@ -55,6 +56,7 @@ impl Destination for Directory {
                 create_private(&directory.join(created))
             });
             let out = out.await?;
+
             let written = async {
                 let out = file.pieces.try_fold(out, write_piece).await?;
                 let finished = self.blocking(move |directory| {
@@ -71,6 +73,7 @@ impl Destination for Directory {
                 finished.await
             };
             let written = written.await;
+
             if written.is_err() {
                 // If this fails too, the next attempt deletes the file.
                 let _ = self.delete(&aside).await;

@@ -36,11 +36,13 @@ pub(super) enum Value {
 pub(super) async fn measure(api: &Api) -> Result<Vec<Metric>, StopReason> {
     let status = api.node.status().await?;
     let report = api.report_of(&status);
+
     // Only the other nodes know whether their disks are full or stalled.
     let group = match report.role == "leader" {
         true => api.while_running(recent_survey(api)).await,
         false => None,
     };
+
     let all = [
         vec![info(api)],
         of_leadership(&status, &report),
@@ -241,6 +243,7 @@ fn of_sessions(status: &Status) -> Vec<Metric> {
 
 fn of_counters(status: &Status) -> Vec<Metric> {
     let counters = &status.counters;
+
     vec![
         counter(
             "raft_messages_sent_total",
@@ -322,6 +325,7 @@ fn of_verdict(group: &ClusterReport) -> Vec<Metric> {
             }));
         }
     }
+
     vec![
         gauge(
             "raft_is_available",
@@ -381,6 +385,7 @@ pub(super) fn of_backups(meter: &BackupMeter) -> Vec<Metric> {
 pub(super) fn of_latencies(latencies: &Latencies) -> Vec<Metric> {
     let own = |name, help, it: &Histogram| of_node(name, help, Some(Value::Histogram(*it)));
     let round_trips = latencies.round_trips.iter();
+
     vec![
         own(
             "raft_log_sync_seconds",

@@ -9,6 +9,7 @@ pub(super) fn measure(report: &DirectoryReport) -> Vec<Metric> {
     if report.state == DirectoryState::Absent {
         return Vec::new();
     }
+
     let count = |count: usize| number(count as u64);
     let states = [
         HostState::Joining,
@@ -23,6 +24,7 @@ pub(super) fn measure(report: &DirectoryReport) -> Vec<Metric> {
             Value::Gauge(count(hosts.count())),
         )
     });
+
     let zones = report.zones.iter().map(|zone| {
         (
             vec![("zone", zone.name.clone())],
@@ -31,6 +33,7 @@ pub(super) fn measure(report: &DirectoryReport) -> Vec<Metric> {
     });
     let silent = report.hosts.iter().filter(|host| host.is_silent);
     let waiting = report.waits.iter().map(|wait| wait.groups);
+
     vec![
         gauge(
             "raft_cluster_directory_is_ready",

@@ -89,6 +89,7 @@ impl Published {
                 }
             }
         }
+
         // A recorder keeps the last value for ever. The number of failures that a former leader could tolerate would
         // raise false alarms.
         for (name, own) in self.gauges.difference(&gauges) {

@@ -194,6 +194,7 @@ fn of_peers(peers: &[PeerHost]) -> Vec<Metric> {
         });
         metric(name, help, samples.collect())
     };
+
     vec![
         each(
             "raft_host_peer_is_up",

@@ -26,6 +26,7 @@ pub(super) async fn members(
 ) -> Result<Response, Problem> {
     let accepts_loss = is_set(&uri, ACCEPT_LOSS)?;
     check_abort(&request)?;
+
     let node = &api.node;
     let own = node.id();
     let leaves = [&request.remove, &request.demote].map(|nodes| nodes.contains(&own.get()));
@@ -36,10 +37,12 @@ pub(super) async fn members(
     let is_current = request
         .unchanged_since
         .is_none_or(|entry| entry == raft.membership_at);
+
     let mut reservation = api.reservations.prepare(node.identity().group, own.get());
     if leads && is_current && !accepts_loss {
         check_removal(&api, &request, &mut reservation).await?;
     }
+
     // The next leader can tell the caller how the change has ended. This node could not.
     if leads
         && is_current
@@ -53,6 +56,7 @@ pub(super) async fn members(
             .await
             .unwrap_or(Err(problem));
     }
+
     unmark_promoted(&mut request, &NodeReport::of(&status));
     let release = async {
         // The node serves requests in order, so from now on its report shows the change.
@@ -60,6 +64,7 @@ pub(super) async fn members(
         reservation.release();
     };
     let (changed, ()) = join(node.change_membership(request.change()), release).await;
+
     let at = changed?;
     let (index, term) = (at.index.get(), at.term.get());
     Ok(Json(Changed { index, term }).into_response())

@@ -98,6 +98,7 @@ pub(super) async fn discard(
     if !is_set(&uri, ACCEPT_LOSS)? {
         check_discard(&api, group, &mut reservation).await?;
     }
+
     let earlier = newest_copy(&api, group, None).await?;
     let done = match erases {
         true => api.host.erase(group).await,
@@ -113,6 +114,7 @@ pub(super) async fn discard(
         }
         done => done?,
     }
+
     Ok(Json(Deleted {
         node: api.id.get(),
         group: group.get(),
@@ -149,6 +151,7 @@ pub(super) async fn report(api: &HostShared, group: GroupId) -> Result<Json<Grou
 /// Rejects an unknown parameter, because a mistyped filter would select every group.
 pub(super) fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
     const ID: &str = "an id";
+
     let mut query = GroupQuery::default();
     for (name, value) in pairs(uri) {
         match name {
@@ -175,6 +178,7 @@ pub(super) fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
             }
         }
     }
+
     Ok(query)
 }
 

@@ -48,6 +48,7 @@ pub(super) fn of_node(api: Api, access: &Access) -> Router {
 pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
     let endpoint = Arc::clone(&api.endpoint);
     let to_named = || from_fn_with_state(Arc::clone(&endpoint), forward::to_named_host);
+
     let read = Router::new()
         .route("/host", get(host::status))
         .route("/groups", get(groups::list))
@@ -59,6 +60,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/hosts", get(host::all))
         .route("/search", get(search::search))
         .route("/metrics", get(prometheus::metrics_of_host));
+
     let operate = Router::new()
         .route("/drain", post(host::drain))
         .route("/resume", post(host::resume))
@@ -72,14 +74,17 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route_layer(to_named())
         .merge(directory::operate())
         .route("/nodes", post(announce::answer_as_host));
+
     let open = Router::new()
         .route("/openapi.json", get(openapi::of_host))
         .route("/healthz", get(host::is_running))
         .route("/readyz", get(host::is_ready))
         .merge(page::routes(page::OF_HOST));
+
     let announced = post(announce::answer_as_host).with_state(Arc::clone(&api));
     let of_group = of_group(access, announced)
         .layer(from_fn_with_state(Arc::clone(&api), groups::find_replica));
+
     (guarded(access, read, operate).merge(open))
         .with_state(api)
         .nest("/groups/{group}", of_group)
@@ -95,11 +100,13 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route("/node", get(reports::own))
         .route("/events", get(reports::events))
         .route("/metrics", get(prometheus::metrics));
+
     let to_named = || from_fn(forward::to_named);
     let read_any = Router::new()
         .route("/history", get(reports::history))
         .route("/settings", get(reports::settings))
         .route_layer(to_named());
+
     let to_leader = || from_fn(forward::to_leader);
     let retried = Router::new()
         .route("/members", post(changes::members))
@@ -115,6 +122,7 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
     let of_leader = retried
         .merge(uploads)
         .route_layer(from_fn(Retry::as_preferred));
+
     let of_any = Router::new()
         .route("/snapshot", post(backup::snapshot))
         .route("/settings", post(changes::settings))
@@ -122,11 +130,13 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
     let operate = Router::new()
         .route("/found", post(changes::found))
         .route("/nodes", announced);
+
     let openapi = ([(CONTENT_TYPE, "application/json")], OPENAPI);
     let open = Router::new()
         .route("/openapi.json", get(openapi))
         .route("/healthz", get(probes::is_running))
         .route("/readyz", get(probes::is_ready));
+
     let operate = operate.merge(of_any).merge(of_leader);
     let guarded = guarded(access, read.merge(read_any), operate);
     guarded.merge(open).merge(page::routes(page::OF_GROUP))

@@ -46,6 +46,7 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
     if request.method() != Method::POST {
         return Ok(next.run(request).await);
     }
+
     let route = request.uri().path().rsplit('/').next();
     let Some((names, body)) = route.and_then(taken_by) else {
         // Released programs may send anything here. But with the word of `raftctl --host`, the wrong node would act.
@@ -56,10 +57,12 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
         }
         return Ok(next.run(request).await);
     };
+
     check_query(request.uri(), names)?;
     if body == Body::Read {
         return Ok(next.run(request).await);
     }
+
     let (head, body) = request.into_parts();
     let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
         Ok(body) => body,
@@ -70,6 +73,7 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
     if !body.trim_ascii().is_empty() && !fields.is_ok_and(|it| it.unwrap_or_default().is_empty()) {
         return Err(rejected("this route takes no body", names));
     }
+
     Ok(next.run(Request::from_parts(head, body.into())).await)
 }
 

@@ -72,12 +72,14 @@ pub(super) async fn search(
             .chain([api.id.get()])
             .collect(),
     };
+
     let mut asked = Vec::new();
     for host in hosts {
         for filter in search.alternatives() {
             asked.push(list_at(&api, host, format!("{}{filter}", search.path)));
         }
     }
+
     let mut merged = Merged::default();
     let mut silent = BTreeSet::new();
     for (host, page) in join_all(asked).await {
@@ -88,6 +90,7 @@ pub(super) async fn search(
             }
         }
     }
+
     merged.add(None, search.in_directory(&api).await);
     Ok(Json(merged.into_result(search.query.limit, silent)))
 }
@@ -113,11 +116,13 @@ impl Search {
             uri,
             &[OWN.as_slice(), &["after", "label"], &OF_REPLICAS].concat(),
         )?;
+
         let limit = value(uri, "limit", "a number from 1 to 1000")?.unwrap_or(LIMIT_DEFAULT);
         let mut path = format!("/groups?limit={}", limit.clamp(1, LIMIT_MAX));
         for (name, value) in pairs(uri).filter(|(name, _)| !OWN.contains(name)) {
             path += &format!("&{name}={}", utf8_percent_encode(&value, NON_ALPHANUMERIC));
         }
+
         let problem = match value::<String>(uri, "problem", "a text")?.as_deref() {
             None => None,
             Some("unavailable") => Some(Shortfall::Unreachable),
@@ -128,12 +133,14 @@ impl Search {
                 )));
             }
         };
+
         let query = query(&path.parse().map_err(|_| invalid("the query is too long"))?)?;
         if problem.is_some() && (query.state.is_some() || query.finding.is_some()) {
             return Err(invalid(
                 "problem stands for a state or a finding: use only one of the three",
             ));
         }
+
         Ok(Self {
             path,
             query,

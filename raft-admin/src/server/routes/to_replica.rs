@@ -115,6 +115,7 @@ impl ReplicaFinder {
         let hops = Hops::of(request.headers());
         let (mut head, mut body) = request.into_parts();
         head.headers.insert(HEADER, hops.next());
+
         let mut failed = BTreeSet::new();
         loop {
             let loan = Loan::of(&mut body);
@@ -127,6 +128,7 @@ impl ReplicaFinder {
             if !was_served_there {
                 self.note(group, Hint::Failed);
             }
+
             let reason = match answer {
                 Err(problem) if problem.code == UNSENT => problem.message,
                 answer => return answer,
@@ -136,6 +138,7 @@ impl ReplicaFinder {
                     "the host of group {group} cannot be reached ({reason}): try again"
                 ))
             };
+
             failed.insert(host);
             body = loan.take().ok_or_else(unreachable)?;
             host = self

@@ -109,6 +109,7 @@ fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), Str
         meter.groups_failed = round.as_ref().map_or(usize::MAX, |round| round.failed);
     });
     let round = round.map_err(|error| error.to_string())?;
+
     let is_lone = admin.replicas.is_lone();
     if let Some(location) = round.location {
         tracing::info!(node = %admin.id, groups = round.written, %location, "wrote and verified a scheduled backup");
@@ -118,6 +119,7 @@ fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), Str
         };
         admin.recent.add(admin.id.get(), "backup_written", text);
     }
+
     let newest = match is_lone {
         true => round.newest,
         // The backup of an idle group is current, however old it is.
@@ -126,6 +128,7 @@ fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), Str
     admin
         .backups
         .send_modify(|meter| meter.newest = newest.or(meter.newest));
+
     let failure = round.failure.map(|first| match is_lone {
         true => first,
         false => format!(

@@ -69,10 +69,12 @@ impl Site {
             .map(|it| &it.url)
             .chain(listening.iter().map(|(_, url)| url));
         let urls = Vec::from_iter(urls.cloned());
+
         for (id, (listener, url)) in ids.iter().copied().zip(listening) {
             let mut placement = PlacementConfig::default();
             placement.move_delay = HumanDuration::from_millis(0);
             let directory = DirectoryOptions::new(address(id)).placement(placement);
+
             let store = self.place.store(id).open_host().unwrap();
             let machines = Box::new(|_: &GroupInfo| Ok(Last::default()));
             let builder =
@@ -81,6 +83,7 @@ impl Site {
                 .cluster(ClusterId::from_name(self.name))
                 .config(self.config.clone());
             let host = directory.install(builder).start().await.unwrap();
+
             let state_bytes = self.state_bytes;
             let options = AdminOptions::new(Access::Loopback)
                 .state_bytes(move |_| state_bytes)
@@ -91,6 +94,7 @@ impl Site {
                 host.clone(),
                 options.directory(directory).backups(self.backups.clone()),
             );
+
             let _server = serve(listener, admin.router());
             self.running.insert(
                 id,
@@ -102,6 +106,7 @@ impl Site {
                 },
             );
         }
+
         for running in self.running.values() {
             let heard = async || {
                 running

@@ -17,6 +17,7 @@ async fn settings_change_in_every_replica_of_the_selected_groups() {
     let hosts = Hosts::steady(2).await;
     hosts.create(1..=3, 2).await;
     let run = async |words| run(&hosts, 2, words).await;
+
     says(
         &run("settings reads_max=7 --dry-run").await,
         0,
@@ -27,6 +28,7 @@ async fn settings_change_in_every_replica_of_the_selected_groups() {
         1,
         "groups 1, 2, 3: read_max",
     );
+
     says(
         &run("settings reads_max=7 --groups 2-9").await,
         0,
@@ -44,10 +46,12 @@ async fn settings_change_in_every_replica_of_the_selected_groups() {
         };
         assert_eq!([1, 2, 3].map(has_it), [false, true, true]);
     }
+
     assert_eq!(
         json_of(&run("settings --json").await)["settings"]["reads_max"]["7"],
         json!([2, 3])
     );
+
     says(
         &run("settings reads_max=7").await,
         0,

@@ -61,6 +61,7 @@ impl State {
     fn changed(&self, mut group: GroupEntry, change: &GroupChange) -> GroupEntry {
         // During a census, the record of a creation may be outdated, and the group in use.
         let is_unused = group.phase == Phase::Creating && self.is_complete;
+
         match change {
             GroupChange::Abandon if is_unused && !group.has_given_id => {
                 group.phase = Phase::Abandoned;
@@ -92,6 +93,7 @@ impl State {
             | GroupChange::Seen(_)
             | GroupChange::Forget { .. } => {}
         }
+
         group
     }
 
@@ -101,6 +103,7 @@ impl State {
             return;
         }
         self.is_complete = true;
+
         // A creation may have succeeded on hosts that were given up. If they return, their data must stay.
         let has_reported = |id| self.hosts.get(&id).is_some_and(|it| it.has_reported);
         for group in self.groups.values_mut() {
@@ -109,6 +112,7 @@ impl State {
                 group.phase = Phase::Forgotten;
             }
         }
+
         let mut losers = Vec::new();
         for (id, group) in self.groups.iter().filter(|(_, it)| it.claims_name()) {
             let claims = self.claims(&group.label);
@@ -117,12 +121,14 @@ impl State {
                 losers.push(*id);
             }
         }
+
         for (id, group) in &mut self.groups {
             group.is_tentative = false;
             if losers.binary_search(id).is_ok() {
                 group.yield_name();
             }
         }
+
         for id in Vec::from_iter(self.groups.keys().copied()) {
             self.recall_members(id);
         }
@@ -160,10 +166,12 @@ impl GroupEntry {
         if !is_accepted {
             return;
         }
+
         // A replica that was adopted from a lone node may not know the label.
         if is_different || (self.label != reported.label && !reported.label.is_empty()) {
             return self.clone_from(reported);
         }
+
         self.is_tentative |= self.phase != Phase::Live;
         self.phase = Phase::Live;
         self.bootstrap = reported.bootstrap;

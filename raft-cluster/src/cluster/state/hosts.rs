@@ -16,6 +16,7 @@ impl State {
     pub(crate) fn revised_host(&self, id: u64, change: &HostChange) -> Result<HostEntry, String> {
         let known = self.hosts.get(&id);
         let mut host = known.cloned().unwrap_or_else(HostEntry::unknown);
+
         match change {
             HostChange::Expect(_) if self.is_complete => return Err("the census is over".into()),
             HostChange::Expect(former) => {
@@ -80,9 +81,11 @@ impl State {
                 }
             }
         }
+
         if host.state == HostState::Joining && host.has_reported {
             host.state = HostState::Active;
         }
+
         let is_decision = matches!(
             change,
             HostChange::Add { .. }
@@ -93,6 +96,7 @@ impl State {
         if is_decision && known != Some(&host) {
             host.decisions += 1;
         }
+
         self.check_host(id, &host)?;
         Ok(host)
     }

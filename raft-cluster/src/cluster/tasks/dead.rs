@@ -43,6 +43,7 @@ impl DeadWatch {
             it.state == HostState::Active && it.is_silent && !settings.keep.contains(&it.id)
         };
         let suspects = Vec::from_iter(hosts.iter().filter(is_suspect));
+
         if settings.mode == Mode::Off || suspects.is_empty() {
             *self = Self::new(settings);
         }
@@ -50,6 +51,7 @@ impl DeadWatch {
             return Ok(Vec::new());
         }
         self.last_look = Instant::now();
+
         let own = observe(local).await?;
         let ask = |id| local.ask(id, Question::Observation, ANSWER_WITHIN);
         let mut others = Vec::new();
@@ -59,6 +61,7 @@ impl DeadWatch {
             }
         }
         let dead = self.hosts.look(&own, &others).dead;
+
         let mut removals = Vec::new();
         let mut news = Vec::new();
         for host in suspects.into_iter().filter(|it| dead.contains_key(&it.id)) {
@@ -71,6 +74,7 @@ impl DeadWatch {
                 }
             });
         }
+
         for text in news.iter().filter(|it| !self.told.contains(it)) {
             local.outside.tell("autopilot", text.clone());
         }

@@ -48,12 +48,14 @@ impl Task for Formation {
         suggest_addresses(local).await?;
         let is_settled = self.greet(local).await;
         suggest_addresses(local).await?;
+
         let own = local.hello();
         let hellos = Vec::from_iter(lock(&local.contacts).hellos.values().cloned());
         let guide = hellos
             .iter()
             .filter(|it| it.is_led)
             .max_by_key(|it| it.rank());
+
         match guide {
             Some(guide) if guide.rank() > own.rank() => {
                 // A recovery has left this replica out, and its leader sends a new one.
@@ -63,6 +65,7 @@ impl Task for Formation {
                 {
                     local.host.erase(id).await?;
                 }
+
                 let answer = local
                     .ask(
                         guide.id,
@@ -93,6 +96,7 @@ impl Task for Formation {
                 }
             }
         }
+
         self.pause = PAUSE_MAX.min(2 * self.pause);
         Ok(Some(self.pause))
     }

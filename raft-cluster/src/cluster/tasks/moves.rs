@@ -80,6 +80,7 @@ impl Task for Moves {
             lock(&local.waits).clear();
             return Ok(None);
         };
+
         if std::mem::take(&mut self.backlog.has_all) {
             scan(&current.copy, None, |id, entry| {
                 self.backlog
@@ -93,6 +94,7 @@ impl Task for Moves {
         for slice in groups.chunks(SLICE) {
             self.plan(local, &current, slice).await?;
         }
+
         let permitted = self.ask_for_permits(local).await;
         if !permitted.is_empty() {
             // A leader with an outdated roster would undo the moves of its predecessor.
@@ -100,6 +102,7 @@ impl Task for Moves {
             if local.roster() != self.hosts {
                 return Ok(Some(Duration::ZERO));
             }
+
             // The members may have failed since the moves were planned.
             self.plan(local, &current, &Vec::from_iter(permitted.keys().copied()))
                 .await?;
@@ -107,6 +110,7 @@ impl Task for Moves {
                 self.begin(local, group, to);
             }
         }
+
         let is_busy = !self.changes.is_empty()
             || self
                 .moves
@@ -175,6 +179,7 @@ impl Moves {
         };
         let groups = Vec::from_iter(groups.iter().copied().filter(is_open));
         let holdings = local.holdings(&groups).await?;
+
         let state = current.copy.read();
         let mut waits = lock(&local.waits);
         for (id, holding) in groups.into_iter().zip(holdings) {
@@ -187,6 +192,7 @@ impl Moves {
                 waits.remove(&id);
                 continue;
             };
+
             if matches!(planned.stage, Stage::Ready(_)) {
                 if self.changing.contains(&id) {
                     planned.stage = Stage::Running;
@@ -194,6 +200,7 @@ impl Moves {
                     planned.stage = Stage::Blocked(reason.clone());
                 }
             }
+
             if let Stage::Blocked(reason) = &planned.stage {
                 waits.insert(id, reason.clone());
             } else if former.is_none_or(|it| it.stage != planned.stage) {
@@ -201,6 +208,7 @@ impl Moves {
             }
             self.moves.insert(id, planned);
         }
+
         Ok(())
     }
 
@@ -212,6 +220,7 @@ impl Moves {
             Stage::Obsolete(_) => true,
             Stage::Blocked(_) | Stage::Running => false,
         };
+
         let mut permitted = BTreeMap::new();
         // A host that gets no further replica is told so once, which frees its permits.
         let former = std::mem::take(&mut self.receivers);
@@ -228,12 +237,14 @@ impl Moves {
                 Some(_) | None => {}
             }
         }
+
         let questions = Vec::from_iter(
             by_receiver
                 .iter()
                 .map(|(to, moves)| request(local, *to, moves)),
         );
         let answers = join_all(questions).await;
+
         let mut waits = lock(&local.waits);
         for ((to, moves), answer) in by_receiver.into_iter().zip(answers) {
             let mut grant = match answer {
@@ -247,6 +258,7 @@ impl Moves {
                 },
             };
             permitted.extend(grant.granted.iter().map(|group| (*group, Some(to))));
+
             for planned in moves {
                 let group = planned.claim.group;
                 let obstacle = grant.obstacles.remove(&group);
@@ -261,6 +273,7 @@ impl Moves {
                 };
             }
         }
+
         permitted
     }
 
@@ -272,10 +285,12 @@ impl Moves {
         let (Stage::Ready(change) | Stage::Obsolete(change)) = &planned.stage else {
             return;
         };
+
         let change = change.clone();
         let successor = to.filter(|_| planned.hands_over).map(NodeId::new);
         planned.stage = Stage::Running;
         self.changing.insert(group);
+
         let local = Arc::clone(local);
         self.changes.spawn(async move {
             let changed = node.change_membership(change).await;
@@ -285,6 +300,7 @@ impl Moves {
                     .transfer_leadership(TransferTarget::Node(successor))
                     .await;
             }
+
             local.inboxes.moves.wake();
             (
                 group,
@@ -340,6 +356,7 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
     if view.state != GroupState::Leader || !is_recorded || membership.is_being_destroyed() {
         return None;
     }
+
     let id = view.info.id.get();
     let Members {
         voters, learners, ..
@@ -355,6 +372,7 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
     if !gap.has_steps() {
         return None;
     }
+
     let mut planned = Move {
         stage: Stage::Running,
         to: None,
@@ -367,6 +385,7 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
         },
         hands_over: false,
     };
+
     if membership.goal().is_some() || membership.is_joint() || !view.is_committed {
         let joining = membership.joining().first().map(|it| it.get());
         // The operator may move a pinned group to any host.
@@ -381,6 +400,7 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
         }
         return Some(planned);
     }
+
     let unreliable = Vec::from_iter(view.unreliable.iter().map(|it| it.get()));
     let step = match gap.next_step(hosts, &group.voters, &unreliable) {
         Ok(step) => step,
@@ -391,6 +411,7 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
             });
         }
     };
+
     let mut change = MembershipChange::new().if_unchanged_since(view.membership_at);
     match step.add {
         Some(id) if group.learners.contains(&id) => change = change.promote(id),
@@ -400,6 +421,7 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
     if let Some(id) = step.remove {
         change = change.remove(id);
     }
+
     planned.stage = Stage::Ready(change);
     planned.to = step.add;
     planned.claim.is_repair = step.is_repair;

@@ -53,6 +53,7 @@ impl Task for Records {
         if local.view().leader().is_none() {
             return Ok(None);
         }
+
         let current = local.current()?;
         let epoch = current.epoch();
         let reported = Command::Host(local.id, HostChange::Reported { epoch });
@@ -63,6 +64,7 @@ impl Task for Records {
         if current.copy.read().census_epoch != Some(epoch) {
             return Ok(None);
         }
+
         let reports = must_report();
         if reports {
             tell_former_knowledge(local, &current).await?;
@@ -70,6 +72,7 @@ impl Task for Records {
         if reports || self.backlog.has_all {
             self.list_all(local, &current).await?;
         }
+
         let due = self
             .doubted
             .iter()
@@ -82,9 +85,11 @@ impl Task for Records {
                 self.backlog.groups.remove(id);
             }
         }
+
         if reports {
             current.update(vec![reported]).await?;
         }
+
         if current.check_complete().is_ok() {
             for former in local.view().superseded.clone() {
                 local.host.erase(former).await?;
@@ -94,6 +99,7 @@ impl Task for Records {
                 .copies
                 .drop_before(current.node.identity().group);
         }
+
         Ok((!self.doubted.is_empty()).then_some(SECOND))
     }
 }
@@ -128,10 +134,12 @@ impl Records {
         if duties.commands.is_empty() && duties.discards.is_empty() && duties.starts.is_empty() {
             return Ok(());
         }
+
         // The copy may be far behind, for example after the loss of the disk.
         current.refresh().await?;
         let duties = self.compare(local, current, groups).await?;
         current.update(duties.commands).await?;
+
         for id in duties.discards.iter().chain(&duties.starts) {
             // If the call fails, the group is compared again then.
             self.doubted.insert(*id, Instant::now());
@@ -147,6 +155,7 @@ impl Records {
             .await;
             join_all(duties.discards.into_iter().map(discard)).await;
         }
+
         Ok(())
     }
 
@@ -158,12 +167,14 @@ impl Records {
     ) -> Result<Duties, Problem> {
         let holdings = local.holdings(groups).await?;
         let state = current.copy.read();
+
         let mut duties = Duties::default();
         for (id, holding) in groups.iter().copied().zip(holdings) {
             let news = news(&state, &holding, local.options.default_replicas());
             duties
                 .commands
                 .extend(news.map(|it| Command::Group(id, it)));
+
             let since = self.doubted.remove(&id).unwrap_or_else(Instant::now);
             let has_lasted = since.elapsed() >= GRACE;
             if let Holding::Replica(view) = &holding
@@ -177,6 +188,7 @@ impl Records {
                     .extend(report.map(|it| Command::Group(id, it)));
                 self.doubted.insert(id, since);
             }
+
             let Some(duty) = duty(&state, id, local.id, &holding) else {
                 continue;
             };
@@ -197,6 +209,7 @@ impl Records {
                 Duty::DiscardUnused | Duty::DiscardRemains => duties.discards.push(id),
             }
         }
+
         duties.commands.retain(|it| state.is_changed_by(it));
         Ok(duties)
     }
@@ -241,6 +254,7 @@ enum Duty {
 fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
     let entry = state.groups.get(&id)?;
     let is_member = entry.members.contains(own);
+
     let note = match (entry.phase, holding) {
         (_, Holding::Replica(view)) if view.state == GroupState::Deleting => return None,
         (Phase::Abandoned, Holding::Replica(view)) => {
@@ -269,6 +283,7 @@ fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
         ) if !entry.differs_from(*bootstrap) => is_member.then_some(Note::DestroyedAlone),
         _ => is_member.then_some(Note::Missing),
     };
+
     (entry.notes.get(&own).copied() != note).then_some(Duty::Note(note))
 }
 
@@ -304,6 +319,7 @@ async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), P
     if current.copy.read().is_complete {
         return Ok(());
     }
+
     let expect = |id, host| Command::Host(id, HostChange::Expect(Box::new(host)));
     let mut commands = Vec::new();
     for (_, former) in local.options.copies.all() {
@@ -323,9 +339,11 @@ async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), P
         })
         .await;
     }
+
     let mut known = local.known_hosts();
     known.extend(lock(&local.contacts).hellos.keys());
     commands.extend(known.into_iter().map(|id| expect(id, HostEntry::unknown())));
+
     // The other hosts tell much the same, so each slice is compared as late as possible.
     for slice in commands.chunks(SLICE) {
         current.update(slice.to_vec()).await?;

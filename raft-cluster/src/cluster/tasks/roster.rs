@@ -52,6 +52,7 @@ impl Task for Roster {
             self.backlog = Backlog::default();
             return Ok(None);
         }
+
         let current = local.current()?;
         let id = current.node.identity().group;
         let leadership = Some((id, current.node.watch().borrow().term));
@@ -66,21 +67,25 @@ impl Task for Roster {
                     },
                 ])
                 .await?;
+
             *self = Self::new(self.autopilot.clone());
             self.leadership = leadership;
             self.backlog.has_all = true;
             self.told = local.roster();
         }
+
         let hosts = local.roster();
         self.tell_changes(local, &hosts);
         track(
             &mut self.silent,
             hosts.iter().filter(|it| it.is_silent).map(|it| it.id),
         );
+
         let Some(Holding::Replica(view)) = local.holdings(&[id.get()]).await?.pop() else {
             return Ok(None);
         };
         let is_in_place = self.keep_members(local, &current, &view, &hosts).await;
+
         // The first records must not depend on the disk of the host that has begun the directory.
         let heard = hosts
             .iter()
@@ -91,10 +96,12 @@ impl Task for Roster {
             current.update(vec![Command::EndCensus]).await?;
         }
         current.check_complete()?;
+
         let mut commands = self.retirements(&current, &hosts);
         commands.extend(self.stuck_creations(local, &current, &hosts).await);
         commands.extend(self.dead.look(local, &self.autopilot, &hosts).await?);
         current.update(commands).await?;
+
         let is_calm = is_in_place
             && self.silent.is_empty()
             && self.unused.is_empty()
@@ -153,6 +160,7 @@ impl Roster {
         let members = Members::of(view);
         let wanted = wanted_members(current, hosts);
         let voters = self.wanted_voters(view, hosts);
+
         let mut changes = Vec::new();
         if membership
             .joining()
@@ -172,6 +180,7 @@ impl Roster {
         {
             changes.push(MembershipChange::new().remove(id));
         }
+
         let is_in_place = changes.is_empty() && voters == members.voters;
         for change in changes {
             let change = current
@@ -190,6 +199,7 @@ impl Roster {
                 Ok(Ok(_)) | Err(_) => break,
             }
         }
+
         is_in_place
     }
 
@@ -253,6 +263,7 @@ impl Roster {
             .await;
         }
         groups.extend(self.creating.keys());
+
         let creation = |id: &u64| {
             current
                 .copy
@@ -266,6 +277,7 @@ impl Roster {
             &mut self.creating,
             groups.into_iter().filter(|id| creation(id).is_some()),
         );
+
         let overdue = self
             .creating
             .iter()
@@ -275,6 +287,7 @@ impl Roster {
             if !entry.has_given_id {
                 return Some(Command::Group(*id, GroupChange::Abandon));
             }
+
             // The voters that stay take part in only one of the two attempts, so only one can elect a leader.
             let mut kept = entry.members.voters.clone();
             kept.retain(|it| !is_removed(hosts, *it) || !is_silent(hosts, *it));

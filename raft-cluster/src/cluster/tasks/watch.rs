@@ -29,6 +29,7 @@ pub(super) async fn run(local: Arc<Local>) {
     let signal = &local.options.copies.changed;
     let inboxes = &local.inboxes;
     let mut last: Option<Outline> = None;
+
     while let Ok(mut survey) = local.layer.survey(Arc::clone(signal)).await {
         survey
             .internal
@@ -43,11 +44,13 @@ pub(super) async fn run(local: Arc<Local>) {
             superseded: survey.internal.iter().map(|it| it.info.id).collect(),
         });
         *lock(&local.view) = Arc::clone(&view);
+
         let copy = local.copy();
         let mut news: Backlog = copy
             .as_ref()
             .map(|it| std::mem::take(&mut *lock(&it.news)))
             .unwrap_or_default();
+
         let outline = Outline {
             links: view.links.clone(),
             directory: view.directory_id(),
@@ -64,6 +67,7 @@ pub(super) async fn run(local: Arc<Local>) {
                 inbox.wake();
             }
         }
+
         inboxes.roster.add(&news);
         news.groups.extend(survey.changed.iter().map(|it| it.get()));
         inboxes.records.add(&news);
@@ -71,6 +75,7 @@ pub(super) async fn run(local: Arc<Local>) {
         for inbox in [&inboxes.roster, &inboxes.orphans, &inboxes.snapshots] {
             inbox.wake();
         }
+
         last = Some(outline);
         sleep(PAUSE).await;
         signal.notified().await;

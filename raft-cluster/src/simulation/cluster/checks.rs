@@ -44,6 +44,7 @@ pub(super) async fn is_calm(world: &World) -> Result<(), String> {
         }
         state => state == HostState::Retired,
     });
+
     let troubled = report.moves
         + report.creating.count
         + report.unreachable.count
@@ -54,6 +55,7 @@ pub(super) async fn is_calm(world: &World) -> Result<(), String> {
     } else {
         active.len().min(3)
     };
+
     if report.state != DirectoryState::Ready
         || !has_all
         || !are_settled
@@ -62,6 +64,7 @@ pub(super) async fn is_calm(world: &World) -> Result<(), String> {
     {
         return Err(format!("{report:?}"));
     }
+
     let records = world
         .directory(at)
         .unwrap()
@@ -83,6 +86,7 @@ pub(super) async fn is_calm(world: &World) -> Result<(), String> {
         }
         expected.insert(group.id, members);
     }
+
     let mut found = BTreeMap::<u64, BTreeSet<u64>>::new();
     for (host, replica) in world.replicas().await {
         let id = replica.info.id.get();
@@ -98,6 +102,7 @@ pub(super) async fn is_calm(world: &World) -> Result<(), String> {
         }
         found.entry(id).or_default().insert(host);
     }
+
     match expected
         .iter()
         .find(|(id, members)| found.get(id) != Some(members))

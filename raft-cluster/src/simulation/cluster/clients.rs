@@ -95,6 +95,7 @@ pub(super) async fn write(world: &World, group: u64) -> bool {
     let Some(node) = world.chance.pick(nodes) else {
         return false;
     };
+
     let number = world.chance.number();
     let options = ProposeOptions::new().forward().deadline(3 * SECOND);
     let Ok(applied) = node
@@ -103,10 +104,12 @@ pub(super) async fn write(world: &World, group: u64) -> bool {
     else {
         return false;
     };
+
     let all: BTreeSet<u64> = codec::decode_response(&applied.response).unwrap();
     if !before.is_subset(&all) && !world.state().doomed.contains(&group) {
         violate(world, format!("durability: group {group} has lost a write"));
     }
+
     world.count("writes");
     world
         .state()

@@ -66,6 +66,7 @@ fn a_cluster_keeps_its_promises_under_faults() {
         Err(_) if hours.is_some() => number("RAFT_SEED").unwrap_or(0)..u64::MAX,
         Err(_) => 0..2,
     };
+
     let mut time = Duration::ZERO;
     let mut counts = BTreeMap::<_, u64>::new();
     let mut failed = Vec::new();
@@ -80,11 +81,13 @@ fn a_cluster_keeps_its_promises_under_faults() {
             }
             Err(_) => failed.push(seed),
         }
+
         if failed.len() == 10 || hours.is_some_and(|hours| time.as_secs() >= hours * HOUR.as_secs())
         {
             break;
         }
     }
+
     println!(
         "{:.1} simulated hours: {counts:?}",
         time.div_duration_f64(HOUR)

@@ -167,6 +167,7 @@ impl Transport for Port {
         let route = self.connect(to);
         let from = self.id.into();
         let to = to.id;
+
         if let Envelope::Snapshot {
             identity,
             inbox,
@@ -187,12 +188,14 @@ impl Transport for Port {
             });
             return;
         }
+
         let Some((inbox, delay)) = route else { return };
         let deliver = move || match envelope {
             Envelope::Message { epoch, message } => inbox.try_deliver_envelope(epoch, message),
             Envelope::Host(data) => inbox.try_host_message(from, data),
             _ => unreachable!("there is no further kind"),
         };
+
         if delay.is_zero() {
             deliver();
         } else {

@@ -28,6 +28,7 @@ pub(super) async fn command(world: &World) {
     let host = chance.pick(world.ids()).unwrap();
     let group = GroupId::new(*chance.pick(world.state().writes.keys()).unwrap_or(&0));
     let is_pinned = world.state().pinned.contains_key(&group.get());
+
     let given = async {
         match chance.below(9) {
             0 | 1 => {
@@ -76,6 +77,7 @@ pub(super) async fn command(world: &World) {
             _ => {}
         }
     };
+
     drop(timeout(chance.millis_below(5_000), Box::pin(given)).await);
 }
 
@@ -95,12 +97,14 @@ pub(super) async fn restore_calm(world: &World) {
     let began = Instant::now();
     let mut led_at = Instant::now();
     let mut reported_since = BTreeMap::new();
+
     // Requests of the troubled time may still arrive.
     sleep(15 * SECOND).await;
     while let Err(reason) = is_calm(world).await {
         assert!(began.elapsed() < 400 * SECOND, "convergence: {reason}");
         let (at, report) = best_report(world).await;
         let directory = world.directory(at).unwrap();
+
         if report.leader.is_some() {
             led_at = Instant::now();
             let reported = hopeless_groups(world, &directory, &report).await;
@@ -127,6 +131,7 @@ pub(super) async fn restore_calm(world: &World) {
         }
         sleep(5 * SECOND).await;
     }
+
     for host in best_report(world).await.1.hosts {
         if host.state == HostState::Retired
             && world.ids().contains(&host.id)

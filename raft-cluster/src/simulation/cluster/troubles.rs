@@ -80,6 +80,7 @@ fn disturb(world: &World, id: u64) {
     let chance = &world.chance;
     let mut some = world.ids();
     some.retain(|it| *it == id || chance.one_in(3));
+
     match chance.below(11) {
         0..=2 => {
             world.note("crashes", id);

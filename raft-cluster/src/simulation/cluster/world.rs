@@ -71,6 +71,7 @@ pub(super) fn simulate<T>(seed: u64, body: impl AsyncFnOnce(&World) -> T) -> T {
         .enable_time()
         .start_paused(true)
         .build();
+
     runtime.unwrap().block_on(async {
         let chance = Arc::new(Chance::new(seed));
         let world = World {
@@ -78,12 +79,14 @@ pub(super) fn simulate<T>(seed: u64, body: impl AsyncFnOnce(&World) -> T) -> T {
             chance,
             state: Arc::default(),
         };
+
         let outcome = AssertUnwindSafe(Box::pin(body(&world)))
             .catch_unwind()
             .await;
         if outcome.is_err() {
             world.print_replicas().await;
         }
+
         // The network and the processes refer to each other.
         world.ids().into_iter().for_each(|id| world.crash(id));
         outcome.unwrap_or_else(|panic| {
@@ -194,6 +197,7 @@ impl World {
         if self.host(id).is_some() {
             return;
         }
+
         let mut listed = self
             .server(id, |it| it.listed.clone())
             .unwrap_or_else(|| self.ids());
@@ -205,6 +209,7 @@ impl World {
             address: self.address(id),
             configured: listed.iter().map(|it| self.address(*it)).collect(),
         };
+
         let autopilot = self.state().autopilot.clone();
         let config = config(self.state().election_timeout.unwrap_or(SECOND));
         self.server(id, |server| {
@@ -219,6 +224,7 @@ impl World {
             );
             let builder = builder.config(config).limits(server.limits.clone());
             let (host, task) = start_without_threads(options.install(builder), port.boot).unwrap();
+
             let directory = (!server.is_old)
                 .then(|| Directory::start(host.clone(), options, autopilot, Box::new(port)));
             self.network

@@ -98,15 +98,18 @@ impl Sweep {
         let mut query = GroupQuery::default();
         (query.after, query.limit, query.is_behind) = (self.after, PAGE, true);
         let page = host.groups(query).await?;
+
         let mut groups = hosted::affected(&page.groups, dead);
         // Placement would undo the change. The directory's leader removes the whole host instead.
         groups.retain(|group| !directory.is_some_and(|it| it.places(*group)));
+
         let settings = &self.settings;
         let outcomes = iter(groups.clone())
             .take_while(|_| ready(Instant::now() < deadline))
             .map(|group| steer(host, group, settings, dead, own, others))
             .buffered(CHANGES_MAX);
         let outcomes: Vec<_> = outcomes.collect().await;
+
         let next = match outcomes.len() {
             done if done == groups.len() => page.next,
             done => groups.into_iter().take(done).next_back().or(self.after),
@@ -155,10 +158,12 @@ async fn steer(
         own,
         others,
     )?;
+
     let news = format!("group {group}: {}", action.news?);
     let Some(change) = action.change else {
         return Some((Outcome::Advised, news));
     };
+
     Some(
         match carry_out(&node, change.change(), CHANGE_WITHIN).await {
             Ok(_) => (Outcome::Changed, news),

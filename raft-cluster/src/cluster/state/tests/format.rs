@@ -104,6 +104,7 @@ fn commands() -> Vec<Command> {
         HostChange::Retire,
         HostChange::Lost,
     ];
+
     let of_groups = [
         GroupChange::Reserve(group(Phase::Creating)),
         GroupChange::Abandon,
@@ -123,6 +124,7 @@ fn commands() -> Vec<Command> {
         },
         GroupChange::SetReplicas(Some(3)),
     ];
+
     let mut commands = vec![Command::BeginCensus { epoch: 8 }, Command::EndCensus];
     commands.extend(of_hosts.map(|it| Command::Host(6, it)));
     commands.extend(of_groups.map(|it| Command::Group(7, it)));

@@ -43,6 +43,7 @@ fn the_directory_forms_within_a_second_and_its_group_is_hidden() {
         let host = world.host(1).unwrap();
         let mut events = host.events();
         timeout(SECOND, world.at(3).ready()).await.unwrap().unwrap();
+
         let id = GroupId::new(world.report_after(1).await.group.unwrap());
         let status = host.status().await.unwrap();
         assert_eq!(
@@ -54,6 +55,7 @@ fn the_directory_forms_within_a_second_and_its_group_is_hidden() {
             0
         );
         assert!(status.health.expected.values().all(|it| *it == 0));
+
         assert!(
             host.groups(GroupQuery::default())
                 .await
@@ -66,12 +68,14 @@ fn the_directory_forms_within_a_second_and_its_group_is_hidden() {
             host.destroy(id).await,
             Err(GroupError::Unknown(_))
         ));
+
         while let Some(event) = events.next().now_or_never() {
             assert!(
                 matches!(event, Some(HostEvent::LinkChanged { .. })),
                 "{event:?}"
             );
         }
+
         let alone = Membership::of_voters([(1, "a")]).unwrap();
         assert!(matches!(
             host.create(GroupId::new(1), alone)

@@ -30,6 +30,7 @@ fn a_cluster_grows_and_shrinks_without_a_needless_move_and_can_lose_a_zone() {
         world.state().zones = 3;
         world.grow(3).await;
         world.tenants(30).await;
+
         for _ in 4..=9 {
             world.start(world.add_server());
             sleep(2 * SECOND).await;
@@ -42,6 +43,7 @@ fn a_cluster_grows_and_shrinks_without_a_needless_move_and_can_lose_a_zone() {
                 "host {id}"
             );
         }
+
         for id in 1..=3 {
             world.at(9).remove_host(id.into(), false).await.unwrap();
         }
@@ -56,6 +58,7 @@ fn a_cluster_grows_and_shrinks_without_a_needless_move_and_can_lose_a_zone() {
                 .iter()
                 .all(|it| it.at_risk.count == 0 && !it.holds_directory)
         );
+
         world.lose(4);
         world.lose(7);
         let zones = world.report_after(5).await.zones;
