@@ -25,7 +25,7 @@ pub mod autopilot {
 #[cfg(feature = "server")]
 pub mod cluster {
     pub use crate::cluster::{
-        Answer, Outside, Request, Shortfall, needs_zone, no_directory, no_group,
+        Answer, Environment, Request, Shortfall, needs_zone, no_directory, no_group,
     };
 }
 

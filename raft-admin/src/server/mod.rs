@@ -32,6 +32,7 @@
 
 mod access;
 mod endpoint;
+mod environment;
 mod epochs;
 mod events;
 mod fence;
@@ -41,7 +42,6 @@ mod host_state;
 mod locate;
 mod metrics;
 mod options;
-mod outside;
 mod recoveries;
 mod replica;
 mod reservations;

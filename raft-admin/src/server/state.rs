@@ -8,10 +8,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::endpoint::Endpoint;
+use super::environment::OverHttp;
 use super::events::RecentEvents;
 use super::history::History;
 use super::options::AdminOptions;
-use super::outside::OverHttp;
 use super::recoveries::Recoveries;
 use crate::api::{About, NodeView};
 use crate::cluster::Directory;
@@ -81,7 +81,7 @@ impl Admin {
         let endpoint = Arc::new(endpoint);
         let directory = match (&replicas, options.directory.clone()) {
             (Replicas::Hosted(host), Some(directory)) => {
-                let outside = Box::new(OverHttp {
+                let environment = Box::new(OverHttp {
                     state_bytes: options.state_bytes.clone(),
                     endpoint: Arc::clone(&endpoint),
                     recent: Arc::clone(&recent),
@@ -90,7 +90,7 @@ impl Admin {
                     host.clone(),
                     directory,
                     options.autopilot.clone(),
-                    outside,
+                    environment,
                 ))
             }
             _ => None,

@@ -32,10 +32,17 @@ pub(super) struct Creation<'a> {
     local: &'a Local,
     new: NewPlacedGroup,
     replicas: u8,
-    /// The id that this caller has last worked on, and since when.
-    attempt: Option<(u64, Instant)>,
+    /// The reservation that this caller has last worked on.
+    attempt: Option<Attempt>,
     /// The number of times that a voter was asked to bootstrap the group.
     turns: usize,
+}
+
+/// A caller's work on one reserved id.
+#[derive(Clone, Copy)]
+struct Attempt {
+    id: u64,
+    began: Instant,
 }
 
 impl<'a> Creation<'a> {
@@ -62,44 +69,51 @@ impl<'a> Creation<'a> {
         let current = self.local.refreshed().await?;
         current.check_complete()?;
 
+        // A rejection is no error yet: a concurrent caller may have reserved the same group.
         let mut rejection = None;
         if self.claim(&current)?.is_none() {
-            rejection = current.propose(&[self.reservation(&current)?]).await?;
+            let reservation = self.reservation(&current)?;
+            rejection = current.propose(&[reservation]).await?;
             current.refresh().await?;
         }
+
         let Some((id, entry)) = self.claim(&current)? else {
-            return Err(unfinished(
-                rejection.as_deref().unwrap_or("its creation begins again"),
-            ));
+            let reason = rejection.as_deref().unwrap_or("its creation begins again");
+            return Err(unfinished(reason));
         };
         if entry.phase == Phase::Live {
             return Ok(entry.record(id));
         }
 
-        self.attempt.take_if(|(former, _)| *former != id);
-        let (_, began) = *self.attempt.get_or_insert((id, Instant::now()));
+        self.attempt.take_if(|attempt| attempt.id != id);
+        let attempt = *self.attempt.get_or_insert(Attempt {
+            id,
+            began: Instant::now(),
+        });
         let answer = self.ask_voter(id, &entry.members.voters).await;
+
+        // Only the directory tells whether the group is live: the voter's answer may have been lost.
         current.refresh().await?;
-        if let Some((id, entry)) = self
-            .claim(&current)?
-            .filter(|(_, it)| it.phase == Phase::Live)
+        if let Some((id, entry)) = self.claim(&current)?
+            && entry.phase == Phase::Live
         {
             return Ok(entry.record(id));
         }
 
+        // Abandoning a stuck attempt lets the next call reserve the name with a new id and new voters.
         let obstacle = self.obstacle(&entry.members.voters).await;
-        if obstacle.is_some()
-            || matches!(answer, Answer::Rejected(_))
-            || began.elapsed() >= ATTEMPT_LASTS
-        {
-            current
-                .update(vec![Command::Group(id, GroupChange::Abandon)])
-                .await?;
+        let is_rejected = matches!(answer, Answer::Rejected(_));
+        let is_overdue = attempt.began.elapsed() >= ATTEMPT_LASTS;
+        if obstacle.is_some() || is_rejected || is_overdue {
+            let abandon = Command::Group(id, GroupChange::Abandon);
+            current.update(vec![abandon]).await?;
         }
-        Err(unfinished(&obstacle.unwrap_or_else(|| match answer {
+
+        let reason = obstacle.unwrap_or_else(|| match answer {
             Answer::Done => "its leader has not told the directory yet".to_owned(),
             answer => answer.into_reason(),
-        })))
+        });
+        Err(unfinished(&reason))
     }
 
     /// The record that this creation has, whichever caller has made it. Fails if its id or name is taken differently.
@@ -182,9 +196,12 @@ impl<'a> Creation<'a> {
                 "host {id} is silent: start it, or give it up with `raftctl hosts remove {id}`"
             ));
         }
-        let ask = async |id: u64| match id == local.id {
-            true => has_room(local).await,
-            false => local.ask(id, Question::Room, ANSWER_WITHIN).await,
+        let ask = async |id: u64| {
+            if id == local.id {
+                has_room(local).await
+            } else {
+                local.ask(id, Question::Room, ANSWER_WITHIN).await
+            }
         };
         let mut obstacle = None;
         for (id, answer) in voters

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::answer::{answer, destroy_here};
 use super::creation::{Creation, check_label};
 use super::local::{ANSWER_WITHIN, Current, Local, invalid, no_group, rejected};
-use super::messages::{Answer, Outside, Question, Request};
+use super::messages::{Answer, Environment, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
 use super::placement::without;
 use super::report::{self, Sums, is_reachable};
@@ -65,9 +65,9 @@ impl Directory {
         host: Host,
         options: DirectoryOptions,
         autopilot: Autopilot,
-        outside: Box<dyn Outside>,
+        environment: Box<dyn Environment>,
     ) -> Self {
-        let local = Arc::new(Local::new(host, options, outside));
+        let local = Arc::new(Local::new(host, options, environment));
         Self {
             _tasks: Arc::new(tasks::start(&local, autopilot)),
             sums: Arc::default(),

@@ -13,7 +13,7 @@ use raft_core::node::{Node, ProposeOptions, ReadMode};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::messages::{Answer, Hello, Outside, Question, Request};
+use super::messages::{Answer, Environment, Hello, Question, Request};
 use super::options::DirectoryOptions;
 use super::permits::Permits;
 use super::state::{Backlog, Command, LocalCopy, Profile, lock};
@@ -25,7 +25,7 @@ pub(super) struct Local {
     pub(super) host: Host,
     pub(super) layer: HostLayer,
     pub(super) options: DirectoryOptions,
-    pub(super) outside: Box<dyn Outside>,
+    pub(super) environment: Box<dyn Environment>,
     pub(super) view: Mutex<Arc<View>>,
     pub(super) contacts: Mutex<Contacts>,
     pub(super) permits: Mutex<Permits>,
@@ -85,13 +85,17 @@ pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 pub(super) const SLICE: usize = 256;
 
 impl Local {
-    pub(super) fn new(host: Host, options: DirectoryOptions, outside: Box<dyn Outside>) -> Self {
+    pub(super) fn new(
+        host: Host,
+        options: DirectoryOptions,
+        environment: Box<dyn Environment>,
+    ) -> Self {
         Self {
             id: host.id().get(),
             layer: HostLayer::new(host.clone()),
             host,
             options,
-            outside,
+            environment,
             view: Mutex::default(),
             contacts: Mutex::default(),
             permits: Mutex::default(),
@@ -222,7 +226,7 @@ impl Local {
     pub(super) fn profile(&self) -> Profile {
         Profile {
             address: self.options.address.clone(),
-            url: self.outside.own_url(),
+            url: self.environment.own_url(),
             zone: self.options.placement.zone.clone(),
             weight: self.options.placement.weight,
         }
@@ -271,7 +275,7 @@ impl Local {
             to,
             question,
         };
-        self.outside
+        self.environment
             .ask(url, &request, within)
             .await
             .unwrap_or_else(Answer::Failed)

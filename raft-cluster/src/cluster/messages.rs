@@ -12,7 +12,7 @@ use crate::api::directory::{GroupRecord, WaitReport};
 use crate::autopilot::dead_hosts::HostObservation;
 
 /// All that the directory needs besides its host and the runtime's clock: the admin API, or the simulation.
-pub trait Outside: Send + Sync + 'static {
+pub trait Environment: Send + Sync + 'static {
     /// Sends a request to the admin API at `url`. The error is for people.
     fn ask<'a>(
         &'a self,

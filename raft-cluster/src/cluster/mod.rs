@@ -20,7 +20,7 @@ mod tasks;
 
 pub use handle::Directory;
 pub use local::{no_directory, no_group};
-pub use messages::{Answer, Outside, Request};
+pub use messages::{Answer, Environment, Request};
 pub use options::{DirectoryOptions, PlacementConfig};
 pub use placement::{needs_zone, place, target};
 pub use search::Shortfall;

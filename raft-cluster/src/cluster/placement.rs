@@ -41,6 +41,7 @@ pub fn target(hosts: &[HostRecord], group: &GroupRecord) -> Vec<u64> {
         kept.extend(group.voters.iter().filter(|id| !moves_pinned(hosts, **id)));
     }
     let mut voters = fill(hosts, group.id, kept, count);
+
     let lacking = count.min(group.voters.len()).saturating_sub(voters.len());
     if lacking > 0 {
         let mut others = without(&group.voters, &voters);
@@ -61,15 +62,15 @@ pub(super) fn fill(
         return chosen;
     }
 
-    let active = || hosts.iter().filter(|it| it.state == HostState::Active);
-    // The logarithm keeps the order of the hashes, so equal weights do not need it.
+    let active = || hosts.iter().filter(|host| host.state == HostState::Active);
+    // With equal weights, the hashes alone give the same order, so skip the costly logarithm in `distance`.
     let is_weighted = active()
         .zip(active().skip(1))
         .any(|(one, next)| one.weight != next.weight);
 
     let seed = mix(group);
     let mut candidates = Vec::with_capacity(hosts.len());
-    for host in active().filter(|it| !chosen.contains(&it.id)) {
+    for host in active().filter(|host| !chosen.contains(&host.id)) {
         let hash = mix(seed ^ mix(host.id).rotate_left(32));
         let distance = if is_weighted {
             distance(hash, host.weight)
@@ -90,16 +91,20 @@ pub(super) fn fill(
             break;
         };
         chosen.push(best.id);
-        candidates.retain(|it| it.id != best.id);
-        for candidate in candidates.iter_mut().filter(|it| it.zone == best.zone) {
-            candidate.in_zone += 1;
+        candidates.retain(|candidate| candidate.id != best.id);
+
+        // The other hosts of this zone now rank behind those of zones with fewer replicas.
+        for candidate in &mut candidates {
+            if candidate.zone == best.zone {
+                candidate.in_zone += 1;
+            }
         }
     }
 
     chosen
 }
 
-/// The least one is the best.
+/// A host that could take a replica. Candidates are compared field by field, and the smallest is chosen.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate<'a> {
     /// The number of chosen hosts in its zone.

@@ -76,7 +76,7 @@ impl DeadWatch {
         }
 
         for text in news.iter().filter(|it| !self.told.contains(it)) {
-            local.outside.tell("autopilot", text.clone());
+            local.environment.tell("autopilot", text.clone());
         }
         self.told = news;
         Ok(removals)

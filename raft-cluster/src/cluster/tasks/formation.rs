@@ -127,7 +127,7 @@ impl Formation {
         let ask = |url| local.ask_at(url, None, Question::Hello(own.clone()), ANSWER_WITHIN);
         let questions = Vec::from_iter(urls.iter().map(String::as_str).map(ask));
         let answers = join_all(questions).await;
-        let configured = local.outside.configured_urls();
+        let configured = local.environment.configured_urls();
         let known = local.known_hosts();
 
         let mut contacts = lock(&local.contacts);
@@ -162,8 +162,8 @@ impl Formation {
 }
 
 fn all_urls(local: &Local) -> BTreeSet<String> {
-    let mut urls = BTreeSet::from_iter(local.outside.configured_urls());
-    urls.extend(local.outside.announced_urls());
+    let mut urls = BTreeSet::from_iter(local.environment.configured_urls());
+    urls.extend(local.environment.announced_urls());
     urls.extend(
         lock(&local.contacts)
             .hellos
@@ -254,14 +254,14 @@ async fn begin(local: &Local) -> Result<(), Problem> {
         .filter_map(|it| it.directory)
         .max();
     let former = local.view().directory_id().max(copied).max(greeted);
-    let id = directory_id(former, local.outside.date(), local.id);
+    let id = directory_id(former, local.environment.date(), local.id);
     let membership = Membership::of_voters([(local.id, &local.options.address)])
         .map_err(|error| invalid(&error))?;
     local
         .layer
         .create_internal(id, membership, local.quorum_within())
         .await?;
-    local.outside.tell(
+    local.environment.tell(
         "directory",
         format!("host {} has begun the cluster's directory", local.id),
     );

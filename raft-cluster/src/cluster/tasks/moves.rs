@@ -330,7 +330,7 @@ async fn request(local: &Local, to: u64, moves: &[&Move]) -> Answer {
         .chain(&wanted)
         .map(|it| it.claim.group)
         .collect();
-    let sizes = local.outside.state_bytes(groups).await;
+    let sizes = local.environment.state_bytes(groups).await;
     let claim = |planned: &Move| {
         // The receiver stores a whole snapshot, and makes the machine's files from it.
         let files = sizes.get(&planned.claim.group).copied().unwrap_or(0);

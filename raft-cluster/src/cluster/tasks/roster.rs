@@ -140,7 +140,7 @@ impl Roster {
                 HostState::Retired => "is retired, and may be switched off",
             };
             local
-                .outside
+                .environment
                 .tell("directory", format!("host {} {news}", host.id));
         }
         self.told = hosts.to_vec();

@@ -16,7 +16,7 @@ use raft_core::transport::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::chance::Chance;
-use crate::cluster::{Answer, Directory, Outside, Request};
+use crate::cluster::{Answer, Directory, Environment, Request};
 use crate::group_name::mix;
 
 pub(super) struct Network {
@@ -237,7 +237,7 @@ fn transfer(sender: Identity, host: &Inbox, snapshot: OutboundSnapshot) -> io::R
         .unwrap()
 }
 
-impl Outside for Port {
+impl Environment for Port {
     fn ask<'a>(
         &'a self,
         url: &'a str,

@@ -14,7 +14,7 @@ use super::events::RecentEvents;
 use super::options::StateBytes;
 use super::urls::Location;
 use crate::api::now;
-use crate::cluster::{Answer, Outside, Request};
+use crate::cluster::{Answer, Environment, Request};
 
 pub(super) struct OverHttp {
     pub(super) endpoint: Arc<Endpoint>,
@@ -22,7 +22,7 @@ pub(super) struct OverHttp {
     pub(super) state_bytes: Option<StateBytes>,
 }
 
-impl Outside for OverHttp {
+impl Environment for OverHttp {
     fn ask<'a>(
         &'a self,
         url: &'a str,
