@@ -213,7 +213,7 @@ fn of_peers(peers: &[PeerHost]) -> Vec<Metric> {
         ),
         each(
             "raft_host_peer_leaders",
-            "Api groups that a peer leads.",
+            "Shared groups that a peer leads.",
             |peer| Some(count(peer.leaders)),
         ),
     ]
