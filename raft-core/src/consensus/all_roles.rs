@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::effect::{Effect, Effects, Fault, InvalidMessage};
-use super::membership::removal::REMOVED_TIMEOUTS;
 use super::state::pending::Deferred;
 use super::state::timer::Timer;
 use super::state::{Jump, NodeState};
@@ -179,7 +178,7 @@ impl NodeState {
     /// Waits for a leader for a random time, from one to two election timeouts. A removed node waits much
     /// longer.
     pub(super) fn restart_election_timer(&mut self) {
-        let times = self.removed.map_or(1, |_| REMOVED_TIMEOUTS);
+        let times = self.removed.map_or(1, |_| self.timeouts_after_removal());
         let wait = self.timers.randomised(times * self.config.election_timeout);
         self.timers.set(Timer::Election, self.now + wait);
     }

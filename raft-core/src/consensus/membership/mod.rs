@@ -13,7 +13,7 @@
 mod destruction;
 mod incarnations;
 mod lost_entries;
-pub(super) mod removal;
+mod removal;
 mod repair;
 
 use super::effect::{ChangeRefusal, Effect, Effects};

@@ -11,9 +11,21 @@ use crate::consensus::state::NodeState;
 use crate::id::{LogId, NodeId};
 
 /// A removed node campaigns once in this number of election timeouts.
-pub(crate) const REMOVED_TIMEOUTS: u32 = 100;
+const REMOVED_TIMEOUTS: u32 = 100;
+/// The same on a host. With each timeout the host asks for the proof that it may delete the replica, and a member that
+/// has not yet learnt of the commit leaves that question unanswered.
+const HOSTED_REMOVED_TIMEOUTS: u32 = 10;
 
 impl NodeState {
+    /// The least number of election timeouts between two campaigns of this node, once it knows of its removal.
+    pub(crate) fn timeouts_after_removal(&self) -> u32 {
+        if self.hosting.is_some() {
+            HOSTED_REMOVED_TIMEOUTS
+        } else {
+            REMOVED_TIMEOUTS
+        }
+    }
+
     /// The entry of the last committed membership, if neither that membership nor a later one contains
     /// `node`.
     pub(crate) fn removal_of(&self, node: NodeId) -> Option<LogId> {

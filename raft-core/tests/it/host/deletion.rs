@@ -64,6 +64,20 @@ async fn a_host_on_an_old_disk_removes_nobody_though_it_has_changed_its_membersh
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replica_whose_removal_is_unproven_soon_asks_again() {
+    let mut hosts = after_return_on_old_disk().await;
+    hosts.change(1, 1, add_learner(4)).await;
+    hosts.start(2).await;
+    sleep(10 * TIMEOUT).await;
+
+    let before = hosts.total(|it| it.election_timeouts).await;
+    sleep(30 * TIMEOUT).await;
+    let questions = hosts.total(|it| it.election_timeouts).await - before;
+
+    assert!((1..=3).contains(&questions), "it asked {questions} times");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_host_on_an_old_disk_removes_nobody_though_it_has_purged_its_log() {
     let hosts = after_return_on_old_disk().await;
     snapshot_of(&hosts.node(1, 1)).await;
