@@ -22,7 +22,7 @@ pub const CHANGE_WITHIN: Duration = Duration::from_secs(30);
 pub struct Pilot {
     settings: Autopilot,
     watch: Watch,
-    /// What the operators have been told about the current decision.
+    /// The reports that the operators have received about the current decision.
     pub told: Told,
 }
 
