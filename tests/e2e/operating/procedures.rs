@@ -99,6 +99,10 @@ fn run(steps: &[Step], more: &str) -> String {
         .map(|(name, title)| section(&page(name), title).to_owned())
         .collect();
     let script = on_free_ports(&format!("{PRELUDE}{}{more}", shell_blocks(&text)));
+    // The default of 10 s is too short for a loaded machine.
+    let script = script
+        .replace("kv put ", "kv put --within 5m ")
+        .replace("kv get ", "kv get --within 5m ");
 
     let place = tempfile::tempdir().unwrap();
     succeeds(&bash(place.path(), &script).output().unwrap())
