@@ -8,9 +8,8 @@ use raft_core::membership::Priority;
 
 use super::client::{AdminClient, NEEDS_GROUP, Session, block_on};
 use super::flags::ExtraFlags;
-use super::hosts::many;
 use super::settings::{self, Among, NewSetting};
-use super::{actions, backup, events, hosts, status};
+use super::{actions, backup, events, hosts, restore, status};
 use crate::api::{ChangeRequest, NewMember};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::Failure;
@@ -249,7 +248,7 @@ impl OnlineCommand {
             }
             Self::Snapshot { .. } => actions::snapshot(session).await,
             Self::Backup { file, .. } => backup::backup(session, file).await,
-            Self::Restore { file, yes, .. } => backup::restore(session, file, *yes).await,
+            Self::Restore { file, yes, .. } => restore::restore(session, file, *yes).await,
             Self::Events { follow, .. } if session.group.is_some() => {
                 events::of_hosts(session, *follow).await
             }
@@ -272,14 +271,16 @@ impl OnlineCommand {
             Self::Drain { id, .. } => hosts::drain(session, *id).await,
             Self::Replace {
                 old, new, address, ..
-            } if unchanged_since.is_none() => many::replace(session, *old, *new, address).await,
-            Self::Backup { file, .. } => many::backup(session, file).await,
+            } if unchanged_since.is_none() => hosts::replace(session, *old, *new, address).await,
+            Self::Backup { file, .. } => backup::many_groups::backup(session, file).await,
             Self::Restore { file, yes, .. }
                 if !session.overrides().is_raw && !is_standard_stream(file) =>
             {
-                many::restore(session, file, *yes).await
+                restore::many_groups::restore(session, file, *yes).await
             }
-            Self::Settings { changes, .. } => many::settings(session, changes).await,
+            Self::Settings { changes, .. } => {
+                settings::many_groups::settings(session, changes).await
+            }
             Self::Events { follow, .. } => events::of_hosts(session, *follow).await,
             Self::Remove { id, .. } => Err(Failure::new(format!(
                 "{NEEDS_GROUP}. To remove the whole host, use `hosts remove {id}`"

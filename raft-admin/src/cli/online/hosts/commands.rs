@@ -4,7 +4,8 @@ use clap::Subcommand;
 
 use super::copies::{DropCopy, ListCopies, NamedCopy};
 use super::groups::{CreateGroup, DeleteGroup, ListGroups, RestartGroup};
-use super::many::{ForgetGroup, PinGroups, PlaceGroups, RosterCommand};
+use super::placement::{ForgetGroup, PinGroups, PlaceGroups};
+use super::roster::RosterCommand;
 use super::{leaders, status};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, block_on};

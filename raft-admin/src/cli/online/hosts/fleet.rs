@@ -11,25 +11,25 @@ use crate::cli::terminal::progress;
 use crate::health::listed::Listed;
 
 /// The hosts of a cluster, by id.
-pub(super) struct Fleet(pub(super) Vec<HostView>);
+pub(crate) struct Fleet(pub(super) Vec<HostView>);
 
 impl Fleet {
-    pub(super) async fn survey(session: &Session<'_>) -> Result<Self, Failure> {
+    pub(crate) async fn survey(session: &Session<'_>) -> Result<Self, Failure> {
         session.hosts().await.map(Self)
     }
 
     /// The hosts that answer, with their URLs.
-    pub(super) fn answering(&self) -> impl Iterator<Item = (&HostReport, &str)> {
+    pub(crate) fn answering(&self) -> impl Iterator<Item = (&HostReport, &str)> {
         (self.0.iter()).filter_map(|host| Some((host.report.as_ref()?, host.url.as_deref()?)))
     }
 
     /// The hosts that do not answer.
-    pub(super) fn silent(&self) -> impl Iterator<Item = &HostView> {
+    pub(crate) fn silent(&self) -> impl Iterator<Item = &HostView> {
         self.0.iter().filter(|host| host.report.is_none())
     }
 
     /// The report and the URL of a host. Fails if it does not answer.
-    pub(super) fn host(&self, id: u64) -> Result<(&HostReport, &str), Failure> {
+    pub(crate) fn host(&self, id: u64) -> Result<(&HostReport, &str), Failure> {
         let found = self.answering().find(|(host, _)| host.id == id);
         found.ok_or_else(|| {
             let known = self.silent().find(|host| host.id == id);
@@ -41,7 +41,7 @@ impl Fleet {
     }
 
     /// Reads all pages that `query` selects from the hosts that answer.
-    pub(super) async fn list(
+    pub(crate) async fn list(
         &self,
         session: &Session<'_>,
         query: &str,
@@ -66,7 +66,7 @@ impl Fleet {
     }
 
     /// Runs `work` for every host that answers, at the same time.
-    pub(super) async fn each<T>(&self, work: impl AsyncFn(&str) -> T) -> Vec<(u64, T)> {
+    pub(crate) async fn each<T>(&self, work: impl AsyncFn(&str) -> T) -> Vec<(u64, T)> {
         let each = self.answering();
         join_all(each.map(async |(host, url)| (host.id, work(url).await))).await
     }

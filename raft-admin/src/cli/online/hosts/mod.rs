@@ -1,15 +1,22 @@
-//! The commands for hosts with many groups.
+//! The commands for hosts with many groups, and the parts from which other commands build their work on many groups.
 
 mod can_stop;
 mod commands;
 mod copies;
-mod fleet;
+pub(super) mod directory;
+pub(super) mod each;
+pub(super) mod fleet;
 mod groups;
+pub(super) mod inventory;
 mod leaders;
-pub(super) mod many;
+mod moves;
+mod placement;
+mod replace;
+mod roster;
 mod status;
 
 pub(super) use can_stop::can_stop;
 pub use commands::HostCommand;
 pub(super) use leaders::drain;
+pub(super) use replace::replace;
 pub(super) use status::{health, show as show_status, watch as watch_status};

@@ -2,18 +2,15 @@
 
 use raft_core::node::Verification;
 
-use super::each::at_leaders;
-use super::inventory::{Group, Inventory, Leader};
 use crate::cli::bulk::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 
 /// Posts to `route` of each selected group.
-pub(in crate::cli::online) async fn verify(
-    session: &Session<'_>,
-    route: &str,
-) -> Result<(), Failure> {
+pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Failure> {
     let inventory = Inventory::selected(session).await?;
     let tally = inventory.tally("groups with equal states");
     let compare = async |_: &Fleet, _: &Group, leader: Leader| {

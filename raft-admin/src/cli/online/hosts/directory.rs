@@ -6,32 +6,32 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
+use super::fleet::Fleet;
 use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, MoveList, MoveReport, RecordList,
 };
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, PAUSE, Session};
-use crate::cli::online::hosts::fleet::Fleet;
 
 /// The directory as one host has it. Only the host that has taken a change is sure to show it at once.
-pub(super) struct DirectoryClient<'a> {
-    pub(super) session: &'a Session<'a>,
-    pub(super) url: String,
+pub(crate) struct DirectoryClient<'a> {
+    pub(crate) session: &'a Session<'a>,
+    pub(crate) url: String,
     /// The report at the time when the host was chosen.
-    pub(super) report: DirectoryReport,
+    pub(crate) report: DirectoryReport,
 }
 
 /// The records of all groups.
 #[derive(Default)]
-pub(super) struct Records {
-    pub(super) groups: BTreeMap<u64, GroupRecord>,
+pub(crate) struct Records {
+    pub(crate) groups: BTreeMap<u64, GroupRecord>,
     /// Whether a quorum has confirmed them.
-    pub(super) is_current: bool,
+    pub(crate) is_current: bool,
 }
 
 impl<'a> DirectoryClient<'a> {
     /// Prefers a host whose directory is ready, and that is not `leaving`. `None` if no host has a directory.
-    pub(super) async fn find(
+    pub(crate) async fn find(
         session: &'a Session<'a>,
         fleet: &Fleet,
         leaving: &[u64],
@@ -59,7 +59,7 @@ impl<'a> DirectoryClient<'a> {
     }
 
     /// As [`Self::find`], and waits for hosts that have just started.
-    pub(super) async fn require(
+    pub(crate) async fn require(
         session: &'a Session<'a>,
         leaving: &[u64],
     ) -> Result<Self, Failure> {
@@ -79,14 +79,14 @@ impl<'a> DirectoryClient<'a> {
         }
     }
 
-    pub(super) async fn look<T: DeserializeOwned>(&self, route: &str) -> Result<T, Failure> {
+    pub(crate) async fn look<T: DeserializeOwned>(&self, route: &str) -> Result<T, Failure> {
         self.session
             .read(&self.url, &format!("/directory{route}"))
             .await
     }
 
     /// One attempt at a change.
-    pub(super) async fn exchange<T: DeserializeOwned>(
+    pub(crate) async fn exchange<T: DeserializeOwned>(
         &self,
         route: &str,
         request: &impl Serialize,
@@ -97,7 +97,7 @@ impl<'a> DirectoryClient<'a> {
     }
 
     /// Every change of the directory is idempotent, so this retries also after an unknown outcome.
-    pub(super) async fn change<T: DeserializeOwned>(
+    pub(crate) async fn change<T: DeserializeOwned>(
         &self,
         route: &str,
         request: &impl Serialize,
@@ -113,7 +113,7 @@ impl<'a> DirectoryClient<'a> {
         }
     }
 
-    pub(super) async fn records(&self) -> Result<Records, Failure> {
+    pub(crate) async fn records(&self) -> Result<Records, Failure> {
         let mut records = Records {
             groups: BTreeMap::new(),
             is_current: true,
@@ -132,7 +132,7 @@ impl<'a> DirectoryClient<'a> {
         }
     }
 
-    pub(super) async fn moves(&self) -> Result<Vec<MoveReport>, Failure> {
+    pub(crate) async fn moves(&self) -> Result<Vec<MoveReport>, Failure> {
         let mut moves = Vec::new();
         let mut route = "/moves".to_owned();
         loop {

@@ -5,21 +5,19 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::each::for_each;
-use super::inventory::{Group, Inventory};
 use crate::cli::bulk::{Outcome, Summary, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::each::for_each;
 use crate::cli::online::hosts::fleet::Fleet;
-use crate::cli::online::hosts::status::health;
+use crate::cli::online::hosts::health;
+use crate::cli::online::hosts::inventory::{Group, Inventory};
 
 /// The number of groups with a problem whose replicas are described without `--groups`. Each takes about 30 KiB.
 const DETAILED_MAX: usize = 100;
 
 /// The parts of the bundle, and the account of the groups that it describes in detail.
-pub(in crate::cli::online) async fn collect(
-    session: &Session<'_>,
-) -> Result<(Value, Summary), Failure> {
+pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), Failure> {
     let inventory = Inventory::selected(session).await?;
     let fleet = &inventory.fleet;
     let groups = inventory.groups.values();
@@ -99,6 +97,6 @@ fn has_problem(inventory: &Inventory<'_>, group: &Group) -> bool {
 }
 
 /// A part of a bundle, or the reason why it is missing.
-pub(in crate::cli::online) fn or_error(part: Result<Value, Failure>) -> Value {
+pub(super) fn or_error(part: Result<Value, Failure>) -> Value {
     part.unwrap_or_else(|failure| json!({ "error": failure.to_string() }))
 }

@@ -8,8 +8,7 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use raft_core::store::create_directory;
 
-use super::each::at_leaders;
-use super::inventory::{Group, Inventory, Leader};
+use super::receive_file;
 use crate::api::directory::RecordState;
 use crate::api::now;
 use crate::backup::document::Document as _;
@@ -18,16 +17,14 @@ use crate::backup::manifest::{Layout, Manifest, SavedGroup, replicas_for};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::bulk::{Outcome, Summary};
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::online::backup::receive_file;
 use crate::cli::online::client::Session;
+use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 use crate::cli::terminal::complain;
 
 /// The manifest is written first, and marked as complete last. A repeated run keeps the intact files of an incomplete backup.
-pub(in crate::cli::online) async fn backup(
-    session: &Session<'_>,
-    path: &Path,
-) -> Result<(), Failure> {
+pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Failure> {
     if is_standard_stream(path) {
         return Err(Failure::new(
             "the backup of a cluster is a folder: name one, or choose one group with --group",

@@ -51,19 +51,19 @@ pub struct ForgetGroup {
 }
 
 impl PlaceGroups {
-    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
         set_replicas(&self.client.open_hosts()?, Some(self.replicas)).await
     }
 }
 
 impl PinGroups {
-    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
         set_replicas(&self.client.open_hosts()?, None).await
     }
 }
 
 impl ForgetGroup {
-    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
         let session = self.client.open_hosts()?;
         let directory = DirectoryClient::require(&session, &[]).await?;
         // The route would also accept a mistyped id, and block it permanently.

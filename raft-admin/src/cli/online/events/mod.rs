@@ -1,13 +1,15 @@
 //! Prints the events of a group, or of hosts.
 
+mod many_groups;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use humantime::format_rfc3339_millis;
 use tokio::time::sleep;
 
+use self::many_groups::HostEvents;
 use super::client::Session;
-use super::hosts::many::HostEvents;
 use crate::api::EventReport;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{complain, say};

@@ -3,45 +3,45 @@
 use std::collections::BTreeMap;
 
 use super::directory::{DirectoryClient, Records};
+use super::fleet::Fleet;
 use crate::api::NodeReport;
 use crate::api::directory::{GroupRecord, RecordState};
 use crate::cli::bulk::{Candidate, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
-use crate::cli::online::hosts::fleet::Fleet;
 use crate::health::listed::Listed;
 
-pub(super) struct Inventory<'a> {
-    pub(super) session: &'a Session<'a>,
-    pub(super) fleet: Fleet,
-    pub(super) directory: Option<DirectoryClient<'a>>,
+pub(crate) struct Inventory<'a> {
+    pub(crate) session: &'a Session<'a>,
+    pub(crate) fleet: Fleet,
+    pub(crate) directory: Option<DirectoryClient<'a>>,
     /// Empty without a directory.
-    pub(super) records: Records,
-    pub(super) listed: BTreeMap<u64, Listed>,
+    pub(crate) records: Records,
+    pub(crate) listed: BTreeMap<u64, Listed>,
     /// The groups that exist, also those without a replica that answers.
-    pub(super) groups: BTreeMap<u64, Group>,
+    pub(crate) groups: BTreeMap<u64, Group>,
 }
 
 /// A group, and where to look for its leader.
 #[derive(Clone)]
-pub(super) struct Group {
-    pub(super) id: u64,
-    pub(super) label: String,
+pub(crate) struct Group {
+    pub(crate) id: u64,
+    pub(crate) label: String,
     /// The likeliest first.
-    pub(super) hosts: Vec<u64>,
+    pub(crate) hosts: Vec<u64>,
     /// A leader of an earlier term is deposed, or a recovery has given it up.
     term: u64,
 }
 
-pub(super) struct Leader {
-    pub(super) report: NodeReport,
+pub(crate) struct Leader {
+    pub(crate) report: NodeReport,
     /// The URL of the group on the leader's host.
-    pub(super) url: String,
+    pub(crate) url: String,
 }
 
 impl<'a> Inventory<'a> {
     /// Lists the groups that `--groups` selects.
-    pub(super) async fn selected(session: &'a Session<'a>) -> Result<Self, Failure> {
+    pub(crate) async fn selected(session: &'a Session<'a>) -> Result<Self, Failure> {
         let mut inventory = Self::whole(session).await?;
         let all = inventory.groups.values().map(Group::candidate);
         let chosen = session.overrides().selection.choose(all)?;
@@ -49,7 +49,7 @@ impl<'a> Inventory<'a> {
         Ok(inventory)
     }
 
-    pub(super) async fn whole(session: &'a Session<'a>) -> Result<Self, Failure> {
+    pub(crate) async fn whole(session: &'a Session<'a>) -> Result<Self, Failure> {
         let fleet = Fleet::survey(session).await?;
         let listed = fleet.list(session, "").await?;
         let directory = DirectoryClient::find(session, &fleet, &[]).await;
@@ -85,12 +85,12 @@ impl<'a> Inventory<'a> {
         })
     }
 
-    pub(super) fn tally(&self, title: &'static str) -> Tally {
+    pub(crate) fn tally(&self, title: &'static str) -> Tally {
         Tally::of(title, self.groups.values().map(Group::candidate))
     }
 
     /// Fails if all groups were asked for, and some may be unknown.
-    pub(super) fn check_complete(&self) -> Result<(), Failure> {
+    pub(crate) fn check_complete(&self) -> Result<(), Failure> {
         let silent = Vec::from_iter(self.fleet.silent().map(|host| host.id));
         if silent.is_empty()
             || self.records.is_current
@@ -106,7 +106,7 @@ impl<'a> Inventory<'a> {
     }
 
     /// Whether the group was destroyed since it was listed.
-    pub(super) async fn is_destroyed(&self, group: u64) -> bool {
+    pub(crate) async fn is_destroyed(&self, group: u64) -> bool {
         let Some(directory) = self.directory.as_ref().filter(|_| self.records.is_current) else {
             return false;
         };
@@ -118,7 +118,7 @@ impl<'a> Inventory<'a> {
 }
 
 impl Group {
-    pub(super) fn of_list(listed: &Listed) -> Self {
+    pub(crate) fn of_list(listed: &Listed) -> Self {
         Self {
             id: listed.report.id,
             label: listed.report.label.clone(),
@@ -127,7 +127,7 @@ impl Group {
         }
     }
 
-    pub(super) fn of_record(record: &GroupRecord) -> Self {
+    pub(crate) fn of_record(record: &GroupRecord) -> Self {
         Self {
             id: record.id,
             label: record.label.clone(),
@@ -136,17 +136,17 @@ impl Group {
         }
     }
 
-    pub(super) fn candidate(&self) -> Candidate<'_> {
+    pub(crate) fn candidate(&self) -> Candidate<'_> {
         Candidate::new(self.id, &self.label)
     }
 
     /// The URL of the group on a host. Fails if the host does not answer.
-    pub(super) fn url(&self, fleet: &Fleet, host: u64) -> Result<String, Failure> {
+    pub(crate) fn url(&self, fleet: &Fleet, host: u64) -> Result<String, Failure> {
         Ok(format!("{}/groups/{}", fleet.host(host)?.1, self.id))
     }
 
     /// Asks the known hosts, and the members that those name. If none has a replica, the group has moved, and all are asked.
-    pub(super) async fn leader(
+    pub(crate) async fn leader(
         &self,
         session: &Session<'_>,
         fleet: &Fleet,

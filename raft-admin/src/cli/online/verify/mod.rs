@@ -1,11 +1,12 @@
 //! Compares the states of the members of one group, or of every group on hosts.
 
+mod many_groups;
+
 use clap::Args;
 use raft_core::node::Verification;
 
 use super::client::{AdminClient, block_on};
 use super::flags::ExtraFlags;
-use super::hosts::many;
 use crate::cli::failure::Failure;
 
 /// Compare the states of all members at one log index. Fails unless all are known to be equal. On hosts, without
@@ -38,7 +39,7 @@ impl Verify {
             None => "/verify".to_owned(),
         };
         if session.is_for_many_groups().await? {
-            return many::verify(&session, &route).await;
+            return many_groups::verify(&session, &route).await;
         }
         let found: Verification = session.command(&route, &()).await.map_err(explain)?;
         if found.is_unanimous() || session.is_for_program() {

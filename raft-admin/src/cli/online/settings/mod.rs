@@ -1,5 +1,7 @@
 //! Shows and changes the settings of running nodes.
 
+pub(super) mod many_groups;
+
 use std::cmp::Reverse;
 
 use raft_core::units::HumanDuration;
@@ -110,7 +112,7 @@ pub(super) async fn change(
     }
 }
 
-pub(super) fn values_of(settings: &[NewSetting]) -> SettingValues {
+fn values_of(settings: &[NewSetting]) -> SettingValues {
     let values = settings
         .iter()
         .map(|new| (new.name.clone(), new.value.clone()));
@@ -118,7 +120,7 @@ pub(super) fn values_of(settings: &[NewSetting]) -> SettingValues {
 }
 
 /// Puts the members of a group into the order in which they may get these settings.
-pub(super) fn sort_for_change(
+fn sort_for_change(
     nodes: &mut [(String, SettingsReport)],
     leader: Option<u64>,
     settings: &SettingValues,
@@ -188,7 +190,7 @@ fn duration(value: &Value) -> Option<HumanDuration> {
 }
 
 /// As [`NewSetting`] reads it.
-pub(super) fn text(value: &Value) -> String {
+fn text(value: &Value) -> String {
     match value {
         Value::Null => "off".to_owned(),
         Value::String(text) => text.clone(),

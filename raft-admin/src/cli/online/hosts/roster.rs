@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::directory::DirectoryClient;
+use super::fleet::Fleet;
 use super::moves::{follow, foresee, newly_needed_zones, planned};
 use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport,
@@ -17,7 +18,6 @@ use crate::cli::bulk::{Candidate, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, PAUSE, Session};
 use crate::cli::online::flags::ExtraFlags;
-use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::terminal::{Table, complain, say_text, thousands};
 use crate::cluster::PlacementConfig;
 
@@ -106,7 +106,7 @@ pub(super) struct RosterChange {
 }
 
 impl RosterCommand {
-    pub(in crate::cli::online) async fn run(&self) -> Result<(), Failure> {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
         match self {
             Self::Add(options) => {
                 let mut host = NewHost::new(options.id);

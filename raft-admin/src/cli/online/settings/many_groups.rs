@@ -7,23 +7,20 @@ use futures_util::future::try_join_all;
 use raft_core::Config;
 use serde_json::json;
 
-use super::each::at_leaders;
-use super::inventory::{Group, Inventory, Leader};
+use super::{NewSetting, sort_for_change, text, values_of};
 use crate::api::{Extended, SettingValues, SettingsChanged, SettingsReport, with_values};
 use crate::cli::bulk::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
-use crate::cli::online::settings::{NewSetting, sort_for_change, text, values_of};
+use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 use crate::cli::terminal::{Table, say_text};
 
 /// The groups that have a replica with each value of each setting.
 type Values = BTreeMap<String, BTreeMap<String, Vec<u64>>>;
 
-pub(in crate::cli::online) async fn settings(
-    session: &Session<'_>,
-    changes: &[NewSetting],
-) -> Result<(), Failure> {
+pub(crate) async fn settings(session: &Session<'_>, changes: &[NewSetting]) -> Result<(), Failure> {
     let inventory = Inventory::selected(session).await?;
     match changes.is_empty() {
         true => show(&inventory).await?,

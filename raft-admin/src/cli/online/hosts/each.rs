@@ -5,16 +5,16 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
+use super::fleet::Fleet;
 use super::inventory::{Group, Inventory, Leader};
 use crate::cli::bulk::{Outcome, Summary, Tally};
 use crate::cli::online::client::{Miss, PAUSE, Session};
-use crate::cli::online::hosts::fleet::Fleet;
 
 /// A [transient](Miss::is_transient) error makes the group wait for the next round. Any other one is final.
-pub(super) type Attempt = Result<Outcome, Miss>;
+pub(crate) type Attempt = Result<Outcome, Miss>;
 
 /// A shorter wait, such as for an election, is not worth a message.
-pub(super) const TELL_AFTER: Duration = Duration::from_secs(3);
+pub(crate) const TELL_AFTER: Duration = Duration::from_secs(3);
 /// One round may last longer than the timeout.
 const ATTEMPTS_MIN: usize = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 ///
 /// A group that waits gives up its place, and is tried again in the next round. So all waits overlap, and any number of
 /// unavailable groups costs one timeout.
-pub(super) async fn for_each<T>(
+pub(crate) async fn for_each<T>(
     session: &Session<'_>,
     fleet: &Fleet,
     tally: &Tally,
@@ -60,7 +60,7 @@ pub(super) async fn for_each<T>(
 }
 
 /// Runs `step` at the leader of each group. A dry run finds the leaders, and reports `work` for each.
-pub(super) async fn at_leaders(
+pub(crate) async fn at_leaders(
     inventory: &Inventory<'_>,
     tally: Tally,
     work: &str,

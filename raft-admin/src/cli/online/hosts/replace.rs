@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::directory::DirectoryClient;
 use super::each::{Attempt, TELL_AFTER, for_each};
+use super::fleet::Fleet;
 use super::inventory::{Group, Leader};
 use super::roster::RosterChange;
 use crate::api::directory::{DirectoryState, GroupRecord, NewHost, RecordState};
@@ -21,7 +22,6 @@ use crate::api::{ChangeRequest, Changed, Extended, HostReport, NewMember, NodeRe
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
-use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::terminal::{complain, thousands};
 
 /// A rejection may be due to a change of the leader or the membership, and then does not repeat itself.
@@ -45,7 +45,7 @@ struct Move {
 }
 
 /// Replaces host `old` with host `new` in every group. An empty `address` is looked up.
-pub(in crate::cli::online) async fn replace(
+pub(crate) async fn replace(
     session: &Session<'_>,
     old: u64,
     new: u64,

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::inventory::Inventory;
 use crate::api::EventReport;
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::hosts::inventory::Inventory;
 use crate::cli::terminal::complain;
 
-pub(in crate::cli::online) struct HostEvents<'a> {
+pub(super) struct HostEvents<'a> {
     session: &'a Session<'a>,
     /// `None` for all events, also those of the hosts themselves.
     groups: Option<BTreeSet<u64>>,
@@ -20,10 +20,7 @@ pub(in crate::cli::online) struct HostEvents<'a> {
 
 impl<'a> HostEvents<'a> {
     /// The events of `group`, or else those of the selection. The session is one with whole hosts.
-    pub(in crate::cli::online) async fn new(
-        session: &'a Session<'a>,
-        group: Option<u64>,
-    ) -> Result<Self, Failure> {
+    pub(super) async fn new(session: &'a Session<'a>, group: Option<u64>) -> Result<Self, Failure> {
         let groups = match group {
             Some(group) => Some(BTreeSet::from([group])),
             None if session.overrides().selection.is_all() => None,
@@ -43,9 +40,7 @@ impl<'a> HostEvents<'a> {
     }
 
     /// The last events of each host that answers.
-    pub(in crate::cli::online) async fn read(
-        &mut self,
-    ) -> Result<BTreeMap<u64, Vec<EventReport>>, Failure> {
+    pub(super) async fn read(&mut self) -> Result<BTreeMap<u64, Vec<EventReport>>, Failure> {
         let fleet = Fleet::survey(self.session).await?;
         let silent = Vec::from_iter(fleet.silent().map(|host| host.id));
         if !silent.is_empty() && silent != self.silent {

@@ -1,5 +1,7 @@
 //! Collects everything that the admin APIs show into one file, for a bug report.
 
+mod many_groups;
+
 use std::io::Write as _;
 use std::path::PathBuf;
 
@@ -7,9 +9,9 @@ use clap::Args;
 use futures_util::future::{join_all, join3};
 use serde_json::{Value, json};
 
+use self::many_groups::or_error;
 use super::client::{AdminClient, Session, block_on};
 use super::flags::ExtraFlags;
-use super::hosts::many::{self, or_error};
 use crate::api::{Extended, NodeReport, now};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
@@ -46,7 +48,7 @@ impl DebugBundle {
         if !session.is_for_many_groups().await? {
             return self.save(&session, collect(&session).await?);
         }
-        let (parts, summary) = many::collect_debug(&session).await?;
+        let (parts, summary) = many_groups::collect(&session).await?;
         self.save(&session, parts)?;
         summary.check()
     }

@@ -11,9 +11,6 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
-use super::directory::DirectoryClient;
-use super::each::{Attempt, for_each};
-use super::inventory::{Group, Inventory};
 use super::journal::Journal;
 use crate::api::directory::{GroupRecord, NewPlacedGroup, NewPlacement, RecordState};
 use crate::api::{About, Changed, NodeReport};
@@ -24,7 +21,10 @@ use crate::backup::stream::BackupStream;
 use crate::cli::bulk::{Candidate, Outcome, Selection, Tally};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::directory::DirectoryClient;
+use crate::cli::online::hosts::each::{Attempt, for_each};
 use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::terminal::{complain, say_text};
 
 struct Restore<'a> {
@@ -43,7 +43,7 @@ struct Job<'a> {
     created: OnceCell<Group>,
 }
 
-pub(in crate::cli::online) async fn restore(
+pub(crate) async fn restore(
     session: &Session<'_>,
     path: &Path,
     is_confirmed: bool,
