@@ -7,6 +7,9 @@ use std::process::ExitCode;
 
 use raft_core::internal::corrupt_paths;
 
+#[cfg(feature = "client")]
+use crate::api::Problem;
+
 /// The reason why a program failed, with the remedy.
 #[derive(thiserror::Error)]
 #[error("{text}")]
@@ -14,6 +17,8 @@ pub struct Failure {
     text: String,
     code: u8,
     corrupt_paths: Option<Vec<PathBuf>>,
+    #[cfg(feature = "client")]
+    problem: Option<Box<Problem>>,
 }
 
 /// Turns an error into a [`Failure`] that names the attempted action.
@@ -33,6 +38,8 @@ impl Failure {
             text,
             code: 1,
             corrupt_paths: None,
+            #[cfg(feature = "client")]
+            problem: None,
         }
     }
 
@@ -43,6 +50,22 @@ impl Failure {
             code: 2,
             ..Self::new(text)
         }
+    }
+
+    /// A failure because a node has responded with `problem`.
+    #[cfg(feature = "client")]
+    pub(crate) fn of_problem(problem: Problem) -> Self {
+        let text = problem.message.clone();
+        Self {
+            problem: Some(Box::new(problem)),
+            ..Self::new(text)
+        }
+    }
+
+    /// The node's response, with its HTTP status. `None` unless this failure was made [from one](Self::of_problem).
+    #[cfg(feature = "client")]
+    pub(crate) fn problem(&self) -> Option<&Problem> {
+        self.problem.as_deref()
     }
 
     /// The exit code for a program that ends with this failure: 2 for an invalid command line, otherwise 1.

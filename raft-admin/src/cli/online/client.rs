@@ -127,6 +127,22 @@ pub(super) enum Miss {
 }
 
 impl Miss {
+    fn of_problem(problem: Problem, only_reads: bool) -> Self {
+        let lacks_permission = matches!(
+            problem.status(),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+        );
+        let kind = match problem.code.as_str() {
+            "not_leader" | "stopped" | "unavailable" | "no_directory" => Self::Elsewhere,
+            "no_replica" if !only_reads => Self::NoReplica,
+            "unknown" if !only_reads => Self::Unknown,
+            // One node may be unable to show what a different one can. Permissions are the same everywhere.
+            _ if only_reads && !lacks_permission => Self::Elsewhere,
+            _ => Self::Refused,
+        };
+        kind(Failure::of_problem(problem))
+    }
+
     /// Whether an idempotent request may succeed if it is repeated later.
     pub(super) fn is_transient(&self) -> bool {
         !matches!(self, Self::Refused(_))
@@ -725,7 +741,10 @@ impl Session<'_> {
         let only_reads = request.method() == Method::GET;
         let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
             Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Ok(answer),
-            Ok(Ok(answer)) => return Err(refusal(node, answer, only_reads).await),
+            Ok(Ok(answer)) => {
+                let problem = read_problem(node, answer).await;
+                return Err(Miss::of_problem(problem, only_reads));
+            }
             Ok(Err(error)) if error.is_unreachable() => {
                 return Err(Miss::Down(Failure::of(&error)));
             }
@@ -742,37 +761,22 @@ impl Session<'_> {
 
 const MAY_BE_DONE: &str = "The request may still be carried out: see `status`";
 
-async fn refusal(node: &str, answer: Response, only_reads: bool) -> Miss {
+/// Reads the body of an error response, which may also come from a proxy or from a different program.
+async fn read_problem(node: &str, answer: Response) -> Problem {
     let status = answer.status();
-    // One node may be unable to show what another one can. Rights are the same everywhere.
-    let lacks_right = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-    let failed = match only_reads && !lacks_right {
-        true => Miss::Elsewhere,
-        false => Miss::Refused,
-    };
-    let had_no_effect = |code: &str| {
-        matches!(
-            code,
-            "not_leader" | "stopped" | "unavailable" | "no_directory"
-        )
-    };
     match json::<Problem>(node, answer).await {
-        Ok(problem) if had_no_effect(&problem.code) => Miss::Elsewhere(Failure::of(&problem)),
-        Ok(problem) if problem.code == "no_replica" && !only_reads => {
-            Miss::NoReplica(Failure::of(&problem))
-        }
-        Ok(problem) if problem.code == "unknown" && !only_reads => {
-            Miss::Unknown(Failure::of(&problem))
-        }
         // A service answers a path that it does not have with no more than the status.
-        Ok(problem) if problem.message != StatusCode::NOT_FOUND.to_string() => {
-            failed(Failure::of(&problem))
+        Ok(body) if body.message != StatusCode::NOT_FOUND.to_string() => {
+            // The status is not a part of the JSON.
+            let mut problem = Problem::new(status, &body.code, &body.message);
+            problem.leader = body.leader;
+            problem
         }
-        _ => {
+        Ok(_) | Err(_) => {
             let text = format!(
                 "{node} answers with {status}: is that the address of the admin API? It usually ends with /raft"
             );
-            failed(Failure::new(text))
+            Problem::new(status, "refused", &text)
         }
     }
 }

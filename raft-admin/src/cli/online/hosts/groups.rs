@@ -1,5 +1,8 @@
 //! Lists, creates, restarts and deletes groups.
 
+use std::collections::BTreeSet;
+
+use axum::http::StatusCode;
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -362,17 +365,24 @@ fn fate_of_data(done: &Deleted) -> String {
     }
 }
 
-/// The failure for a group without replicas. A host that has destroyed its replica says so in each answer for the group.
+/// The failure for a group without replicas, with the reasons of the hosts that know that it does not exist.
 async fn not_found(session: &Session<'_>, fleet: &Fleet, group: u64) -> Failure {
     let path = format!("/groups/{group}/status");
     let answers = fleet
         .each(async |url| session.look::<Value>(url, &path).await)
         .await;
-    let mut reasons = answers
-        .into_iter()
-        .filter_map(|(_, answer)| Some(answer.err()?.to_string()));
-    let destroyed = reasons.find(|reason| reason.contains("was destroyed"));
-    let reason = destroyed.as_deref().unwrap_or("see `groups`");
+
+    let reasons: BTreeSet<&str> = answers
+        .iter()
+        .filter_map(|(_, answer)| answer.as_ref().err()?.problem())
+        .filter(|problem| problem.status() == StatusCode::NOT_FOUND)
+        .map(|problem| problem.message.as_str())
+        .collect();
+    let reason = if reasons.is_empty() {
+        "see `groups`".to_owned()
+    } else {
+        Vec::from_iter(reasons).join("; ")
+    };
     Failure::new(format!("no replica of group {group} was found: {reason}"))
 }
 
