@@ -14,7 +14,7 @@ const HASH_BITS: u32 = 36;
 const ATTEMPT_BITS: u32 = 16;
 
 /// The ids that a group of this name can have. Different names may share a range.
-pub(crate) fn ids_of(name: &str) -> RangeInclusive<u64> {
+pub fn ids_of(name: &str) -> RangeInclusive<u64> {
     let hash = name
         .bytes()
         .fold(0, |hash, byte| mix(hash ^ u64::from(byte)));
@@ -25,6 +25,16 @@ pub(crate) fn ids_of(name: &str) -> RangeInclusive<u64> {
 /// Whether the group was created with its label as its name.
 pub fn is_name_of(group: GroupId, label: &str) -> bool {
     !label.is_empty() && ids_of(label).contains(&group.get())
+}
+
+/// Whether this id is in the range of any name.
+pub fn may_be_named(id: u64) -> bool {
+    (FIRST_ID..FIRST_ID + (1 << (HASH_BITS + ATTEMPT_BITS))).contains(&id)
+}
+
+/// Whether the range of any name ends with this id.
+pub fn is_last_id_of_a_name(id: u64) -> bool {
+    may_be_named(id) && id.trailing_ones() >= ATTEMPT_BITS
 }
 
 /// One step of SplitMix64: each bit of the result depends on every bit of `value`.

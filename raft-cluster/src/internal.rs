@@ -30,7 +30,7 @@ pub mod cluster {
 }
 
 pub mod group_name {
-    pub use crate::group_name::is_name_of;
+    pub use crate::group_name::{ids_of, is_last_id_of_a_name, is_name_of, may_be_named};
 }
 
 #[cfg(feature = "server")]

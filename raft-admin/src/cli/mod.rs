@@ -3,6 +3,7 @@
 mod backup_input;
 mod bulk;
 pub mod failure;
+mod group_ref;
 pub(crate) mod offline;
 #[cfg(feature = "client")]
 pub mod online;

@@ -6,5 +6,5 @@
 mod selection;
 mod tally;
 
-pub(super) use selection::{Candidate, SELECTION_HELP, Selection, Selector};
+pub(super) use selection::{SELECTION_HELP, Selection, Selector};
 pub(super) use tally::{Outcome, Summary, Tally, some_of};

@@ -4,13 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use raft_core::id::GroupId;
-use raft_core::internal::INTERNAL_LABEL;
-
 use crate::cli::failure::Failure;
-use crate::group_name::is_name_of;
+use crate::cli::group_ref::{Candidate, GroupRef};
 
-pub(in crate::cli) const SELECTION_HELP: &str = "On hosts: all, ids such as 7,100-199, name=TEXT or label=TEXT. A * at the end of TEXT \
+pub(in crate::cli) const SELECTION_HELP: &str = "On hosts: all, names and ids such as acme,7,100-199, name=TEXT or label=TEXT. A * at the end of TEXT \
      matches any rest. May be given several times";
 
 /// One value of `--groups`.
@@ -21,16 +18,10 @@ pub(in crate::cli) struct Selector(Vec<Term>);
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Selection(Vec<Term>);
 
-/// The properties by which a group is selected.
-#[derive(Clone, Copy)]
-pub(in crate::cli) struct Candidate<'a> {
-    pub(in crate::cli) id: u64,
-    label: &'a str,
-}
-
 #[derive(Clone, Debug)]
 enum Term {
     All,
+    Number(GroupRef),
     Ids(RangeInclusive<u64>),
     Name(String),
     Label(String),
@@ -56,6 +47,7 @@ impl Selection {
     #[cfg(feature = "client")]
     pub(in crate::cli) fn singles_out(&self, group: Candidate<'_>) -> bool {
         self.0.iter().any(|term| match term {
+            Term::Number(number) => !number.select([group]).is_empty(),
             Term::Ids(range) => *range == (group.id..=group.id),
             Term::Name(name) => group.name() == Some(name),
             Term::All | Term::Label(_) => false,
@@ -80,6 +72,7 @@ impl Selection {
         for term in &self.0 {
             let found = match term {
                 Term::All => all.iter().copied().collect(),
+                Term::Number(number) => Vec::from_iter(number.select(groups.iter().copied())),
                 Term::Ids(range) => all.range(range.clone()).copied().collect(),
                 Term::Name(pattern) => having(pattern, |group| group.name()),
                 Term::Label(pattern) => having(pattern, |group| Some(group.label)),
@@ -95,25 +88,6 @@ impl Selection {
     }
 }
 
-impl<'a> Candidate<'a> {
-    pub(in crate::cli) fn new(id: u64, label: &'a str) -> Self {
-        Self { id, label }
-    }
-
-    /// `None` unless the group was created by name.
-    pub(in crate::cli) fn name(self) -> Option<&'a str> {
-        is_name_of(GroupId::new(self.id), self.label).then_some(self.label)
-    }
-
-    /// The words that stand for the group in place of its long id.
-    pub(super) fn title(self) -> Option<String> {
-        match self.label == INTERNAL_LABEL {
-            true => Some("(directory)".into()),
-            false => self.name().map(|name| format!("{name:?}")),
-        }
-    }
-}
-
 impl FromStr for Selector {
     type Err = &'static str;
 
@@ -122,11 +96,11 @@ impl FromStr for Selector {
             Some(("name", pattern)) => Some(vec![Term::Name(pattern.to_owned())]),
             Some(("label", pattern)) => Some(vec![Term::Label(pattern.to_owned())]),
             None if text == "all" => Some(vec![Term::All]),
-            _ => text.split(',').map(ids).collect(),
+            _ => text.split(',').map(list_item).collect(),
         };
         terms
             .map(Self)
-            .ok_or("write all, ids such as 7,100-199, name=TEXT or label=TEXT")
+            .ok_or("write all, names and ids such as acme,7,100-199, name=TEXT or label=TEXT")
     }
 }
 
@@ -134,7 +108,7 @@ impl std::fmt::Display for Term {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::All => f.write_str("all"),
-            Self::Ids(range) if range.start() == range.end() => range.start().fmt(f),
+            Self::Number(number) => number.fmt(f),
             Self::Ids(range) => write!(f, "{}-{}", range.start(), range.end()),
             Self::Name(pattern) => write!(f, "name={pattern}"),
             Self::Label(pattern) => write!(f, "label={pattern}"),
@@ -142,10 +116,22 @@ impl std::fmt::Display for Term {
     }
 }
 
-fn ids(text: &str) -> Option<Term> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let range = first.parse().ok()?..=last.parse().ok()?;
-    (!range.is_empty()).then_some(Term::Ids(range))
+/// One item of a list that commas separate.
+fn list_item(text: &str) -> Option<Term> {
+    if let Ok(number @ GroupRef::Number { .. }) = text.parse() {
+        return Some(Term::Number(number));
+    }
+
+    if text
+        .chars()
+        .all(|char| char.is_ascii_digit() || char == '-')
+    {
+        let (first, last) = text.split_once('-')?;
+        let range = first.parse().ok()?..=last.parse().ok()?;
+        return (!range.is_empty()).then_some(Term::Ids(range));
+    }
+
+    (!text.contains('=')).then(|| Term::Name(text.to_owned()))
 }
 
 fn is_match(pattern: &str, text: &str) -> bool {
@@ -183,7 +169,7 @@ mod tests {
         let error = chosen(&["7,9"]).unwrap_err().to_string();
         assert!(error.contains("no group matches 9."), "{error}");
         assert!(chosen(&["name=acme"]).is_err(), "a label is not a name");
-        for invalid in ["", "7,", "9-7", "-1", "acme", "zone=a"] {
+        for invalid in ["", "7,", "9-7", "-1", "zone=a"] {
             assert!(invalid.parse::<Selector>().is_err(), "{invalid}");
         }
     }

@@ -7,8 +7,8 @@ use std::fmt;
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use super::selection::Candidate;
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{complain, progress, say_json, say_text, thousands};
 use crate::printable;
 

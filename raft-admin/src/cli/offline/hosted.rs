@@ -1,5 +1,6 @@
 //! Opens one group in the directory of a stopped host.
 
+use std::fmt::Display;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -84,7 +85,7 @@ pub(super) fn find_replica(
     Ok(found)
 }
 
-pub(super) fn no_replica(group: GroupId) -> Failure {
+pub(super) fn no_replica(group: impl Display) -> Failure {
     Failure::new(format!(
         "this host has no replica of group {group}: `inspect` without --group lists its groups"
     ))

@@ -14,6 +14,7 @@ use raft_core::store::ReadOnlyStores;
 use super::hosted::{self, Replica};
 use super::salvage;
 use crate::cli::failure::{Failure, OrFail};
+use crate::cli::group_ref::{Candidate, GroupRef};
 
 /// A replica on a stopped host. The value keeps no store open.
 pub(super) struct Survivor<'a> {
@@ -64,6 +65,13 @@ impl<'a> Survivor<'a> {
         self.record = self.record.take().or(found.record);
         self.identity = found.remains.iter().find_map(Remains::identity);
         Ok(found.remains)
+    }
+
+    /// The group's name if its record tells it, or else its id.
+    pub(super) fn name(&self) -> GroupRef {
+        let record = self.record.as_deref().unwrap_or_default();
+        let stored = StoredGroup::decode(self.group, record).unwrap_or_default();
+        Candidate::new(self.group.get(), &stored.label).reference()
     }
 
     /// The host's id, if its record tells it.

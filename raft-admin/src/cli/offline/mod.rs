@@ -2,6 +2,7 @@
 
 #[cfg(feature = "certs")]
 pub mod certs;
+mod find_group;
 mod hosted;
 mod hosted_salvage;
 pub mod inspect;

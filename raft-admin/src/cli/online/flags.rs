@@ -6,6 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 use raft_core::node::BackupDescription;
 
 use crate::cli::bulk::{SELECTION_HELP, Selection, Selector};
+use crate::cli::group_ref::GroupRef;
 
 /// `OnlineCommand` is exhaustive, so its variants cannot get more fields. A variant declares the arguments, and its
 /// `AdminClient` reads them. For all other commands they are off.
@@ -21,7 +22,7 @@ pub(super) struct ExtraFlags {
     pub(super) watch: bool,
     concurrency: Option<u16>,
     /// A program that flattens `AdminClient` may have its own `--group`, so the client does not declare it either.
-    pub(super) group: Option<String>,
+    pub(super) group: Option<GroupRef>,
     pub(super) selection: Selection,
     pub(super) is_dry_run: bool,
     pub(super) journal: Option<PathBuf>,
@@ -162,7 +163,8 @@ impl ExtraFlags {
     pub(super) fn of_group() -> Arg {
         Arg::new(GROUP)
             .long("group")
-            .value_name("ID")
+            .value_name("GROUP")
+.value_parser(value_parser!(GroupRef))
             .help("The id or the name of a group, if the nodes are hosts with many groups. Any host finds its members")
     }
 

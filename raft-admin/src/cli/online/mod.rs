@@ -8,6 +8,7 @@ mod debug;
 mod events;
 mod flags;
 mod hosts;
+mod names;
 mod response;
 mod restore;
 mod settings;

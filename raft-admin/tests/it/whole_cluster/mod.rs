@@ -4,6 +4,7 @@
 
 mod backups;
 mod full_disks;
+mod names;
 mod offline;
 mod roster;
 mod site;

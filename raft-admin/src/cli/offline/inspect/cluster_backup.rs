@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use crate::backup::folder::BackupFolder;
-use crate::cli::bulk::{Candidate, Outcome, Tally};
+use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{Table, say_text};
 
 pub(super) fn inspect(path: &Path, as_json: bool) -> Result<(), Failure> {

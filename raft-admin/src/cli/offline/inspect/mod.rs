@@ -4,6 +4,7 @@ mod backup;
 #[cfg(feature = "client")]
 mod cluster_backup;
 pub(super) mod entries;
+mod group_option;
 mod groups;
 mod report;
 mod scan;
@@ -23,9 +24,10 @@ use self::entries::{DescribeCommand, Range, say_entries};
 use self::groups::{HostReport, WithGroups, check_snapshot_reaches};
 use self::report::{Damage, Report, Whose};
 use self::scan::{kept, look_at_snapshots, scan};
-use super::hosted;
+use super::{find_group, hosted};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
+use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{progress, say_json, say_text};
 use raft_backends::{OpenError, StoreConfig, StoreKind};
 
@@ -39,9 +41,9 @@ pub struct InspectOptions {
     /// The store backend. Default: detected from the directory's files.
     #[arg(long)]
     pub store: Option<StoreKind>,
-    /// The group, in the directory of a host or of nodes that share a log. For a host, the default lists all groups, and
-    /// describes group 0 if there is one.
-    #[arg(long, default_value_t = 0)]
+    /// The id or the name of a group, in the directory of a host or of nodes that share a log. For a host, the default lists
+    /// all groups, and describes group 0 if there is one.
+    #[arg(long, default_value_t = 0, value_parser = group_option::encode)]
     pub group: u64,
     /// Read the snapshots too, and verify every checksum. The log is always read and verified.
     #[arg(long)]
@@ -89,6 +91,9 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     if hosted::is_of_host(&store) {
         return inspect_host(options, &store, describe);
     }
+
+    // Only the groups of a host have names.
+    group_option::decode(options.group, [])?;
     let mut damage = Vec::new();
     let mut stores = match store.open_group_read_only(GroupId::new(options.group)) {
         Err(OpenError::Store { source, .. }) if source.is_damage() && options.group == 0 => {
@@ -119,10 +124,15 @@ fn inspect_copy(options: &InspectOptions, describe: DescribeCommand) -> Result<(
     let place = options.directory.display().to_string();
     let (copy, mut stores) =
         ReplicaCopy::open(&options.directory).or_fail(|| format!("cannot inspect {place}"))?;
-    if options.store.is_some() || ![0, copy.group.get()].contains(&options.group) {
+
+    let copied = Candidate::new(copy.group.get(), &copy.label);
+    let is_meant = options.group == 0
+        || group_option::decode(options.group, [copied])
+            .is_ok_and(|group| !group.select([copied]).is_empty());
+    if options.store.is_some() || !is_meant {
         return Err(Failure::new(format!(
             "{place} is a copy of group {}: leave out --store and --group",
-            copy.group
+            copied.reference()
         )));
     }
     if let Some(range) = &options.entries {
@@ -155,7 +165,8 @@ fn inspect_host(
     store: &StoreConfig,
     describe: DescribeCommand,
 ) -> Result<(), Failure> {
-    let (host, group) = (hosted::read(store)?, GroupId::new(options.group));
+    let host = hosted::read(store)?;
+    let group = hosted_group(options, &host)?;
     if let Some(range) = &options.entries {
         hosted::find_replica(&host, group)?;
         let mut stores = what_is_left(store, &host, group, &mut Vec::new())?;
@@ -199,6 +210,18 @@ fn inspect_host(
             hosted::REPAIR
         ))),
     }
+}
+
+/// The id of the group that `--group` selects on a host. It is 0 without that option.
+fn hosted_group(options: &InspectOptions, host: &ReadOnlyHostStore) -> Result<GroupId, Failure> {
+    if options.group == 0 {
+        return Ok(GroupId::new(0));
+    }
+
+    let labels = find_group::labels(host);
+    let candidates = labels.iter().map(|(id, label)| Candidate::new(*id, label));
+    let group = group_option::decode(options.group, candidates.clone())?;
+    find_group::only_one(&group.select(candidates), &group)
 }
 
 /// The stores of a hosted replica, or their intact parts.

@@ -15,8 +15,9 @@ use serde_json::json;
 use super::decide::{decide, has_entry_of_its_epoch};
 use super::survey::Survey;
 use crate::backup::document::Document as _;
-use crate::cli::bulk::{Candidate, Outcome, SELECTION_HELP, Selection, Selector, Tally, some_of};
+use crate::cli::bulk::{Outcome, SELECTION_HELP, Selection, Selector, Tally, some_of};
 use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::group_ref::Candidate;
 use crate::cli::offline::staged::{GROUPS_PER_COMMIT, staged};
 use crate::cli::terminal::{program, say_json, say_text};
 

@@ -24,10 +24,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::many::{ManyOptions, Recovery};
+use super::find_group;
 use super::hosted;
 use super::hosted_salvage::Survivor;
 use super::salvage;
 use crate::cli::failure::{Failure, OrFail};
+use crate::cli::group_ref::GroupRef;
 use crate::cli::terminal::{program, say_text};
 use crate::printable;
 
@@ -36,10 +38,10 @@ use crate::printable;
 pub struct RecoverOptions {
     /// The directory of the node or host that survived. It must be stopped.
     directory: PathBuf,
-    /// In the directory of a host: the group to recover. The other groups stay as they are, unless the host's store is
-    /// corrupt: that is rebuilt first, as by `self_repair`.
+    /// In the directory of a host: the id or the name of the group to recover. The other groups stay as they are, unless the
+    /// host's store is corrupt: that is rebuilt first, as by `self_repair`.
     #[arg(long)]
-    group: Option<u64>,
+    group: Option<GroupRef>,
     /// With --group: the label that the group was created with. Needed only if it is intact in no directory.
     #[arg(long, requires = "group", conflicts_with_all = ["follow", "resume"])]
     label: Option<String>,
@@ -186,7 +188,7 @@ const DRY_RUN: &str = "nothing was changed: repeat with --yes to do it. That cho
 /// As [`run`], for one group of a host.
 fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure> {
     let followed: Option<RecoveryPlan> = options.follow.as_deref().map(read).transpose()?;
-    let group = hosted_group(options, followed.as_ref())?;
+    let group = hosted_group(options, store, followed.as_ref())?;
     let mut survivor = Survivor::find(store, group)?;
     if options.resume {
         return resume(options, || Ok(survivor.open()?.stores));
@@ -219,7 +221,8 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
     let mut voters = preview.membership.voters().iter();
     if let Some(new) = voters.find(|it| !preview.found.membership.contains(**it)) {
         return Err(Failure::new(format!(
-            "host {new} has no replica of group {group}; nothing was changed. {ADD_LATER}"
+            "host {new} has no replica of group {}; nothing was changed. {ADD_LATER}",
+            survivor.name()
         )));
     }
     if !options.yes {
@@ -250,16 +253,29 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
     let recorded = replica.record_epoch();
     recorded.or_fail(|| "the group is recovered, but the host's store has failed since".into())?;
     print(&plan, joined.as_ref(), options.json)?;
-    told(options.json, &next_steps_on_hosts(&plan, &file))
+    told(
+        options.json,
+        &next_steps_on_hosts(&plan, &survivor.name(), &file),
+    )
 }
 
 const ADD_LATER: &str =
     "Name only hosts that have the group's data, and add the others when the group has a leader";
 
 /// The group that the options name in the directory of a host. Rejects the options that only a lone node has.
-fn hosted_group(options: &RecoverOptions, plan: Option<&RecoveryPlan>) -> Result<GroupId, Failure> {
+fn hosted_group(
+    options: &RecoverOptions,
+    store: &StoreConfig,
+    plan: Option<&RecoveryPlan>,
+) -> Result<GroupId, Failure> {
     let planned = plan.map(|plan| plan.found.identity.group);
-    let problem = match (options.group.map(GroupId::new), planned) {
+    let named = options
+        .group
+        .as_ref()
+        .map(|group| find_group::find(store, group))
+        .transpose()?;
+
+    let problem = match (named, planned) {
         _ if !options.new_disks.is_empty() || options.node.is_some() || options.store.is_some() => {
             format!("It takes no --new-disks, --node or --store. {ADD_LATER}")
         }
@@ -390,12 +406,13 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
     steps
 }
 
-/// As [`next_steps`], for a group of hosts.
-fn next_steps_on_hosts(plan: &RecoveryPlan, file: &Path) -> String {
+/// As [`next_steps`], for a group of hosts. The commands have its id, because a stopped host cannot know whether the name has
+/// gone to a newer group.
+fn next_steps_on_hosts(plan: &RecoveryPlan, name: &GroupRef, file: &Path) -> String {
     let (identity, program) = (plan.found.identity, program());
     let (own, group, epoch) = (identity.node, identity.group, plan.epoch);
     let mut steps = vec![format!(
-        "done: group {group} begins recovery epoch {epoch} on host {own}. Next:"
+        "done: group {name} begins recovery epoch {epoch} on host {own}. Next:"
     )];
     let left_out = plan
         .lost
@@ -403,7 +420,7 @@ fn next_steps_on_hosts(plan: &RecoveryPlan, file: &Path) -> String {
         .filter(|(node, _)| !plan.membership.contains(**node));
     for (lost, address) in left_out {
         steps.push(format!(
-            "if host {lost} ({address}) returns, keep the clients of group {group} away from it, and delete only its old \
+            "if host {lost} ({address}) returns, keep the clients of group {name} away from it, and delete only its old \
              replica: {program} discard-group {group} --host {lost} --yes"
         ));
     }

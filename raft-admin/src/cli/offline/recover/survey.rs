@@ -13,8 +13,8 @@ use raft_core::store::{ProtectiveStop, ReadOnlyHostStore};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::document::Document;
-use crate::cli::bulk::Candidate;
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::Candidate;
 use crate::cli::offline::hosted;
 use crate::cli::terminal::progress;
 

@@ -75,6 +75,10 @@ async fn print_from(
             new.extend(events.into_iter().filter(|event| !old.contains(event)));
         }
         new.sort_by_key(|event| event.at);
+
+        session
+            .name_groups(new.iter_mut().map(|event| &mut event.text))
+            .await;
         match session.is_for_program() {
             true => new.iter().try_for_each(print_json)?,
             false => merged(new).iter().for_each(print),

@@ -1,5 +1,6 @@
 //! Tells whether a host is safe to stop: it is if the verdict of each of its groups allows it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use super::fleet::Fleet;
 use crate::api::directory::DirectoryReport;
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{PAUSE, Session};
 use crate::health::StopVerdict;
 use crate::health::listed::Listed;
@@ -24,6 +26,9 @@ pub(super) struct HostStopVerdict {
     pub(super) safe: bool,
     /// The groups that are not known to keep their quorum.
     groups: Vec<u64>,
+    /// The same groups, for people.
+    #[serde(skip)]
+    names: Vec<GroupRef>,
     /// Whether the directory would lose its quorum. That stops no existing group, so it is only a warning.
     stops_directory: bool,
 }
@@ -60,7 +65,8 @@ pub(super) async fn stop_verdict(
             return Ok(HostStopVerdict {
                 node,
                 safe,
-                groups,
+                groups: groups.keys().copied().collect(),
+                names: groups.into_values().collect(),
                 stops_directory,
             });
         }
@@ -83,7 +89,7 @@ async fn groups_at_risk(
     session: &Session<'_>,
     fleet: &Fleet,
     id: u64,
-) -> Result<Vec<u64>, Failure> {
+) -> Result<BTreeMap<u64, GroupRef>, Failure> {
     if fleet.0.iter().all(|host| host.id != id) {
         fleet.host(id)?;
     }
@@ -93,7 +99,12 @@ async fn groups_at_risk(
             Some(is_safe) => is_safe,
             None => ask_group(session, fleet, &listed, id).await,
         };
-        (!is_safe).then_some(group)
+        (!is_safe).then(|| {
+            (
+                group,
+                Candidate::new(group, &listed.report.label).reference(),
+            )
+        })
     });
     let at_risk: Vec<_> = each.buffered(ASKED_MAX).collect().await;
     Ok(at_risk.into_iter().flatten().collect())
@@ -120,7 +131,7 @@ impl fmt::Display for HostStopVerdict {
             false => write!(
                 f,
                 "do not stop host {id}: these groups need it for their quorum, have no leader, or are changing their members: {}",
-                some_of(&self.groups)
+                some_of(&self.names)
             ),
         }
     }

@@ -3,7 +3,8 @@
 use clap::Subcommand;
 
 use super::copies::{DropCopy, ListCopies, NamedCopy};
-use super::groups::{CreateGroup, DeleteGroup, ListGroups, RestartGroup};
+use super::create::CreateGroup;
+use super::groups::{DeleteGroup, ListGroups, RestartGroup};
 use super::placement::{ForgetGroup, PinGroups, PlaceGroups};
 use super::roster::RosterCommand;
 use super::{leaders, status};

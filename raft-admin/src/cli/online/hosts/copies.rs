@@ -11,14 +11,16 @@ use super::groups::{replicas, survey_of};
 use crate::api::{CopyList, CopyReport, GroupReport};
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::{Table, complain};
 
 /// The options of `copies`.
 #[derive(Clone, Debug, Args)]
 pub struct ListCopies {
-    /// Only the copies of this group.
-    id: Option<u64>,
+    /// Only the copies of the group with this id or name.
+    #[arg(value_name = "GROUP")]
+    id: Option<GroupRef>,
     /// Only the copies on this host.
     #[arg(long, value_name = "ID")]
     host: Option<u64>,
@@ -29,8 +31,9 @@ pub struct ListCopies {
 /// The options that name one copy.
 #[derive(Clone, Debug, Args)]
 pub struct NamedCopy {
-    /// The group.
-    id: u64,
+    /// The id or the name of the group.
+    #[arg(value_name = "GROUP")]
+    id: GroupRef,
     /// The host of the copy.
     #[arg(long, value_name = "ID")]
     host: u64,
@@ -75,10 +78,22 @@ impl ListCopies {
                 Err(failure) => warn(host, &failure.to_string()),
             }
         }
-        copies.retain(|it| self.id.is_none_or(|id| id == it.group));
+
+        if let Some(group) = &self.id {
+            retain_group(&session, &mut copies, group).await;
+        }
         copies.sort_by_key(|it| (it.group, it.host, it.copy));
         session.tell(&copies, &table(&copies))
     }
+}
+
+/// Keeps the copies of one group. Their labels have the names, because the cluster directory frees that of a destroyed group.
+async fn retain_group(session: &Session<'_>, copies: &mut Vec<CopyReport>, group: &GroupRef) {
+    let candidates = copies
+        .iter()
+        .map(|copy| Candidate::new(copy.group, &copy.label));
+    let ids = session.prefer_id(group).await.select(candidates);
+    copies.retain(|copy| ids.contains(&copy.group));
 }
 
 fn table(copies: &[CopyReport]) -> Table {
@@ -127,11 +142,12 @@ impl NamedCopy {
 
     /// The URL of the host, and the copy.
     async fn find(&self, session: &Session<'_>) -> Result<(String, CopyReport), Failure> {
-        let Self { id, host, .. } = *self;
+        let Self { id, host, .. } = self;
         let fleet = Fleet::survey(session).await?;
-        let (_, url) = fleet.host(host)?;
+        let (_, url) = fleet.host(*host)?;
         let mut copies = copies_at(session, url).await?;
-        copies.retain(|it| it.group == id && self.copy.is_none_or(|number| number == it.copy));
+        retain_group(session, &mut copies, id).await;
+        copies.retain(|it| self.copy.is_none_or(|number| number == it.copy));
         match copies.as_slice() {
             [copy] => Ok((url.to_owned(), copy.clone())),
             [] => Err(Failure::new(format!(
@@ -166,10 +182,10 @@ impl DropCopy {
 
 /// The next step, if too few voters are known to have a replica of this group.
 async fn missing_quorum(session: &Session<'_>, replica: &GroupReport) -> Option<String> {
-    let group = replica.id;
+    let group = Candidate::new(replica.id, &replica.label).reference();
     // The copy is back, so a host that fails to answer must not fail the command.
     let fleet = Fleet::survey(session).await.ok()?;
-    let found = replicas(session, &fleet, group).await.ok()?;
+    let found = replicas(session, &fleet, replica.id).await.ok()?;
     let voters = replica.members.iter().filter(|it| it.voter).map(|it| it.id);
     let (present, absent): (Vec<u64>, Vec<u64>) =
         voters.partition(|id| found.iter().any(|(host, _)| host == id));
@@ -183,14 +199,8 @@ async fn missing_quorum(session: &Session<'_>, replica: &GroupReport) -> Option<
 }
 
 fn described(copy: &CopyReport) -> String {
-    let CopyReport {
-        copy,
-        group,
-        label,
-        host,
-        ..
-    } = copy;
-    format!("copy {copy} of group {group} (label {label:?}) on host {host}")
+    let group = Candidate::new(copy.group, &copy.label);
+    format!("copy {} of {group} on host {}", copy.copy, copy.host)
 }
 
 /// Reads all pages of one host.

@@ -1,4 +1,4 @@
-//! Lists, creates, restarts and deletes groups.
+//! Lists, restarts and deletes groups.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::fleet::Fleet;
-use crate::api::{Deleted, Extended, GroupList, GroupReport, NewGroup, NewMember};
+use crate::api::{Deleted, Extended, GroupList, GroupReport};
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::{Table, complain};
 use crate::health::listed::Listed;
@@ -43,29 +44,12 @@ pub struct ListGroups {
     client: AdminClient,
 }
 
-/// The options of `create-group`.
-#[derive(Clone, Debug, Args)]
-pub struct CreateGroup {
-    /// A group id that was never used.
-    id: u64,
-    /// The voters, each with the address where the other hosts reach it.
-    #[arg(required = true, value_name = "ID=HOST:PORT", value_parser = member)]
-    voters: Vec<NewMember>,
-    /// A text for lists, by which a service may also choose the state machine.
-    #[arg(long, value_name = "TEXT")]
-    label: Option<String>,
-    /// Succeed if the group exists with this label, whatever members it has by now.
-    #[arg(long)]
-    if_absent: bool,
-    #[command(flatten)]
-    client: AdminClient,
-}
-
 /// The options of `restart-group`.
 #[derive(Clone, Debug, Args)]
 pub struct RestartGroup {
     /// The id or the name of the group.
-    id: String,
+    #[arg(value_name = "GROUP")]
+    id: GroupRef,
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: u64,
@@ -77,7 +61,8 @@ pub struct RestartGroup {
 #[derive(Clone, Debug, Args)]
 pub struct DeleteGroup {
     /// The id or the name of the group.
-    id: String,
+    #[arg(value_name = "GROUP")]
+    id: GroupRef,
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: Option<u64>,
@@ -181,121 +166,40 @@ fn table(rows: &[Extended<GroupReport, Origin>]) -> Table {
     table
 }
 
-impl CreateGroup {
-    pub(super) async fn run(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
-        let (fleet, id) = (Fleet::survey(&session).await?, self.id);
-        // The host that creates it sees only its own replicas.
-        let mut found = replicas(&session, &fleet, id).await?;
-        let is_named = |host: u64| self.voters.iter().any(|voter| voter.id == host);
-        found.sort_by_key(|(host, replica)| (!is_named(*host), replica.leader.is_none()));
-        let (_, url) = match found.first() {
-            Some((host, _)) if self.if_absent && is_named(*host) => fleet.host(*host)?,
-            Some((_, replica)) if self.if_absent => return self.accept_moved(&session, replica),
-            Some((host, _)) => {
-                let text = format!(
-                    "nothing was done: group {id} exists on host {host}. Choose a new id, or add --if-absent"
-                );
-                return Err(Failure::new(text));
-            }
-            None => {
-                let hosts = self.voters.iter().map(|voter| fleet.host(voter.id));
-                let hosts: Vec<_> = hosts.collect::<Result<_, _>>()?;
-                *hosts.first().ok_or_else(|| Failure::new("name a voter"))?
-            }
-        };
-        let mut new = NewGroup::default();
-        new.id = id;
-        new.label = self.label.clone().unwrap_or_default();
-        new.voters = self.voters.clone();
-        let path = match self.if_absent {
-            true => "/groups?if_absent=true",
-            false => "/groups",
-        };
-        for (host, _) in fleet.answering() {
-            if found.is_empty() && is_named(host.id) && host.disk_is_full {
-                complain(format_args!(
-                    "warning: the disk of host {} is full, and the first election needs every voter: free some space",
-                    host.id
-                ));
-            }
-        }
-        let created: GroupReport = match session.post(url, path, &new).await {
-            Ok(created) => created,
-            Err(failure) => return Err(self.with_declines(&session, failure).await),
-        };
-        let outcome = if found.is_empty() {
-            "is created"
-        } else {
-            "exists"
-        };
-        session.tell(&created, &format_args!("group {id} {outcome}"))
-    }
-
-    /// Adds the reasons of the hosts that have declined their replica. The host that creates the group does not learn them.
-    async fn with_declines(&self, session: &Session<'_>, failure: Failure) -> Failure {
-        let Ok(fleet) = Fleet::survey(session).await else {
-            return failure;
-        };
-        let declines = fleet.answering().filter_map(|(host, _)| {
-            let verdict = host
-                .verdict
-                .as_ref()
-                .filter(|it| it.declined_group == Some(self.id))?;
-            let reason = verdict.decline_reason.as_ref()?;
-            Some(format!(
-                ". Host {} has declined its replica: {reason}",
-                host.id
-            ))
-        });
-        Failure::new(format!("{failure}{}", String::from_iter(declines)))
-    }
-
-    /// The group has left all the named voters, and a host that is not one of them would reject the request.
-    fn accept_moved(&self, session: &Session<'_>, replica: &GroupReport) -> Result<(), Failure> {
-        let GroupReport { id, label, .. } = replica;
-        if label != self.label.as_deref().unwrap_or_default() {
-            return Err(Failure::new(format!(
-                "group {id} exists with the label {label:?}: use that label, or choose a new id"
-            )));
-        }
-        session.tell(replica, &format_args!("group {id} exists"))
-    }
-}
-
 impl RestartGroup {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
+        let mut session = self.client.open_hosts()?;
         let id = session.id_of(&self.id).await?;
-        let host = self.host;
-        let (fleet, path) = (
-            Fleet::survey(&session).await?,
-            format!("/groups/{id}/restart"),
-        );
-        let replica: GroupReport = session.post(fleet.host(host)?.1, &path, &()).await?;
+        let fleet = Fleet::survey(&session).await?;
+        let (_, url) = fleet.host(self.host)?;
+
+        let replica: GroupReport = session
+            .post(url, &format!("/groups/{id}/restart"), &())
+            .await?;
+        let group = Candidate::new(id, &replica.label).reference();
         session.tell(
             &replica,
-            &format_args!("the replica of group {id} on host {host} runs"),
+            &format_args!("the replica of group {group} on host {} runs", self.host),
         )
     }
 }
 
 impl DeleteGroup {
     pub(super) async fn discard(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
-        let target = self.find(&session).await?;
+        let mut session = self.client.open_hosts()?;
+        let target = self.find(&mut session).await?;
         let replica = format!("the replica on host {} of {}", target.host, target.name);
         self.confirm(&format!("this deletes {replica}"))?;
         let done = self.send(&session, &target, "discard").await?;
         session.tell(
             &done,
-            &format_args!("deleted {replica}: {}", fate_of_data(&done)),
+            &format_args!("deleted {replica}: {}", fate_of_data(&session, &done)),
         )
     }
 
     pub(super) async fn destroy(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
-        let target = self.find(&session).await?;
+        let mut session = self.client.open_hosts()?;
+        let target = self.find(&mut session).await?;
         let Target { host, name, .. } = &target;
         self.confirm(&format!(
             "this deletes the data on every host of {name}. If the group cannot commit that, host {host} acts alone"
@@ -305,7 +209,7 @@ impl DeleteGroup {
             Some(false) => format!(
                 "host {host} has acted alone, because {name} could not commit its destruction: {}\n\
                  the other members set their replicas aside when they hear of it, and may serve the group until then",
-                fate_of_data(&done)
+                fate_of_data(&session, &done)
             ),
             Some(true) | None => format!(
                 "deleted the data on every host of {name}. A host that is down deletes its replica when it returns"
@@ -314,7 +218,7 @@ impl DeleteGroup {
         session.tell(&done, &text)
     }
 
-    async fn find(&self, session: &Session<'_>) -> Result<Target, Failure> {
+    async fn find(&self, session: &mut Session<'_>) -> Result<Target, Failure> {
         let id = session.id_of(&self.id).await?;
         let fleet = survey_of(session, self.host).await?;
         let mut found = replicas(session, &fleet, id).await?;
@@ -327,7 +231,7 @@ impl DeleteGroup {
             group: id,
             host: *host,
             url: fleet.host(*host)?.1.to_owned(),
-            name: format!("group {id} (label {label:?})"),
+            name: Candidate::new(id, label).to_string(),
         })
     }
 
@@ -355,11 +259,11 @@ impl DeleteGroup {
     }
 }
 
-fn fate_of_data(done: &Deleted) -> String {
+fn fate_of_data(session: &Session<'_>, done: &Deleted) -> String {
     match done.copy {
         Some(copy) => format!(
             "the data is set aside as copy {copy}. See `copies {}`",
-            done.group
+            session.names.of(done.group)
         ),
         None => "no copy is kept".to_owned(),
     }
@@ -383,6 +287,8 @@ async fn not_found(session: &Session<'_>, fleet: &Fleet, group: u64) -> Failure 
     } else {
         Vec::from_iter(reasons).join("; ")
     };
+
+    let group = session.names.of(group);
     Failure::new(format!("no replica of group {group} was found: {reason}"))
 }
 
@@ -413,12 +319,4 @@ pub(super) async fn replicas(
         found.extend(own.map(|replica| (host, replica)));
     }
     Ok(found)
-}
-
-fn member(text: &str) -> Result<NewMember, String> {
-    let parsed = text.split_once('=').and_then(|(id, address)| {
-        let (id, address) = (id.parse().ok()?, address.to_owned());
-        Some(NewMember { id, address })
-    });
-    parsed.ok_or_else(|| "write ID=HOST:PORT, for example 1=10.0.0.1:7000".to_owned())
 }

@@ -6,8 +6,9 @@ use super::directory::{DirectoryClient, Records};
 use super::fleet::Fleet;
 use crate::api::NodeReport;
 use crate::api::directory::{GroupRecord, RecordState};
-use crate::cli::bulk::{Candidate, Tally, some_of};
+use crate::cli::bulk::{Tally, some_of};
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{Miss, Session};
 use crate::health::listed::Listed;
 

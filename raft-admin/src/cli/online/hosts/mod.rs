@@ -3,6 +3,7 @@
 mod can_stop;
 mod commands;
 mod copies;
+mod create;
 pub(super) mod directory;
 pub(super) mod each;
 pub(super) mod fleet;

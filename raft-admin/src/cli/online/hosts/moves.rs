@@ -7,8 +7,9 @@ use tokio::time::{Instant, sleep};
 use super::directory::DirectoryClient;
 use super::each::TELL_AFTER;
 use crate::api::directory::{GroupRecord, HostRecord, MoveReport};
-use crate::cli::bulk::{Candidate, Outcome, Tally, some_of};
+use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::PAUSE;
 use crate::cluster::{needs_zone, target};
 

@@ -10,8 +10,9 @@ use super::moves::{follow, foresee, planned};
 use crate::api::directory::{
     GroupRecord, HostRecord, HostState, NewPlacement, REPLICAS_MAX, RecordState,
 };
-use crate::cli::bulk::{Candidate, Outcome, Tally};
+use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::online::flags::ExtraFlags;
 
@@ -41,8 +42,8 @@ pub struct PinGroups {
 #[derive(Clone, Debug, Args)]
 pub struct ForgetGroup {
     /// The ids or the names of the groups.
-    #[arg(required = true)]
-    ids: Vec<String>,
+    #[arg(required = true, value_name = "GROUP")]
+    ids: Vec<GroupRef>,
     /// Confirm the command.
     #[arg(long)]
     yes: bool,
@@ -64,12 +65,16 @@ impl PinGroups {
 
 impl ForgetGroup {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let session = self.client.open_hosts()?;
+        let mut session = self.client.open_hosts()?;
+        let mut ids = Vec::new();
+        for group in &self.ids {
+            ids.push(session.id_of(group).await?);
+        }
+
         let directory = DirectoryClient::require(&session, &[]).await?;
         // The route would also accept a mistyped id, and block it permanently.
         let mut groups = BTreeMap::<u64, GroupRecord>::new();
-        for group in &self.ids {
-            let id = session.id_of(group).await?;
+        for id in ids {
             groups.insert(id, directory.look(&format!("/groups/{id}")).await?);
         }
         let tally = Tally::of("groups forgotten", groups.values().map(candidate));

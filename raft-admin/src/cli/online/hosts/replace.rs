@@ -214,10 +214,12 @@ impl Replacement<'_> {
         let new = report.members.iter().find(|it| it.id == self.new.id);
         let change = match is_changing(&report) {
             true => None,
-            false => match change_for(&report, self.old, &self.new).map_err(Miss::Refused)? {
-                None => return Ok(Outcome::Already),
-                change => change,
-            },
+            false => {
+                match change_for(&job.group, &report, self.old, &self.new).map_err(Miss::Refused)? {
+                    None => return Ok(Outcome::Already),
+                    change => change,
+                }
+            }
         };
         if self.session.overrides().is_dry_run {
             return Ok(Outcome::Planned(format!(
@@ -386,6 +388,7 @@ fn is_changing(leader: &NodeReport) -> bool {
 
 /// The change that gives `new` the role of `old`. `None` if `old` is not a member.
 fn change_for(
+    group: &Group,
     leader: &NodeReport,
     old: u64,
     new: &NewMember,
@@ -411,7 +414,8 @@ fn change_for(
             return Err(Failure::new(format!(
                 "host {} is already a member, so the group would lose a replica: replace host {old} with a different host, \
                  or use `remove {old} --group {}`",
-                new.id, leader.group
+                new.id,
+                group.candidate().reference()
             )));
         }
     }

@@ -14,8 +14,9 @@ use crate::api::directory::{
     NewHost, RecordState,
 };
 use crate::api::name;
-use crate::cli::bulk::{Candidate, Tally, some_of};
+use crate::cli::bulk::{Tally, some_of};
 use crate::cli::failure::Failure;
+use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{AdminClient, PAUSE, Session};
 use crate::cli::online::flags::ExtraFlags;
 use crate::cli::terminal::{Table, complain, say_text, thousands};

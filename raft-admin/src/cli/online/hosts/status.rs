@@ -32,7 +32,9 @@ pub(crate) async fn watch(session: &Session<'_>) -> Result<(), Failure> {
 }
 
 pub(crate) async fn health(session: &Session<'_>) -> Result<HostsReport, Failure> {
-    session.hosts_report().await
+    let mut report = session.hosts_report().await?;
+    session.name_groups(&mut report.health.troubles).await;
+    Ok(report)
 }
 
 fn text(report: &HostsReport) -> String {

@@ -21,6 +21,7 @@ use crate::backup::folder::BackupFolder;
 use crate::backup::stream::BackupStream;
 use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{progress_of_bytes, say_text, show_text, thousands};
 use crate::health::ClusterReport;
 
@@ -102,8 +103,8 @@ async fn describe(session: &Session<'_>, input: &mut BackupInput) -> io::Result<
     let mut lines = vec![format!("is an intact {backup}")];
     if let Some(hosted) = &hosted {
         lines.push(format!(
-            "it is of group {} (label {:?})",
-            hosted.group, hosted.label
+            "it is of {}",
+            Candidate::new(hosted.group, &hosted.label)
         ));
     }
     let Ok(Some(target)) = timeout(COMPARE_WITHIN, any_status(session)).await else {
@@ -118,7 +119,10 @@ async fn describe(session: &Session<'_>, input: &mut BackupInput) -> io::Result<
     {
         Some("the nodes belong to a different cluster".to_owned())
     } else if hosted.is_some_and(|it| it.group != target.base.group) {
-        Some(format!("it would replace group {}", target.base.group))
+        Some(format!(
+            "it would replace group {}",
+            session.names.of(target.base.group)
+        ))
     } else if bootstrap_ids.is_some_and(|(own, other)| own.to_string() != other) {
         Some("the names are equal, but this group was bootstrapped separately".to_owned())
     } else {

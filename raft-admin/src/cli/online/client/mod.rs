@@ -1,5 +1,7 @@
 //! Sends requests to nodes, and finds the leader among them.
 
+mod groups;
+
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::future::Future;
@@ -16,7 +18,6 @@ use clap::Args;
 use futures_util::StreamExt as _;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
@@ -24,10 +25,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::flags::ExtraFlags;
+use super::names::Names;
 use super::response::{body, json, parse};
-use crate::api::directory::{RecordList, RecordState};
 use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::group_ref::GroupRef;
 use crate::cli::terminal::{say, say_text};
 use crate::health::ClusterReport;
 use crate::health::hosts::HostsReport;
@@ -78,6 +80,8 @@ pub(super) struct Session<'a> {
     nodes: Vec<String>,
     /// The chosen group, if the nodes are hosts.
     pub(super) group: Option<u64>,
+    /// The names of the groups that the command line refers to.
+    pub(super) names: Names,
     http: HttpClient,
     token: Option<HeaderValue>,
     /// Whether `--within` limits each request that changes something.
@@ -189,7 +193,7 @@ impl AdminClient {
     /// Addresses one group of the hosts, as `--group` does.
     #[must_use]
     pub fn group(mut self, group: GroupId) -> Self {
-        self.flags.group = Some(group.to_string());
+        self.flags.group = Some(GroupRef::Id(group.get()));
         self
     }
 
@@ -226,6 +230,7 @@ impl AdminClient {
             options: self,
             nodes: self.nodes.clone(),
             group: None,
+            names: Names::default(),
             has_timeout: true,
             http: self.proof.http()?,
             token: self.proof.authorization()?,
@@ -329,6 +334,8 @@ impl Session<'_> {
                 health.troubles.insert(0, trouble.to_owned());
             }
         }
+
+        self.name_groups(&mut survey.report.health.troubles).await;
         Ok(survey)
     }
 
@@ -424,61 +431,6 @@ impl Session<'_> {
         Self {
             has_timeout: false,
             ..self.clone()
-        }
-    }
-
-    /// The id of the group that a command line gives by its id, its name, or `name=TEXT`.
-    pub(super) async fn id_of(&self, group: &str) -> Result<u64, Failure> {
-        if let Ok(id) = group.parse() {
-            return Ok(id);
-        }
-        let name = group.strip_prefix("name=").unwrap_or(group);
-        let path = format!(
-            "/directory/groups?name={}",
-            utf8_percent_encode(name, NON_ALPHANUMERIC)
-        );
-        let mut reason = "`groups` lists them".to_owned();
-        for node in &self.nodes {
-            match self.read::<RecordList>(node, &path).await {
-                Ok(list) => {
-                    if let Some(group) = list
-                        .groups
-                        .iter()
-                        .find(|it| it.state != RecordState::Destroyed)
-                    {
-                        return Ok(group.id);
-                    }
-                }
-                Err(failure) => reason = failure.to_string(),
-            }
-        }
-        Err(Failure::new(format!(
-            "found no group with the name {name:?}: {reason}"
-        )))
-    }
-
-    /// The URLs of a group on the given hosts that run it, or else on the other hosts that do. If none does, they are those
-    /// on all hosts, so that the command can wait for the group, or report their errors.
-    async fn urls_of_group(&self, group: u64) -> Vec<String> {
-        let below = |host: &String| format!("{}/groups/{group}", host.trim_end_matches('/'));
-        let running = async |urls: &[String]| {
-            let asked = urls.iter().map(async |url| {
-                let report = self.look::<NodeReport>(url, "/status").await;
-                report.is_ok().then(|| url.clone())
-            });
-            Vec::from_iter(join_all(asked).await.into_iter().flatten())
-        };
-        let given: Vec<String> = self.nodes.iter().map(below).collect();
-        let found = running(&given).await;
-        if !found.is_empty() {
-            return found;
-        }
-        let hosts = self.hosts().await.unwrap_or_default();
-        let urls = hosts.iter().filter_map(|host| host.url.as_ref()).map(below);
-        let others: Vec<String> = urls.filter(|url| !given.contains(url)).collect();
-        match running(&others).await {
-            found if found.is_empty() => [given, others].concat(),
-            found => found,
         }
     }
 
@@ -742,7 +694,8 @@ impl Session<'_> {
         let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
             Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Ok(answer),
             Ok(Ok(answer)) => {
-                let problem = read_problem(node, answer).await;
+                let mut problem = read_problem(node, answer).await;
+                problem.message = self.names.replace_ids(&problem.message);
                 return Err(Miss::of_problem(problem, only_reads));
             }
             Ok(Err(error)) if error.is_unreachable() => {
