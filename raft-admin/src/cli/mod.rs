@@ -2,6 +2,7 @@
 
 mod backup_input;
 mod bulk;
+mod dry_run;
 pub mod failure;
 mod group_ref;
 pub(crate) mod offline;

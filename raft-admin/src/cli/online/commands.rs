@@ -12,6 +12,7 @@ use super::settings::{self, Among, NewSetting};
 use super::{actions, backup, events, hosts, restore, status};
 use crate::api::{ChangeRequest, NewMember};
 use crate::cli::backup_input::is_standard_stream;
+use crate::cli::dry_run;
 use crate::cli::failure::Failure;
 
 /// The options of a change of the membership.
@@ -189,7 +190,7 @@ pub enum OnlineCommand {
     /// Replace the state of the group with a backup. Without --yes, only verify the file and describe it. On hosts,
     /// without --group: restore the folder of a cluster, and create the groups that do not exist.
     #[command(args = ExtraFlags::of_restore(), args = ExtraFlags::of_many())]
-    #[command(arg = ExtraFlags::of_journal())]
+    #[command(arg = ExtraFlags::of_journal(), arg = dry_run::instead_of_yes())]
     Restore {
         /// The file or folder, or - for standard input.
         file: PathBuf,

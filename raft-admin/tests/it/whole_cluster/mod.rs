@@ -3,6 +3,7 @@
 #![cfg(all(feature = "redb", feature = "wal"))]
 
 mod backups;
+mod dry_runs;
 mod full_disks;
 mod names;
 mod offline;

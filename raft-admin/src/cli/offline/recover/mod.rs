@@ -28,6 +28,7 @@ use super::find_group;
 use super::hosted;
 use super::hosted_salvage::Survivor;
 use super::salvage;
+use crate::cli::dry_run;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::group_ref::GroupRef;
 use crate::cli::terminal::{program, say_text};
@@ -35,6 +36,7 @@ use crate::printable;
 
 /// The node to recover, and the new members.
 #[derive(Clone, Debug, Args)]
+#[command(arg = dry_run::instead_of_yes().conflicts_with("write_survey"))]
 pub struct RecoverOptions {
     /// The directory of the node or host that survived. It must be stopped.
     directory: PathBuf,

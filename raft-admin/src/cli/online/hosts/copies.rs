@@ -6,6 +6,7 @@ use clap::Args;
 use raft_core::units::HumanDuration;
 use serde_json::Value;
 
+use super::confirmation::Confirmation;
 use super::fleet::Fleet;
 use super::groups::{replicas, survey_of};
 use crate::api::{CopyList, CopyReport, GroupReport};
@@ -47,9 +48,8 @@ pub struct NamedCopy {
 /// The options of `drop-copy`.
 #[derive(Clone, Debug, Args)]
 pub struct DropCopy {
-    /// Confirm the command. The copy is lost.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
     /// Go on although no quorum of the group is known to have the data.
     #[arg(long)]
     accept_loss: bool,
@@ -166,11 +166,11 @@ impl DropCopy {
         let session = self.named.client.open_hosts()?;
         let (url, copy) = self.named.find(&session).await?;
         let lost = described(&copy);
-        if !self.yes {
-            let text =
-                format!("nothing was done: this erases {lost} permanently. To confirm, add --yes");
-            return Err(Failure::new(text));
+        if !self.confirmation.yes {
+            let effect = format!("this erases {lost} permanently");
+            return self.confirmation.preview(&session, copy.group, &effect);
         }
+
         let path = format!(
             "/groups/{}/drop-copy?copy={}&accept_loss={}",
             copy.group, copy.copy, self.accept_loss

@@ -7,6 +7,7 @@ use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use super::confirmation::Confirmation;
 use super::fleet::Fleet;
 use crate::api::{Deleted, Extended, GroupList, GroupReport};
 use crate::cli::bulk::some_of;
@@ -66,9 +67,8 @@ pub struct DeleteGroup {
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: Option<u64>,
-    /// Confirm the command.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
     #[command(flatten)]
     client: AdminClient,
 }
@@ -189,7 +189,11 @@ impl DeleteGroup {
         let mut session = self.client.open_hosts()?;
         let target = self.find(&mut session).await?;
         let replica = format!("the replica on host {} of {}", target.host, target.name);
-        self.confirm(&format!("this deletes {replica}"))?;
+        if !self.confirmation.yes {
+            let effect = format!("this deletes {replica}");
+            return self.confirmation.preview(&session, target.group, &effect);
+        }
+
         let done = self.send(&session, &target, "discard").await?;
         session.tell(
             &done,
@@ -201,9 +205,13 @@ impl DeleteGroup {
         let mut session = self.client.open_hosts()?;
         let target = self.find(&mut session).await?;
         let Target { host, name, .. } = &target;
-        self.confirm(&format!(
-            "this deletes the data on every host of {name}. If the group cannot commit that, host {host} acts alone"
-        ))?;
+        if !self.confirmation.yes {
+            let effect = format!(
+                "this deletes the data on every host of {name}. If the group cannot commit that, host {host} acts alone"
+            );
+            return self.confirmation.preview(&session, target.group, &effect);
+        }
+
         let done = self.send(&session, &target, "destroy").await?;
         let text = match done.committed {
             Some(false) => format!(
@@ -233,15 +241,6 @@ impl DeleteGroup {
             url: fleet.host(*host)?.1.to_owned(),
             name: Candidate::new(id, label).to_string(),
         })
-    }
-
-    fn confirm(&self, effect: &str) -> Result<(), Failure> {
-        match self.yes {
-            true => Ok(()),
-            false => Err(Failure::new(format!(
-                "nothing was done: {effect}. To confirm, add --yes"
-            ))),
-        }
     }
 
     async fn send(

@@ -2,6 +2,7 @@
 
 mod can_stop;
 mod commands;
+mod confirmation;
 mod copies;
 mod create;
 pub(super) mod directory;

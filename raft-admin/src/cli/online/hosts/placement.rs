@@ -11,6 +11,7 @@ use crate::api::directory::{
     GroupRecord, HostRecord, HostState, NewPlacement, REPLICAS_MAX, RecordState,
 };
 use crate::cli::bulk::{Outcome, Tally};
+use crate::cli::dry_run;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
@@ -40,6 +41,7 @@ pub struct PinGroups {
 
 /// The options of `forget-group`.
 #[derive(Clone, Debug, Args)]
+#[command(arg = dry_run::instead_of_yes())]
 pub struct ForgetGroup {
     /// The ids or the names of the groups.
     #[arg(required = true, value_name = "GROUP")]
