@@ -85,6 +85,8 @@ fn entries(help: &str) -> Vec<(&str, String)> {
     for line in help.lines() {
         let indent = line.len() - line.trim_start().len();
         match indent {
+            // `raftctl` has a heading for each task.
+            0 if line.ends_with(" commands:") => section = "Commands:",
             0 => section = line,
             _ if !["Commands:", "Arguments:", "Options:"].contains(&section) => {}
             1..=6 => entries.push((section, line.to_owned())),

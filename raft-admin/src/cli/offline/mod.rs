@@ -23,15 +23,22 @@ use crate::cli::failure::Failure;
 /// Commands for the directory of a stopped node.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OfflineCommand {
-    /// Show the data of a stopped node or host, or describe and verify a backup file. Changes nothing.
+    /// Show and verify a data directory or a backup.
+    ///
+    /// The node or host must be stopped. Changes nothing.
     Inspect(InspectOptions),
-    /// Move the data of a stopped node or host to a different store backend, and verify it. If it is interrupted, repeat it
-    /// to continue.
+    /// Move a data directory to a different store backend.
+    ///
+    /// The node or host must be stopped. The moved data is verified. If the command is interrupted, repeat it to continue.
     Migrate(MigrateOptions),
-    /// Disaster recovery for a group that has permanently lost its quorum, or with --lost for all such groups of a host.
-    /// Shows what would be lost, and does nothing without `--yes`.
+    /// Recover a group that has permanently lost its quorum.
+    ///
+    /// This is disaster recovery. With --lost, it recovers all such groups of a host. Shows what would be lost, and does
+    /// nothing without --yes.
     Recover(RecoverOptions),
-    /// Create certificates for the nodes of a cluster, and a certificate authority (CA) that signs them.
+    /// Create certificates for nodes and operators.
+    ///
+    /// Also creates the certificate authority (CA) that signs them.
     #[cfg(feature = "certs")]
     Certs(certs::CertsOptions),
 }

@@ -29,8 +29,10 @@ pub struct ChangeClient {
 /// Commands for a running group.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OnlineCommand {
-    /// Show the members and the health of the group, and how to fix each problem. Fails if the group cannot commit
-    /// anything. On hosts, without --group: the same as `hosts`.
+    /// Show the health, and how to fix each problem.
+    ///
+    /// Lists the members of the group. Fails if the group cannot commit anything. On hosts, without --group: the same as
+    /// `hosts`.
     #[command(visible_alias = "members", arg = ExtraFlags::of_status())]
     #[command(arg = ExtraFlags::of_group())]
     Status {
@@ -38,7 +40,9 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Add a member. It votes as soon as it has caught up, and the command waits for that.
+    /// Add a member.
+    ///
+    /// It votes as soon as it has caught up, and the command waits for that.
     #[command(arg = ExtraFlags::of_group())]
     Add {
         /// The new member. It should be running, without an initial membership.
@@ -52,7 +56,9 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Remove a member. Fails if the remaining voters would not form a quorum.
+    /// Remove a member.
+    ///
+    /// Fails if the remaining voters would not form a quorum.
     #[command(arg = ExtraFlags::of_removal(), arg = ExtraFlags::of_group())]
     Remove {
         /// The member to remove.
@@ -61,8 +67,10 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Replace a member with a new one, in one change. On hosts, without --group: move all replicas of a host, which may
-    /// be dead. Repeat the command after an interruption.
+    /// Replace a member or a host with a new one.
+    ///
+    /// A member is replaced in one change. On hosts, without --group: moves all replicas of a host, which may be dead.
+    /// Repeat the command after an interruption.
     #[command(args = ExtraFlags::of_replace())]
     Replace {
         /// The member to remove.
@@ -94,8 +102,9 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Change the address where the other nodes reach a member. A node with a configured address of its own
-    /// changes it by itself.
+    /// Change the address where the other nodes reach a member.
+    ///
+    /// A node with a configured address of its own changes it by itself.
     #[command(arg = ExtraFlags::of_group())]
     SetAddress {
         /// The member.
@@ -106,7 +115,9 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Set how strongly a voter is preferred as leader. A node of low priority leads if no better one can.
+    /// Set how strongly a voter is preferred as leader.
+    ///
+    /// A node of low priority leads if no better one can.
     #[command(arg = ExtraFlags::of_group())]
     Priority {
         /// The voter.
@@ -117,9 +128,10 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: ChangeClient,
     },
-    /// Prepare a node for maintenance: transfer the leadership away from it, and give it the lowest
-    /// priority. It still votes. Warns if the node is not safe to stop; scripts should use `can-stop`. On hosts,
-    /// without --group: transfer all leaderships of a host, until `resume` or its restart.
+    /// Move the leadership off a node or host, before maintenance.
+    ///
+    /// The node gets the lowest priority, and still votes. Warns if the node is not safe to stop; scripts should use
+    /// `can-stop`. On hosts, without --group: transfers all leaderships of a host, until `resume` or its restart.
     #[command(arg = ExtraFlags::of_group())]
     Drain {
         /// The node.
@@ -128,16 +140,19 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Abort the change of the membership that is in progress, for instance because the new member never
-    /// catches up.
+    /// Abort the membership change that is in progress.
+    ///
+    /// Use it, for instance, if the new member never catches up.
     #[command(arg = ExtraFlags::of_group())]
     Abort {
         /// The nodes to ask.
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Bootstrap a group of one node. A larger group bootstraps itself when all initial members are up; a single
-    /// node has no peer to ask whether the group already exists.
+    /// Bootstrap a group of one node.
+    ///
+    /// A larger group bootstraps itself when all initial members are up; a single node has no peer to ask whether the group
+    /// already exists.
     #[doc(alias = "bootstrap")]
     #[command(visible_alias = "bootstrap")]
     #[command(arg = ExtraFlags::of_group())]
@@ -155,9 +170,10 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Show the settings of a node, or change some while it runs. On hosts, without --group: of all replicas of all groups.
+    /// Show or change the settings of running nodes.
     ///
-    /// A change lasts until the node restarts, unless its configuration file is changed, too.
+    /// A change lasts until the node restarts, unless its configuration file is changed, too. On hosts, without --group:
+    /// applies to all replicas of all groups.
     #[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
     Settings {
         /// New values, as in the configuration file: election_timeout=500ms. Optional ones can be `off`.
@@ -170,15 +186,18 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Take a snapshot on the first of the nodes, so that its log gets shorter. Nodes do this by themselves.
+    /// Take a snapshot, so that a node's log gets shorter.
+    ///
+    /// The first of the nodes takes it. Nodes also do this by themselves.
     #[command(arg = ExtraFlags::of_group())]
     Snapshot {
         /// The nodes to ask.
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Write the state of the group to a file. On hosts, without --group: write all groups and a manifest to a
-    /// folder. Repeat that command after an interruption.
+    /// Back up a group to a file, or a cluster to a folder.
+    ///
+    /// On hosts, without --group: writes all groups and a manifest to a folder. Repeat that command after an interruption.
     #[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
     Backup {
         /// The file or folder, which must not exist yet, or - for standard output.
@@ -187,8 +206,10 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Replace the state of the group with a backup. Without --yes, only verify the file and describe it. On hosts,
-    /// without --group: restore the folder of a cluster, and create the groups that do not exist.
+    /// Replace the state of a group or a cluster with a backup.
+    ///
+    /// Without --yes, only verifies the backup and describes it. On hosts, without --group: restores the folder of a
+    /// cluster, and creates the groups that do not exist.
     #[command(args = ExtraFlags::of_restore(), args = ExtraFlags::of_many())]
     #[command(arg = ExtraFlags::of_journal(), arg = dry_run::instead_of_yes())]
     Restore {
@@ -201,8 +222,10 @@ pub enum OnlineCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Print the last events of all nodes: elections with their reasons, changes of the members, faults, and the
-    /// autopilot's decisions. On hosts: failures of groups, backups and links.
+    /// Print recent elections, changes and faults.
+    ///
+    /// Prints the last events of all nodes, with the reasons for elections and the autopilot's decisions. On hosts: failures
+    /// of groups, backups and links.
     #[command(args = ExtraFlags::of_events())]
     Events {
         /// Also print the events to come, until you interrupt the command.

@@ -12,9 +12,10 @@ use crate::cli::failure::Failure;
 use crate::health::hosts::HostsReport;
 use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
 
-/// Tell whether a node can be stopped without an outage. Fails if it cannot, or if that is not known.
+/// Tell whether a node or host can stop without an outage.
 ///
-/// With --within, wait that long for it to become safe. The answer holds for one node at a time.
+/// Fails if it cannot, or if that is not known. With --within, waits that long for it to become safe. The answer holds for
+/// one node at a time.
 #[derive(Clone, Debug, Args)]
 #[command(arg = ExtraFlags::of_group())]
 pub struct CanStop {
@@ -25,9 +26,9 @@ pub struct CanStop {
     client: AdminClient,
 }
 
-/// Wait until the group is in a state. Fails with the reason after 30s, or after the time of --within.
+/// Wait until the group or the cluster is healthy or available.
 ///
-/// The nodes need not be running yet.
+/// Fails with the reason after 30s, or after the time of --within. The nodes need not be running yet.
 #[derive(Clone, Debug, Args)]
 #[command(arg = ExtraFlags::of_group())]
 pub struct Wait {

@@ -17,7 +17,9 @@ use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
 use crate::cli::terminal::say_text;
 
-/// Write a JSON file for a bug report: the status, and each node's events, settings, metrics and history.
+/// Write a JSON file for a bug report.
+///
+/// It has the status, and each node's events, settings, metrics and history.
 ///
 /// The file has no token, key, certificate, log entry or application data. It has host names and addresses. The
 /// command needs only the read permission, and works without a quorum.

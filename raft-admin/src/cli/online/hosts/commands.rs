@@ -17,8 +17,10 @@ use crate::cli::online::flags::ExtraFlags;
 #[derive(Clone, Debug, Subcommand)]
 #[non_exhaustive]
 pub enum HostCommand {
-    /// Show the hosts, their leaders and their links, and what is leaderless or behind. Fails if a replica knows no
-    /// leader. The subcommands add and remove hosts.
+    /// Show, add or remove the hosts of a cluster.
+    ///
+    /// Without a subcommand, shows the hosts, their leaders and their links, and what is leaderless or behind. That fails if
+    /// a replica knows no leader.
     #[command(visible_alias = "host")]
     #[command(subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
     #[non_exhaustive]
@@ -30,9 +32,13 @@ pub enum HostCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// List the groups of all hosts. Each row is the view of the leader, or else of the best-informed matching replica.
+    /// List the groups of all hosts.
+    ///
+    /// Each row is the view of the leader, or else of the best-informed matching replica.
     Groups(ListGroups),
-    /// End the drain of a host. Run `rebalance` afterwards to give it leaderships.
+    /// End the drain of a host.
+    ///
+    /// Run `rebalance` afterwards to give it leaderships.
     #[non_exhaustive]
     Resume {
         /// The host.
@@ -48,30 +54,49 @@ pub enum HostCommand {
         #[command(flatten)]
         client: AdminClient,
     },
-    /// Create a group. All its voters must run.
+    /// Create a group.
+    ///
+    /// With a name, the cluster chooses the id and the hosts. With an id and voters, the group is pinned to those hosts,
+    /// which must all run.
     CreateGroup(CreateGroup),
-    /// Restart one replica of a group, for instance after its state machine has failed.
+    /// Restart one replica of a group.
+    ///
+    /// Use it, for instance, after the replica's state machine has failed.
     RestartGroup(RestartGroup),
-    /// Delete one replica without telling its group, so that the leader creates and repairs it. Fails if the group needs its
-    /// data or its vote. The host keeps a copy for a while if it can. Without --yes, only describe it.
+    /// Delete one replica, so that the leader repairs it.
+    ///
+    /// The group's members stay the same. Fails if the group needs the replica's data or its vote, which a dry run does not
+    /// check. The host keeps a copy for a while if it can. Without --yes, only describes the replica.
     #[command(args = ExtraFlags::of_discard())]
     #[command(mut_arg("host", |host| host.required(true)))]
     DiscardGroup(DeleteGroup),
-    /// Delete a group with all its data on every host, permanently. If the group has no quorum, one host acts alone, and the
-    /// hosts set the data aside. Without --yes, only describe it.
+    /// Delete a group with its data on every host, permanently.
+    ///
+    /// If the group has no quorum, one host acts alone, and the hosts set the data aside. Without --yes, only describes the
+    /// group.
     DestroyGroup(DeleteGroup),
-    /// List the copies of deleted replicas that the hosts have set aside.
+    /// List the copies that hosts keep of deleted replicas.
     Copies(ListCopies),
-    /// Make a copy that was set aside the host's replica again. The host must have no replica of the group with data. A
-    /// destroyed group elects a leader only when the copies of a quorum are back.
+    /// Turn the copy of a deleted replica into a replica again.
+    ///
+    /// The host must have no replica of the group with data. A destroyed group elects a leader only when the copies of a
+    /// quorum are back.
     BringBack(NamedCopy),
-    /// Erase a copy that was set aside, before it expires. Without --yes, only describe it.
+    /// Erase the copy of a deleted replica before it expires.
+    ///
+    /// Without --yes, only describes the copy.
     DropCopy(DropCopy),
-    /// Let the cluster choose the hosts of groups, or change their number of replicas. Waits for the moves.
+    /// Let the cluster choose the hosts of groups.
+    ///
+    /// Also changes their number of replicas. Waits for the moves.
     Place(PlaceGroups),
-    /// Keep groups on their current hosts, until an operator changes their members.
+    /// Keep groups on their current hosts.
+    ///
+    /// They stay there until an operator changes their members.
     Pin(PinGroups),
-    /// Stop reporting a group whose replicas are lost, and free its name. Deletes no data. Without --yes, only describe it.
+    /// Give up a group whose replicas are lost, and free its name.
+    ///
+    /// The cluster stops reporting the group. Deletes no data. Without --yes, only describes the change.
     ForgetGroup(ForgetGroup),
 }
 

@@ -29,15 +29,23 @@ const MOVES_SHOWN: usize = 50;
 #[derive(Clone, Debug, Subcommand)]
 #[non_exhaustive]
 pub enum RosterCommand {
-    /// Add a host, change its zone or weight, or cancel its removal. Waits until the host has its share of the groups.
+    /// Add a host, change its zone or weight, or cancel its removal.
+    ///
+    /// Waits until the host has its share of the groups.
     #[command(arg = ExtraFlags::of_dry_run())]
     Add(AddHost),
-    /// Move all replicas off some hosts, which may be dead. Waits until the hosts are retired, and can be turned off.
+    /// Move all replicas off some hosts, which may be dead.
+    ///
+    /// Waits until the hosts are retired, and can be turned off.
     #[command(arg = ExtraFlags::of_dry_run())]
     Remove(RemoveHosts),
-    /// Show the share of each host, the moves that are left, and the reason for each move that waits.
+    /// Show the share of each host, and the moves that are left.
+    ///
+    /// Gives the reason for each move that waits.
     Plan(ShowPlan),
-    /// Build a new directory from the hosts that answer, after the old one has permanently lost its quorum. Deletes no group.
+    /// Build a new cluster directory from the hosts that answer.
+    ///
+    /// Use it after the old one has permanently lost its quorum. Deletes no group.
     Rebuild(AdminClient),
 }
 

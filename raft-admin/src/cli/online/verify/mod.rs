@@ -10,11 +10,13 @@ use super::client::{AdminClient, block_on};
 use super::flags::ExtraFlags;
 use crate::cli::failure::Failure;
 
-/// Compare the states of all members at one log index. Fails unless all are known to be equal. On hosts, without
-/// --group: in every group.
+/// Check that all members have the same state.
 ///
-/// Each member reads its whole state. One that differs from the majority then gives no backups or snapshots, and hands
-/// the leadership over.
+/// Compares the states at one log index, and fails unless all are known to be equal. On hosts, without --group: in every
+/// group.
+///
+/// Each member reads its whole state. One that differs from the majority then gives no backups or snapshots, and hands the
+/// leadership over.
 #[derive(Clone, Debug, Args)]
 #[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
 pub struct Verify {
