@@ -32,9 +32,10 @@ impl BackupInput {
 
     /// The argument as messages call it.
     pub(super) fn name(path: &Path) -> String {
-        match is_standard_stream(path) {
-            true => "standard input".into(),
-            false => path.display().to_string(),
+        if is_standard_stream(path) {
+            "standard input".into()
+        } else {
+            path.display().to_string()
         }
     }
 

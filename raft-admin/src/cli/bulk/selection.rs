@@ -64,10 +64,12 @@ impl Selection {
         if self.is_all() {
             return Ok(all);
         }
+
         let having = |pattern: &str, text: fn(&Candidate<'a>) -> Option<&'a str>| {
             let fits = |group: &&Candidate<'a>| text(group).is_some_and(|it| is_match(pattern, it));
             Vec::from_iter(groups.iter().filter(fits).map(|group| group.id))
         };
+
         let mut chosen = BTreeSet::new();
         for term in &self.0 {
             let found = match term {

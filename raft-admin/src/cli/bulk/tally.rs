@@ -149,9 +149,10 @@ impl Tally {
 impl Summary {
     /// Prints the summary, and then [checks](Self::check) it.
     pub(in crate::cli) fn conclude(&self, as_json: bool) -> Result<(), Failure> {
-        match as_json {
-            true => say_json(self)?,
-            false => say_text(self),
+        if as_json {
+            say_json(self)?;
+        } else {
+            say_text(self);
         }
         self.check()
     }

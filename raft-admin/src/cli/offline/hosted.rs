@@ -51,19 +51,21 @@ pub(super) fn is_of_host(store: &StoreConfig) -> bool {
 
 /// Opens the store of a host for reading, also if it is corrupt.
 pub(super) fn read(store: &StoreConfig) -> Result<ReadOnlyHostStore, Failure> {
-    store
-        .salvage_host()
-        .map_err(|error| match error.is_damage() {
-            true => Failure::new(format!("{error}; {REPAIR}")),
-            false => Failure::of(&error),
-        })
+    store.salvage_host().map_err(|error| {
+        if error.is_damage() {
+            Failure::new(format!("{error}; {REPAIR}"))
+        } else {
+            Failure::of(&error)
+        }
+    })
 }
 
 /// The failure for an error of a host's store, with the remedy for corruption.
 pub(super) fn failure(error: &StoreError) -> Failure {
-    match error.is_damage() {
-        true => Failure::new(format!("{error}; {REPAIR}")),
-        false => Failure::of(error),
+    if error.is_damage() {
+        Failure::new(format!("{error}; {REPAIR}"))
+    } else {
+        Failure::of(error)
     }
 }
 

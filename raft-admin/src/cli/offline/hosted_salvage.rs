@@ -38,6 +38,7 @@ impl<'a> Survivor<'a> {
             identity: None,
             has_lost_data: true,
         };
+
         if let Some(record) = host.catalog().get(&group) {
             hosted::find_replica(&host, group)?;
             survivor.record = (record != LOST_RECORD).then(|| record.clone());
@@ -45,18 +46,21 @@ impl<'a> Survivor<'a> {
             survivor.has_lost_data =
                 survivor.record.is_none() || stores.is_none_or(salvage::lacks_data);
         }
+
         if let Some(damage) = host.damage().filter(|_| !survivor.has_lost_data) {
             return Err(Failure::new(format!(
                 "{damage}; nothing was changed. Recover a different member, or first repair this host: {}",
                 hosted::REPAIR
             )));
         }
+
         if survivor.record.is_none() {
             survivor.read_remains()?;
         }
-        match host.catalog().contains_key(&group) || survivor.identity.is_some() {
-            true => Ok(survivor),
-            false => Err(hosted::no_replica(group)),
+        if host.catalog().contains_key(&group) || survivor.identity.is_some() {
+            Ok(survivor)
+        } else {
+            Err(hosted::no_replica(group))
         }
     }
 
@@ -100,6 +104,7 @@ impl<'a> Survivor<'a> {
                 record = salvage::read_hosted(&store, group)?.record;
             }
         }
+
         let found = record.map(|it| StoredGroup::decode(group, &it)).transpose();
         let label = match (found.map_err(|error| Failure::of(&error))?, given) {
             (Some(found), Some(given)) if found.label != given => {
@@ -117,6 +122,7 @@ impl<'a> Survivor<'a> {
                 )));
             }
         };
+
         if let (None, Some(identity)) = (&self.record, self.identity) {
             let record = recovered_record(identity, label);
             self.record = Some(record.or_fail(|| "cannot use the label".into())?);

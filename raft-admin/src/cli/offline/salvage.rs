@@ -88,9 +88,10 @@ pub(super) fn read_hosted(store: &StoreConfig, group: GroupId) -> Result<Hosted,
     let mut remains = Vec::new();
     for store in set_aside.iter().rev().filter_map(StoreConfig::detect) {
         let is_of_host = hosted::is_of_host(&store);
-        let (earlier, its_record) = match is_of_host {
-            true => read_group(&store, group)?,
-            false => (read(&store.directory)?, None),
+        let (earlier, its_record) = if is_of_host {
+            read_group(&store, group)?
+        } else {
+            (read(&store.directory)?, None)
         };
         let is_of_group = earlier
             .identity()

@@ -69,6 +69,7 @@ async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
     let joining: Vec<u64> = added.chain(change.promote.iter().copied()).collect();
     let bar = progress("entries to new members", 0);
     let mut has_told = false;
+
     loop {
         sleep(LOOK_EVERY).await;
         let Ok((cluster, _)) = session.cluster().await else {
@@ -77,6 +78,7 @@ async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
         let Some(leader) = cluster.leader() else {
             continue;
         };
+
         if let Some(goal) = leader.changing_to.as_ref().filter(|_| !has_told) {
             has_told = true;
             bar.suspend(|| {
@@ -86,6 +88,7 @@ async fn show_progress(session: &Session<'_>, change: &ChangeRequest) {
                 ));
             });
         }
+
         let members = leader.members.iter();
         let joining = members.filter(|member| joining.contains(&member.id));
         let matched = joining.filter_map(|member| Some(member.progress.as_ref()?.matched));

@@ -252,6 +252,7 @@ impl OnlineCommand {
         if session.is_for_many_groups().await? {
             return Box::pin(self.carry_out_on_hosts(session, unchanged_since)).await;
         }
+
         match self {
             Self::Replace { new, address, .. } if address.is_empty() => {
                 Err(Failure::of_usage(format!(
@@ -265,9 +266,10 @@ impl OnlineCommand {
             Self::Transfer { to, .. } => actions::transfer(session, *to).await,
             Self::Settings { changes, all, .. } => {
                 let among = if *all { Among::All } else { Among::One };
-                match changes.is_empty() {
-                    true => settings::show(session, among).await,
-                    false => settings::change(session, among, changes).await,
+                if changes.is_empty() {
+                    settings::show(session, among).await
+                } else {
+                    settings::change(session, among, changes).await
                 }
             }
             Self::Snapshot { .. } => actions::snapshot(session).await,
@@ -347,6 +349,7 @@ impl OnlineCommand {
             id: *id,
             address: address.clone(),
         };
+
         let done = match self {
             Self::Add {
                 id,
@@ -354,9 +357,10 @@ impl OnlineCommand {
                 learner,
                 ..
             } => {
-                let list = match learner {
-                    true => &mut change.add_learners,
-                    false => &mut change.add,
+                let list = if *learner {
+                    &mut change.add_learners
+                } else {
+                    &mut change.add
                 };
                 list.push(at(id, address));
                 format!("node {id} is a member")

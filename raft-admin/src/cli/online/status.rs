@@ -69,7 +69,8 @@ fn text(survey: &Survey<'_>) -> String {
     }
     text += &nodes(survey).to_string();
     if let Some(report) = newest {
-        let (members, at) = (members(report), report.membership_at);
+        let members = members(report);
+        let at = report.membership_at;
         text += &format!("\n\n{members}\nmembership of entry {at}");
     }
     text + &restores(survey)
@@ -105,6 +106,7 @@ fn nodes(survey: &Survey<'_>) -> Table {
         "version",
         "admin API",
     ]);
+
     for node in &survey.report.nodes {
         let id = node.id.to_string();
         let about = survey.abouts.get(&node.id);
@@ -126,6 +128,7 @@ fn nodes(survey: &Survey<'_>) -> Table {
             }
         }
     }
+
     for (_, failure) in &survey.failures {
         table.row(["?", "", "", "", "", "", "", &failure.to_string()]);
     }

@@ -76,9 +76,10 @@ impl CanStop {
             if verdict.safe || session.is_for_program() {
                 session.tell(&verdict, &verdict)?;
             }
-            match verdict.safe {
-                true => Ok(()),
-                false => Err(Failure::new(verdict.to_string())),
+            if verdict.safe {
+                Ok(())
+            } else {
+                Err(Failure::new(verdict.to_string()))
             }
         })?
     }
@@ -111,7 +112,8 @@ impl Wait {
 
     async fn wait(&self) -> Result<(), Failure> {
         let session = self.client.open().await?;
-        let (began, within) = (Instant::now(), session.within().unwrap_or(LEADER_WITHIN));
+        let began = Instant::now();
+        let within = session.within().unwrap_or(LEADER_WITHIN);
         loop {
             // A proxy in front of a node that is starting answers with an error, so no failure is final.
             let missing = match session.cluster().await {
@@ -165,9 +167,10 @@ impl Goal {
             return Some(health.to_string());
         };
         let id = self.node?;
-        match verdict.leader.members.iter().any(|member| member.id == id) {
-            true => verdict.fault(id).map(|fault| format!("node {id} {fault}")),
-            false => Some(format!("node {id} is not a member")),
+        if verdict.leader.members.iter().any(|member| member.id == id) {
+            verdict.fault(id).map(|fault| format!("node {id} {fault}"))
+        } else {
+            Some(format!("node {id} is not a member"))
         }
     }
 }

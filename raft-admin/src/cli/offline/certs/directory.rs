@@ -30,7 +30,8 @@ pub(super) struct Directory<'a> {
 impl<'a> Directory<'a> {
     /// `None` if the directory has no CA.
     pub(super) fn open(path: &'a Path) -> Result<Option<Self>, Failure> {
-        let (pem, key) = (path.join(AUTHORITY_PEM), path.join(AUTHORITY_KEY));
+        let pem = path.join(AUTHORITY_PEM);
+        let key = path.join(AUTHORITY_KEY);
         let incomplete = |there: &Path, missing: &Path| {
             Failure::new(format!(
                 "{} exists and {} does not: provide both, or choose a different directory",
@@ -38,12 +39,14 @@ impl<'a> Directory<'a> {
                 missing.display()
             ))
         };
+
         let (trusted, secret) = match (read_if_exists(&pem)?, read_if_exists(&key)?) {
             (Some(trusted), Some(secret)) => (pem::split(&trusted), secret),
             (None, None) => return Ok(None),
             (Some(_), None) => return Err(incomplete(&pem, &key)),
             (None, Some(_)) => return Err(incomplete(&key, &pem)),
         };
+
         let found = Authority::find(&trusted, &secret);
         let found = found.or_fail(|| format!("cannot use the CA in {}", path.display()))?;
         let authority = found.ok_or_else(|| {
@@ -53,6 +56,7 @@ impl<'a> Directory<'a> {
                 pem.display()
             ))
         })?;
+
         Ok(Some(Self {
             path,
             trusted,
@@ -104,7 +108,8 @@ impl<'a> Directory<'a> {
     /// Issues certificates that also have the names of the current ones. The current ones stay valid, so they are
     /// recorded for a later revocation.
     pub(super) fn renew(&self, holders: &[Holder], days: u16) -> Result<Vec<New>, Failure> {
-        let (mut holders, mut replaced) = (holders.to_vec(), self.sections(REPLACED)?);
+        let mut holders = holders.to_vec();
+        let mut replaced = self.sections(REPLACED)?;
         for holder in &mut holders {
             if let Some(current) = self.current(holder)? {
                 holder.add_names(current.names().unwrap_or_default());
@@ -121,7 +126,8 @@ impl<'a> Directory<'a> {
 
     /// Revokes the current and the replaced certificates of each holder.
     pub(super) fn revoke(&mut self, holders: &[Holder]) -> Result<New, Failure> {
-        let (old, replaced) = (self.old_authority()?, self.sections(REPLACED)?);
+        let old = self.old_authority()?;
+        let replaced = self.sections(REPLACED)?;
         for holder in holders {
             let path = self.file_of(holder, "pem");
             let is_of_holder = |it: &&Section| {
@@ -129,6 +135,7 @@ impl<'a> Directory<'a> {
                     .is_some_and(|it| it.first() == holder.names.first())
             };
             let mut issued: Vec<Section> = replaced.iter().filter(is_of_holder).cloned().collect();
+
             let authorities = || std::iter::once(&self.authority).chain(&old);
             let cannot = || format!("cannot revoke {}", path.display());
             match self.current(holder)? {
@@ -146,6 +153,7 @@ impl<'a> Directory<'a> {
                 }
                 None => {}
             }
+
             for authority in authorities() {
                 let own = Vec::from_iter(issued.iter().filter(|it| authority.has_issued(it)));
                 if !own.is_empty() {
@@ -156,6 +164,7 @@ impl<'a> Directory<'a> {
                 }
             }
         }
+
         Ok(self.trusted_file())
     }
 
@@ -186,10 +195,12 @@ impl<'a> Directory<'a> {
                 self.path.display()
             )));
         }
+
         let before = self.trusted.clone();
         if let Some(old) = self.old_authority()? {
             self.trusted.retain(|section| !old.owns(section));
         }
+
         let cannot = || format!("cannot read {}", self.path.display());
         let mut left = Vec::new();
         for entry in std::fs::read_dir(self.path).or_fail(cannot)? {
@@ -203,13 +214,15 @@ impl<'a> Directory<'a> {
                 left.push(path.display().to_string());
             }
         }
+
         left.sort();
-        match left.is_empty() {
-            true => Ok(self.trusted_file()),
-            false => Err(Failure::new(format!(
+        if left.is_empty() {
+            Ok(self.trusted_file())
+        } else {
+            Err(Failure::new(format!(
                 "these certificates still need the old CA: {}. Renew or revoke them first",
                 left.join(", ")
-            ))),
+            )))
         }
     }
 
@@ -245,7 +258,8 @@ impl<'a> Directory<'a> {
         trusted: &[Section],
         is_server: bool,
     ) -> Result<(), TlsError> {
-        let (file, trusted) = (self.path.join(AUTHORITY_PEM), pem::join(trusted));
+        let file = self.path.join(AUTHORITY_PEM);
+        let trusted = pem::join(trusted);
         verify_chain((path, chain), (&file, &trusted), is_server, self.now)
     }
 

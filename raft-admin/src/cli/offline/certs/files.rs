@@ -76,9 +76,10 @@ pub(super) fn replace(news: &[New]) -> Result<(), Failure> {
 
 fn write(new: &New, path: &Path) -> Result<(), Failure> {
     let cannot = || format!("cannot write {}", path.display());
-    let file = match new.is_secret {
-        true => private_file::create(path),
-        false => create_public(path),
+    let file = if new.is_secret {
+        private_file::create(path)
+    } else {
+        create_public(path)
     };
     let mut file = file.or_fail(cannot)?;
     file.write_all(new.text.as_bytes())

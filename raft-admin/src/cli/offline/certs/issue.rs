@@ -127,11 +127,13 @@ impl Authority {
         sections: &mut Vec<Section>,
         now: Duration,
     ) -> Result<(), Error> {
-        let (parsed, epoch) = (self.parsed(), date_time_ymd(1970, 1, 1));
+        let parsed = self.parsed();
+        let epoch = date_time_ymd(1970, 1, 1);
         let certificates = certificates.iter().filter_map(|it| it.certificate());
         let mut revoked: BTreeMap<_, _> = certificates
             .map(|it| (it.raw_serial().to_vec(), epoch + now))
             .collect();
+
         let mut number = 0;
         for section in sections.extract_if(.., |section| self.has_listed(section)) {
             if let Some(list) = section.revocation_list() {
@@ -145,6 +147,7 @@ impl Authority {
                 }));
             }
         }
+
         let entry = |(serial, revocation_time)| RevokedCertParams {
             serial_number: SerialNumber::from(serial),
             revocation_time,
@@ -166,6 +169,7 @@ impl Authority {
             revoked_certs: revoked.into_iter().map(entry).collect(),
             key_identifier_method: key_id.map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
         };
+
         let list = list.signed_by(&self.issuer)?;
         sections.push(Section::new(self.in_own_name("X509 CRL", list.der(), 2)?));
         Ok(())

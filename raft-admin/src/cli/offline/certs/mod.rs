@@ -87,7 +87,8 @@ pub fn run(options: &CertsOptions) -> Result<(), Failure> {
         say(format_args!("wrote {}", path.display()));
     }
     let file = |name| options.directory.join(name).display().to_string();
-    let (trusted, key) = (file(AUTHORITY_PEM), file(AUTHORITY_KEY));
+    let trusted = file(AUTHORITY_PEM);
+    let key = file(AUTHORITY_KEY);
     let everywhere = format!("copy {trusted} to every node and client");
     let next = if options.rotate_ca {
         format!("{everywhere}. When all have loaded it, renew all certificates with --renew")
@@ -105,16 +106,19 @@ pub fn run(options: &CertsOptions) -> Result<(), Failure> {
 impl CertsOptions {
     /// Returns the paths of the files that were written.
     fn write(&self) -> Result<Vec<PathBuf>, Failure> {
-        let (path, holders) = (&self.directory, self.holders()?);
+        let path = &self.directory;
+        let holders = self.holders()?;
         if !(self.renew || self.revoke || self.rotate_ca || self.retire_ca) {
             return certify(&holders, path, self.days);
         }
+
         let mut directory = Directory::open(path)?.ok_or_else(|| {
             let path = path.display();
             Failure::new(format!(
                 "there is no CA in {path}: name the directory in which the files were made"
             ))
         })?;
+
         let mut files = Vec::new();
         if self.rotate_ca {
             files = directory.rotate()?;
@@ -128,6 +132,7 @@ impl CertsOptions {
                 files.extend(directory.renew(&holders, self.days)?);
             }
         }
+
         replace(&files)?;
         if self.retire_ca {
             let key = path.join(OLD_KEY);
@@ -332,15 +337,18 @@ mod tests {
     fn nothing_is_written_with_a_ca_whose_certificates_would_be_rejected() {
         let outcome = |change: fn(&mut CertificateParams), has_own_key: bool| {
             let directory = tempfile::tempdir().unwrap();
-            let (at, key) = (directory.path(), KeyPair::generate().unwrap());
+            let at = directory.path();
+            let key = KeyPair::generate().unwrap();
             let mut params = CertificateParams::default();
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             change(&mut params);
+
             let certificate = params.self_signed(&key).unwrap();
             std::fs::write(at.join(AUTHORITY_PEM), certificate.pem()).unwrap();
             let other = KeyPair::generate().unwrap();
             let key = if has_own_key { key } else { other };
             std::fs::write(at.join(AUTHORITY_KEY), key.serialize_pem()).unwrap();
+
             let outcome = certs(at, "--node 1");
             assert_eq!(at.join("node-1.pem").exists(), outcome.is_ok());
             if outcome.is_ok() {
@@ -349,6 +357,7 @@ mod tests {
             }
             format!("{outcome:?}")
         };
+
         // The object identifier of a common name, so that the name has that attribute twice.
         let twice = |params: &mut CertificateParams| {
             params
@@ -362,6 +371,7 @@ mod tests {
             });
         };
         let expired = |params: &mut CertificateParams| params.not_after = date_time_ymd(2002, 1, 1);
+
         for (outcome, expected) in [
             (outcome(|_| {}, true), "Ok(2)"),
             (outcome(|_| {}, false), "is not the key of"),
@@ -382,6 +392,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let at = directory.path();
         let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+
         let written = make("orders", &[1, 2], at, 30).unwrap();
         assert_eq!(written.len(), 6);
         for path in &written {
@@ -389,15 +400,18 @@ mod tests {
                 assert_eq!(mode(path), 0o600, "{}", path.display());
             }
         }
+
         let before = read(at, "node-2.key");
         let error = make("orders", &[3, 2], at, 30).unwrap_err();
         assert!(error.to_string().contains("node-2.pem"), "{error}");
         assert_eq!(read(at, "node-2.key"), before);
         assert!(!at.join("node-3.key").exists(), "all or nothing");
+
         // The same authority certifies a further node.
         let authority = read(at, AUTHORITY_PEM);
         assert_eq!(make("orders", &[3], at, 30).unwrap().len(), 2);
         assert_eq!(read(at, AUTHORITY_PEM), authority);
+
         // Renewed, a node has other files of the same authority, for the same hosts.
         let hosts = ["db2.example.com", "10.0.0.2", "fd00::2"].map(str::to_owned);
         certs(at, &format!("--node 2 --renew --host {}", hosts.join(","))).unwrap();
@@ -407,6 +421,7 @@ mod tests {
         assert_ne!(read(at, "node-2.key"), before);
         assert_eq!(mode(&at.join("node-2.key")), 0o600);
         assert_eq!(std::fs::read_dir(at).unwrap().count(), 9);
+
         std::fs::remove_file(at.join(AUTHORITY_KEY)).unwrap();
         let error = make("orders", &[4], at, 30).unwrap_err();
         assert!(error.to_string().contains("authority.key"), "{error}");

@@ -23,7 +23,8 @@ pub(super) fn inspect(path: &Path, json: bool) -> Result<(), Failure> {
     let name = || BackupInput::name(path);
     let mut verifier = Verifier::default();
     let verified = BackupInput::open(path).and_then(|mut input| input.read_into(&mut verifier));
-    let (header, hosted) = (verifier.header().cloned(), verifier.hosted());
+    let header = verifier.header().cloned();
+    let hosted = verifier.hosted();
     let verified = verified.and_then(|()| verifier.finish());
     if let Some(header) = &header {
         let intact = verified.is_ok();
@@ -32,9 +33,10 @@ pub(super) fn inspect(path: &Path, json: bool) -> Result<(), Failure> {
             hosted,
             intact,
         };
-        match json {
-            true => say_json(&report)?,
-            false => say(format_args!("{}", table(&report))),
+        if json {
+            say_json(&report)?;
+        } else {
+            say(format_args!("{}", table(&report)))
         }
     }
     verified.map(drop).or_fail(name)
@@ -55,6 +57,7 @@ fn table(report: &Report<'_>) -> Table {
         state.checksum
     );
     let verdict = if report.intact { "intact" } else { "FAILED" };
+
     let mut table = Table::plain();
     if let Some(Hosted { group, label }) = &report.hosted {
         table.row(["group".into(), format!("{group} (label {label:?})")]);

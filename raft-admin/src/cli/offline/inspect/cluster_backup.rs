@@ -30,10 +30,11 @@ pub(super) fn inspect(path: &Path, as_json: bool) -> Result<(), Failure> {
         tally.record(group.id, verified.map(|_| Outcome::Done));
     }
     tally.finish().conclude(as_json)?;
-    match manifest.is_complete {
-        true => Ok(()),
-        false => Err(Failure::new(
+    if manifest.is_complete {
+        Ok(())
+    } else {
+        Err(Failure::new(
             "the backup was not completed, and may lack groups: repeat `backup`",
-        )),
+        ))
     }
 }

@@ -68,6 +68,7 @@ pub(super) fn say_entries(
             there.start, there.end
         )));
     }
+
     let mut lines = Vec::new();
     while next < end {
         let entries = stores.read(next..end, BATCH_BYTES);
@@ -78,9 +79,11 @@ pub(super) fn say_entries(
             return Err(Failure::new(format!("entry {next} is not there")));
         }
     }
+
     if json {
         return say_json(&lines);
     }
+
     let mut table = Table::new([
         "index", "term", "time us", "checksum", "bytes", "kind", "what",
     ]);
@@ -131,9 +134,10 @@ fn told(payload: &Bytes, describe: DescribeCommand) -> String {
 fn preview(command: &[u8]) -> String {
     let shown = command.get(..PREVIEW_BYTES).unwrap_or(command);
     let is_text = shown.iter().all(|byte| matches!(byte, b' '..=b'~'));
-    let mut text = match is_text {
-        true => String::from_utf8_lossy(shown).into_owned(),
-        false => format!("0x{:x}", Bytes::copy_from_slice(shown)),
+    let mut text = if is_text {
+        String::from_utf8_lossy(shown).into_owned()
+    } else {
+        format!("0x{:x}", Bytes::copy_from_slice(shown))
     };
     text.extend((shown.len() < command.len()).then_some("..."));
     text

@@ -94,10 +94,12 @@ impl HostReport {
         group: GroupId,
         record: &[u8],
     ) -> Result<(), StoreError> {
-        let (mut damage, mut is_affected) = (Vec::new(), false);
+        let mut damage = Vec::new();
+        let mut is_affected = false;
         let found = kept(StoredGroup::decode(group, record).map(Some), &mut damage)?;
         let (node, state) = found.as_ref().map(|it| (it.node, it.state)).unzip();
         self.host = self.host.or(node.flatten().map(NodeId::get));
+
         let stores = match (state == Some(StoredState::Replica)).then(|| host.open(group)) {
             // The store's own corruption is reported once, and not for each of its groups.
             Some(Err(error)) if error.is_damage() && host.damage().is_some() => {
@@ -108,6 +110,7 @@ impl HostReport {
         };
         let replica =
             stores.map(|stores| Replica::of(&self.directory, stores, self.verified, &mut damage));
+
         self.groups.push(Line {
             group: group.get(),
             label: found.map(|it| it.label).unwrap_or_default(),
@@ -157,7 +160,8 @@ impl Replica {
             scan(&mut stores, hidden, damage)?;
         }
         let bounds = stores.bounds();
-        let (purged, snapshot) = (bounds.purged.id.index, snapshots.into_iter().next());
+        let purged = bounds.purged.id.index;
+        let snapshot = snapshots.into_iter().next();
         let snapshot = snapshot.map(|it| it.last);
         check_snapshot_reaches(directory, &bounds.purged.into(), snapshot.as_ref(), damage);
         Ok(Self {
@@ -196,6 +200,7 @@ impl fmt::Display for HostReport {
         let count = |counts: fn(&Line) -> bool| {
             thousands(self.groups.iter().filter(|it| counts(it)).count() as u64)
         };
+
         let mut table = Table::plain();
         table.row(["directory", &self.directory.display().to_string()]);
         table.row(["store", self.store]);
@@ -204,12 +209,14 @@ impl fmt::Display for HostReport {
             &self.host.map_or("unknown".into(), |it| it.to_string()),
         ]);
         let replicas = count(|it| it.state == StoredState::Replica.as_str());
-        let (all, corrupt) = (count(|_| true), count(|it| it.corrupt));
+        let all = count(|_| true);
+        let corrupt = count(|it| it.corrupt);
         table.row([
             "groups",
             &format!("{all} ({replicas} with a replica, {corrupt} corrupt)"),
         ]);
         writeln!(f, "{table}")?;
+
         let mut table = Table::new([
             "group",
             "state",
@@ -235,6 +242,7 @@ impl fmt::Display for HostReport {
                     or_none(it.snapshot.as_ref().map(Link::index)),
                 ]
             });
+
             let cells = [line.group.to_string(), state.to_owned()].into_iter();
             let cells = cells.chain(stored.unwrap_or_default());
             let label = line.label.replace(INTERNAL_LABEL, "(directory)");
@@ -243,6 +251,7 @@ impl fmt::Display for HostReport {
         if !self.groups.is_empty() {
             writeln!(f, "\n{table}")?;
         }
+
         if let Some(note) = &self.unnamed_loss {
             writeln!(
                 f,
@@ -253,6 +262,7 @@ impl fmt::Display for HostReport {
         for damage in &self.damage {
             writeln!(f, "\n{damage}")?;
         }
+
         match (self.damage.is_empty(), self.verified) {
             (true, true) => write!(f, "\neverything was read, and every checksum matches"),
             (true, false) => write!(

@@ -70,16 +70,18 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
         return cluster_backup::inspect(directory, options.json);
     }
     if is_standard_stream(directory) || directory.metadata().is_ok_and(|it| !it.is_dir()) {
-        return match options.entries.is_some() || options.store.is_some() || options.group != 0 {
-            true => Err(Failure::new(
+        return if options.entries.is_some() || options.store.is_some() || options.group != 0 {
+            Err(Failure::new(
                 "--entries, --store and --group need a node's directory, not a backup file",
-            )),
-            false => backup::inspect(directory, options.json),
+            ))
+        } else {
+            backup::inspect(directory, options.json)
         };
     }
     if ReplicaCopy::is_in(directory) {
         return inspect_copy(options, describe);
     }
+
     hosted::reject_directory_per_group(directory)?;
     let named = options.store.map(|kind| StoreConfig::new(kind, directory));
     let Some(store) = named.or_else(|| StoreConfig::detect(directory)) else {
@@ -106,11 +108,14 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     if let Some(range) = &options.entries {
         return say_entries(&mut stores, range, describe, options.json);
     }
+
     let report = look(options, Some(&store), &mut stores, damage)?;
-    match options.json {
-        true => say_json(&report)?,
-        false => say_text(&report),
+    if options.json {
+        say_json(&report)?;
+    } else {
+        say_text(&report);
     }
+
     match report.damage.len() {
         0 => Ok(()),
         count => Err(Failure::new(format!(
@@ -135,9 +140,11 @@ fn inspect_copy(options: &InspectOptions, describe: DescribeCommand) -> Result<(
             copied.reference()
         )));
     }
+
     if let Some(range) = &options.entries {
         return say_entries(&mut stores, range, describe, options.json);
     }
+
     let loss = copy
         .problem
         .map(|it| StoreError::damaged(place, "the replica that was copied", &it));
@@ -148,10 +155,13 @@ fn inspect_copy(options: &InspectOptions, describe: DescribeCommand) -> Result<(
         loss.iter().map(Damage::of).collect(),
     )?;
     report.label = Some(copy.label);
-    match options.json {
-        true => say_json(&report)?,
-        false => say_text(&report),
+
+    if options.json {
+        say_json(&report)?;
+    } else {
+        say_text(&report);
     }
+
     match report.damage.len() {
         0 => Ok(()),
         count => Err(Failure::new(format!(
@@ -172,6 +182,7 @@ fn inspect_host(
         let mut stores = what_is_left(store, &host, group, &mut Vec::new())?;
         return say_entries(&mut stores, range, describe, options.json);
     }
+
     let one = || {
         let found = hosted::find_replica(&host, group)?;
         let mut damage = host.damage().map(Damage::of).into_iter().collect();
@@ -182,11 +193,13 @@ fn inspect_host(
         check_snapshot_reaches(&store.directory, &report.purged, newest, &mut report.damage);
         Ok::<_, Failure>(report)
     };
+
     let count = if options.group != 0 {
         let report = one()?;
-        match options.json {
-            true => say_json(&report)?,
-            false => say_text(&report),
+        if options.json {
+            say_json(&report)?;
+        } else {
+            say_text(&report);
         }
         report.damage.len()
     } else {
@@ -203,6 +216,7 @@ fn inspect_host(
         }
         count
     };
+
     match count {
         0 => Ok(()),
         count => Err(Failure::new(format!(
@@ -255,15 +269,19 @@ fn look(
     let moved = kept(stores.record::<MigrationMarker>(), &mut damage).or_fail(cannot)?;
     let snapshots =
         look_at_snapshots(stores, options.verify, progress, &mut damage).or_fail(cannot)?;
+
     let floor = options.directory.join("floor");
     // The watermark of a host says nothing about one group.
-    let floor = match floor.exists() && store.is_some_and(|it| !it.is_of_host()) {
-        true => kept(WatermarkRecord::read(&floor).map(Some), &mut damage).or_fail(cannot)?,
-        false => None,
+    let floor = if floor.exists() && store.is_some_and(|it| !it.is_of_host()) {
+        kept(WatermarkRecord::read(&floor).map(Some), &mut damage).or_fail(cannot)?
+    } else {
+        None
     };
+
     let bounds = stores.bounds();
     let scan = scan(stores, progress, &mut damage).or_fail(cannot)?;
     let newest = snapshots.first().map(|snapshot| snapshot.members.clone());
+
     Ok(Report {
         directory: options.directory.clone(),
         store: store.map_or("copy", |it| it.kind.as_str()),

@@ -233,6 +233,7 @@ impl fmt::Display for Report {
         let mut table = Table::plain();
         table.row(["directory", &self.directory.display().to_string()]);
         table.row(["store", self.store]);
+
         let whose = match &self.whose {
             Some(whose) => format!(
                 "{} of group {} in cluster {}",
@@ -251,6 +252,7 @@ impl fmt::Display for Report {
         if let Some(moved) = &self.moved {
             table.row(["data", moved]);
         }
+
         let or_none = |number: Option<u64>| number.map_or("none".to_owned(), |n| n.to_string());
         table.row(["term", &or_none(self.term)]);
         table.row(["vote", &or_none(self.vote)]);
@@ -264,6 +266,7 @@ impl fmt::Display for Report {
             );
             table.row(["watermark", &text]);
         }
+
         let counts = &self.counts;
         let text = format!(
             "{} ({} commands, {} memberships, {} of restores, {} of verifications, {} blank), {} in all, the largest {}",
@@ -277,11 +280,13 @@ impl fmt::Display for Report {
             bytes(counts.largest_bytes)
         );
         table.row(["entries", &text]);
+
         let membership = self.membership.as_ref();
         let text = membership.map_or("none".to_owned(), |members| {
             format!("{} (entry {})", members.words, members.at)
         });
         table.row(["membership", &text]);
+
         writeln!(f, "{table}")?;
         self.fmt_members(f)?;
         self.fmt_terms(f)?;

@@ -35,7 +35,9 @@ pub(super) fn scan(
         "reading the log",
         bounds.last.id.index.distance_from(bounds.purged.id.index),
     );
-    let (mut range, mut last) = (bounds.range(), Some(bounds.purged));
+
+    let mut range = bounds.range();
+    let mut last = Some(bounds.purged);
     // If a batch fails, its entries are read one by one, to find the damaged ones.
     let mut alone = false;
     while !range.is_empty() {
@@ -73,6 +75,7 @@ pub(super) fn scan(
         }
     }
     bar.finish_and_clear();
+
     if last.is_some_and(|last| last != bounds.last) {
         let detail = "a different entry is stored there".into();
         damage.push(Damage::new(
@@ -95,6 +98,7 @@ impl Scan {
             let detail = format!("it does not follow {last}");
             damage.push(Damage::new(LOG, format!("entry {}", entry.id()), detail));
         }
+
         let bytes = entry.record_bytes() as u64;
         let counts = &mut self.counts;
         counts.entries += 1;
@@ -112,7 +116,9 @@ impl Scan {
             // The entry has a later version.
             _ => {}
         }
-        let (term, index) = (entry.term().get(), entry.index().get());
+
+        let term = entry.term().get();
+        let index = entry.index().get();
         match self.terms.last_mut() {
             Some(range) if range.term == term => range.last = index,
             Some(_) | None => self.terms.push(TermRange {

@@ -52,9 +52,10 @@ pub(super) fn is_unused(directory: &Path) -> io::Result<bool> {
 pub(super) fn copy_others(from: &Path, to: &Path) -> io::Result<()> {
     for name in others_in(to)? {
         let outdated = to.join(name);
-        match outdated.symlink_metadata()?.is_dir() {
-            true => fs::remove_dir_all(outdated)?,
-            false => fs::remove_file(outdated)?,
+        if outdated.symlink_metadata()?.is_dir() {
+            fs::remove_dir_all(outdated)?
+        } else {
+            fs::remove_file(outdated)?
         }
     }
     for name in others_in(from)? {

@@ -132,6 +132,7 @@ fn copy_groups(
     let catalog = source.catalog()?;
     let mut earlier = BTreeMap::from_iter(target.catalog()?);
     let tally = Tally::new(TITLE, catalog.len());
+
     for batch in catalog.chunks(GROUPS_PER_COMMIT) {
         for (group, record) in batch {
             // The host may have run since an earlier attempt.
@@ -142,12 +143,14 @@ fn copy_groups(
             tally.record(group.get(), copied.map_err(explain));
         }
         target.commit()?;
+
         // A rebuild cannot name a group that appears only in the commit that corruption has taken.
         for (group, record) in batch.iter().filter(|(_, record)| !record.is_empty()) {
             target.put(*group, record)?;
         }
         target.commit()?;
     }
+
     match earlier.keys().next() {
         Some(group) => Err(MigrateError::Stale {
             what: format!("group {group}"),

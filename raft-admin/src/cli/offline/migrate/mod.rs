@@ -61,7 +61,9 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
         let named = || format!("cannot use {}", path.display());
         std::path::absolute(path).or_fail(named)
     };
-    let (from, to) = (absolute(&options.from)?, absolute(&options.to)?);
+    let from = absolute(&options.from)?;
+    let to = absolute(&options.to)?;
+
     if from == to {
         let text =
             "--from and --to are the same directory: move into a new one, and rename it afterwards";
@@ -75,10 +77,12 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
     for directory in [&from, &to] {
         reject_directory_per_group(directory)?;
     }
+
     let host_in = |it: &Path| StoreConfig::detect(it).filter(StoreConfig::is_of_host);
     if let Some(source) = host_in(&from) {
         return move_host(options, source, &to);
     }
+
     if options.dry_run {
         return Err(Failure::new(format!(
             "{} is not the directory of a host: leave --dry-run out, or check it with `inspect --verify`",
@@ -91,6 +95,7 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
             to.display()
         )));
     }
+
     let Some(source) = StoreConfig::detect(&from) else {
         return Err(Failure::new(format!(
             "{} holds no store: name the directory that the node's configuration names",
@@ -99,12 +104,14 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
     };
     let target = StoreConfig::new(options.to_store, &to);
     let open = |store: &StoreConfig| store.open().map_err(|error| Failure::of(&error));
-    let (mut source, mut target) = (open(&source)?, open(&target)?);
+    let mut source = open(&source)?;
+    let mut target = open(&target)?;
     let places = (from.display().to_string(), to.display().to_string());
     let places = MigrationPaths {
         from: &places.0,
         to: &places.1,
     };
+
     let mut shown: Option<(Stage, ProgressBar)> = None;
     let watch = &mut |now: Progress| {
         // A bar that is dropped is cleared.
@@ -117,6 +124,7 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
     let moved = moved.or_fail(|| format!("cannot move {} to {}", from.display(), to.display()))?;
     // The stores are closed before the user is told to start the node.
     drop((source, target));
+
     let report = Report {
         node: moved.identity.node.get(),
         from,
@@ -128,6 +136,7 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
         snapshots: moved.snapshots,
         was_complete: moved.was_complete,
     };
+
     if options.json {
         return say_json(&report);
     }

@@ -22,6 +22,7 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
     if replicas.values().all(|it| matches!(it, State::Destroyed)) {
         return Ok(None);
     }
+
     let mut intact: Vec<&Intact> = replicas.values().filter_map(|it| it.intact()).collect();
     let bootstrap_ids = intact
         .iter()
@@ -31,6 +32,7 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
             "the hosts have different groups with this id: {ONE_BY_ONE}"
         ));
     }
+
     let in_force = intact.iter().filter(|it| has_entry_of_its_epoch(&it.found));
     let epoch = in_force
         .map(|it| it.found.identity.epoch)
@@ -46,11 +48,13 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
             epoch,
         )));
     }
+
     // An earlier recovery has given the others up.
     intact.retain(|it| it.found.identity.epoch >= epoch);
     if intact.iter().any(|it| can_be_elected(&it.found, &intact)) {
         return Ok(None);
     }
+
     if is_destroyed
         || intact
             .iter()
@@ -68,6 +72,7 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
             ));
         }
     }
+
     let best = most_recent(&intact).ok_or("no surviving host has its data: restore a backup")?;
     let host = best.identity.node;
     if !best.membership.contains(host) {
@@ -75,6 +80,7 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
             "its most recent replica, on host {host}, is not a member and may be very old: restore a backup, or {ONE_BY_ONE}"
         ));
     }
+
     let membership = survivors(best, &intact).map_err(|error| error.to_string())?;
     let next_epoch = intact
         .iter()
@@ -130,12 +136,13 @@ fn most_recent<'a>(all: &[&'a Intact]) -> Option<&'a Found> {
         let host = it.identity.node;
         (!it.membership.is_voter(host), !it.membership.contains(host))
     });
-    all.into_iter().reduce(
-        |best, next| match is_as_recent(best.last.id, next.last.id) {
-            true => best,
-            false => next,
-        },
-    )
+    all.into_iter().reduce(|best, next| {
+        if is_as_recent(best.last.id, next.last.id) {
+            best
+        } else {
+            next
+        }
+    })
 }
 
 /// The members that have survived, in their roles. `best` votes, even if it was a learner.

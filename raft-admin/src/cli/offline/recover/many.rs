@@ -86,9 +86,11 @@ impl Recovery<'_> {
         if let Some(file) = &self.options.write_survey {
             return self.write_survey(&own, file);
         }
+
         let surveys = self.surveys(&own);
         let surveys = surveys.map_err(|it| Failure::new(format!("nothing was changed: {it}")))?;
         let groups = self.select(&own, &surveys)?;
+
         let tally = Tally::of("groups recovered", groups.iter().copied());
         let mut jobs = Vec::new();
         for group in groups.iter().map(|it| it.id) {
@@ -99,6 +101,7 @@ impl Recovery<'_> {
                 Err(reason) => tally.record(group, Err(Failure::new(reason))),
             }
         }
+
         if !jobs.is_empty() {
             let mut host = self
                 .store
@@ -107,6 +110,7 @@ impl Recovery<'_> {
             let done = carry_out(host.as_mut(), &jobs, &tally);
             done.or_fail(|| "the recovery is not complete: repeat the command".into())?;
         }
+
         let summary = tally.finish();
         let concluded = summary.conclude(self.as_json);
         if !self.as_json && !summary.planned.is_empty() {
@@ -152,24 +156,28 @@ impl Recovery<'_> {
         if surveys.is_empty() {
             surveys.insert(own.host, own.clone());
         }
+
         if !surveys.contains_key(&own.host) {
             return Err(Failure::new(format!(
                 "add the survey of this host, {}, to --surveys",
                 own.host
             )));
         }
+
         let lost = &self.options.lost;
         if let Some(host) = surveys.keys().find(|host| lost.contains(&host.get())) {
             return Err(Failure::new(format!(
                 "host {host} has survived: remove it from --lost"
             )));
         }
+
         let replicas = || surveys.values().chain([own]).flat_map(Survey::replicas);
         if BTreeSet::from_iter(replicas().map(|it| it.identity.cluster)).len() > 1 {
             return Err(Failure::new(
                 "a survey is of a different cluster: leave it out",
             ));
         }
+
         let members = replicas().flat_map(|it| it.membership.members().keys());
         let unknown =
             members.filter(|host| !surveys.contains_key(host) && !lost.contains(&host.get()));

@@ -102,6 +102,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
         )));
     }
     hosted::reject_directory_per_group(&options.directory)?;
+
     match StoreConfig::detect(&options.directory).filter(StoreConfig::is_of_host) {
         Some(store) if options.many.is_given() => {
             let recovery = Recovery {
@@ -127,6 +128,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
         }
         None => {}
     }
+
     if let Some(path) = &options.follow {
         return follow_plan(options, &read(path)?);
     }
@@ -136,12 +138,14 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
             "{directory} holds no store: there is nothing to recover"
         )));
     };
+
     if let Some(end) = options.undo_restore {
         return undo(options, end, || open(&store));
     }
     if options.resume {
         return resume(options, || open(&store));
     }
+
     let membership = options.membership.as_deref().map(membership).transpose()?;
     let joined = joined_log(options, &store)?;
     let read = || store.open_read_only().map_err(|it| Failure::of(&it));
@@ -149,6 +153,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     if options.yes {
         return carry_out(options, &store, joined, &preview, membership);
     }
+
     print(&preview, joined.as_ref(), options.json)?;
     told(options.json, DRY_RUN)
 }
@@ -192,12 +197,14 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
     let followed: Option<RecoveryPlan> = options.follow.as_deref().map(read).transpose()?;
     let group = hosted_group(options, store, followed.as_ref())?;
     let mut survivor = Survivor::find(store, group)?;
+
     if options.resume {
         return resume(options, || Ok(survivor.open()?.stores));
     }
     if let Some(end) = options.undo_restore {
         return undo(options, end, || Ok(survivor.open()?.stores));
     }
+
     if let Some(plan) = &followed {
         survivor.record()?;
         if !options.yes {
@@ -209,6 +216,7 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
         replica.record_epoch().or_fail(not_recovered)?;
         return told(false, &words);
     }
+
     let membership = options.membership.as_deref().map(membership).transpose()?;
     let joins = survivor.has_lost_data || !options.from.is_empty();
     let mut joined = joins.then(|| survivor.join(&options.from)).transpose()?;
@@ -219,6 +227,7 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
         || survivor.read(),
         membership.clone(),
     )?;
+
     // Only a leader creates replicas, and the first leader needs every voter.
     let mut voters = preview.membership.voters().iter();
     if let Some(new) = voters.find(|it| !preview.found.membership.contains(**it)) {
@@ -227,10 +236,12 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
             survivor.name()
         )));
     }
+
     if !options.yes {
         print(&preview, joined.as_ref(), options.json)?;
         return told(options.json, DRY_RUN);
     }
+
     preview
         .check_lost()
         .or_fail(|| "nothing was changed".into())?;
@@ -242,18 +253,21 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
         check_complete(options, joined)?;
         joined.close_own_store();
     }
+
     let mut replica = survivor.open()?;
     if let Some(joined) = &joined {
         joined
             .write_to(&mut replica.stores)
             .or_fail(not_recovered)?;
     }
+
     let plan = plan(&replica.stores, membership).or_fail(cannot_recover)?;
     let plan = plan.with_new_disks(preview.new_disks);
     let name = format!("recovery-group-{group}-{}.json", plan.epoch);
     let file = force(options, &mut replica.stores, &plan, &name)?;
     let recorded = replica.record_epoch();
     recorded.or_fail(|| "the group is recovered, but the host's store has failed since".into())?;
+
     print(&plan, joined.as_ref(), options.json)?;
     told(
         options.json,
@@ -379,7 +393,8 @@ fn not_recovered() -> String {
 
 /// The next steps for the operator, each with its command.
 fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
-    let (own, epoch) = (plan.found.identity.node, plan.epoch);
+    let own = plan.found.identity.node;
+    let epoch = plan.epoch;
     let mut steps = format!("done: node {own} begins recovery epoch {epoch}. Next:\n");
     let mut step = |words: String| steps.extend(["  ", &words, "\n"]);
     let is_member = |node: &NodeId| plan.membership.contains(*node);
@@ -411,11 +426,15 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
 /// As [`next_steps`], for a group of hosts. The commands have its id, because a stopped host cannot know whether the name has
 /// gone to a newer group.
 fn next_steps_on_hosts(plan: &RecoveryPlan, name: &GroupRef, file: &Path) -> String {
-    let (identity, program) = (plan.found.identity, program());
-    let (own, group, epoch) = (identity.node, identity.group, plan.epoch);
+    let identity = plan.found.identity;
+    let program = program();
+    let own = identity.node;
+    let group = identity.group;
+    let epoch = plan.epoch;
     let mut steps = vec![format!(
         "done: group {name} begins recovery epoch {epoch} on host {own}. Next:"
     )];
+
     let left_out = plan
         .lost
         .iter()
@@ -426,6 +445,7 @@ fn next_steps_on_hosts(plan: &RecoveryPlan, name: &GroupRef, file: &Path) -> Str
              replica: {program} discard-group {group} --host {lost} --yes"
         ));
     }
+
     let old = &plan.found.membership;
     let others = plan.membership.members().iter();
     for (node, member) in others.filter(|(node, _)| **node != own && old.contains(**node)) {
@@ -435,6 +455,7 @@ fn next_steps_on_hosts(plan: &RecoveryPlan, name: &GroupRef, file: &Path) -> Str
             file.display()
         ));
     }
+
     steps.push("start every member".into());
     steps.push(format!(
         "add further hosts as usual. If one still has an old replica, first: {program} discard-group {group} --host NUMBER --yes"
@@ -447,9 +468,10 @@ fn cannot_recover() -> String {
 }
 
 fn print(plan: &RecoveryPlan, joined: Option<&JoinedLog>, as_json: bool) -> Result<(), Failure> {
-    let bytes = match as_json {
-        true => json(plan, joined)?,
-        false => printable::lines(&plan.to_string()).into_bytes(),
+    let bytes = if as_json {
+        json(plan, joined)?
+    } else {
+        printable::lines(&plan.to_string()).into_bytes()
     };
     let mut out = std::io::stdout().lock();
     let written = out.write_all(&bytes).and_then(|()| out.flush());
@@ -494,7 +516,8 @@ fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Fail
 }
 
 fn would_follow(plan: &RecoveryPlan) -> Result<(), Failure> {
-    let (first, epoch) = (plan.found.identity.node, plan.epoch);
+    let first = plan.found.identity.node;
+    let epoch = plan.epoch;
     let words = format!(
         "this node would follow node {first} into recovery epoch {epoch}. Nothing was changed: repeat \
          with --yes to do it"
@@ -508,7 +531,8 @@ fn follow_or_join(
     plan: &RecoveryPlan,
     node: Option<NodeId>,
 ) -> Result<String, Failure> {
-    let (first, epoch) = (plan.found.identity.node, plan.epoch);
+    let first = plan.found.identity.node;
+    let epoch = plan.epoch;
     let node = node.or_else(|| owner(stores));
     let followed = match (follow(stores, plan), node) {
         (Err(RecoverError::Empty), Some(node)) => join(stores, plan, node),

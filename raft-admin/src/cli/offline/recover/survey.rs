@@ -60,6 +60,7 @@ impl Survey {
         if let Some(corruption) = stored.damage() {
             return Err(hosted::failure(corruption));
         }
+
         let mut records = Vec::new();
         for (group, bytes) in stored.catalog() {
             let record = StoredGroup::decode(*group, bytes).map_err(|it| hosted::failure(&it))?;
@@ -71,6 +72,7 @@ impl Survey {
                 store.directory.display()
             )));
         };
+
         let bar = progress("reading the replicas", records.len() as u64);
         let mut groups = BTreeMap::new();
         for (group, record, is_record_lost) in bar.wrap_iter(records.into_iter()) {

@@ -30,12 +30,14 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
             "the backup of a cluster is a folder: name one, or choose one group with --group",
         ));
     }
+
     let mut inventory = Inventory::selected(session).await?;
     let mut manifest = manifest_of(&inventory)?;
     if let Some(began) = earlier_run(path, &manifest)? {
         complain(format_args!("continuing the backup that began at {began}"));
         manifest.created_at = began;
     }
+
     let save = |manifest: &Manifest| {
         if session.overrides().is_dry_run {
             return Ok(());
@@ -45,6 +47,7 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
         manifest.save(&path.join(MANIFEST)).or_fail(cannot)
     };
     save(&manifest)?;
+
     let folder = BackupFolder::new(path, &manifest);
     let tally = inventory.tally("groups backed up");
     let mut checksums = BTreeMap::new();
@@ -55,6 +58,7 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
             tally.record(group.id, Ok(Outcome::Already));
         }
     }
+
     let checksums = RefCell::new(checksums);
     let download = async |_: &Fleet, group: &Group, leader: Leader| {
         let file = folder.file_of(group.id);
@@ -68,9 +72,11 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
         Ok(Outcome::Done)
     };
     let summary = at_leaders(&inventory, tally, "would be backed up", download).await;
+
     record_results(&mut manifest, &checksums.into_inner(), &summary);
     manifest.is_complete = summary.failed.is_empty() && inventory.check_complete().is_ok();
     save(&manifest)?;
+
     summary.conclude(session.is_for_program())?;
     inventory.check_complete()
 }
@@ -87,6 +93,7 @@ fn manifest_of(inventory: &Inventory<'_>) -> Result<Manifest, Failure> {
         Layout::Files,
         now() / 1000,
     );
+
     let records = &inventory.records.groups;
     for group in inventory.groups.values() {
         let members = inventory
@@ -111,6 +118,7 @@ fn manifest_of(inventory: &Inventory<'_>) -> Result<Manifest, Failure> {
             ..live.map_or_else(unrecorded, SavedGroup::of)
         });
     }
+
     if inventory.session.overrides().selection.is_all() {
         for record in records
             .values()
@@ -154,9 +162,10 @@ fn earlier_run(path: &Path, new: &Manifest) -> Result<Option<String>, Failure> {
 fn record_results(manifest: &mut Manifest, checksums: &BTreeMap<u64, u32>, summary: &Summary) {
     for mut group in std::mem::take(&mut manifest.groups) {
         group.state_checksum = checksums.get(&group.id).copied();
-        match group.state_checksum.is_some() || summary.failed.contains_key(&group.id) {
-            true => manifest.groups.push(group),
-            false => manifest.destroyed.push(group),
+        if group.state_checksum.is_some() || summary.failed.contains_key(&group.id) {
+            manifest.groups.push(group);
+        } else {
+            manifest.destroyed.push(group);
         }
     }
 }

@@ -70,9 +70,10 @@ async fn to_standard_output(session: &Session<'_>) -> Result<(), Failure> {
     let to_output = async |answer| receive(answer, io::stdout(), &bar, cannot).await;
     session.download("/backup", to_output).await?;
     let bytes = bar.position();
-    match session.is_for_program() {
-        true => complain(format_args!("{}", json!({ "file": "-", "bytes": bytes }))),
-        false => complain(format_args!("wrote {} bytes", thousands(bytes))),
+    if session.is_for_program() {
+        complain(format_args!("{}", json!({ "file": "-", "bytes": bytes })));
+    } else {
+        complain(format_args!("wrote {} bytes", thousands(bytes)));
     }
     Ok(())
 }

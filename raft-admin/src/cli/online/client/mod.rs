@@ -306,8 +306,10 @@ impl Session<'_> {
             (node.as_str(), report)
         });
         let answers = join_all(asked).await;
+
         let is_known = answers.iter().any(|(_, it)| it.is_ok());
-        let (mut views, mut failures) = (Vec::new(), Vec::new());
+        let mut views = Vec::new();
+        let mut failures = Vec::new();
         for (node, answer) in answers {
             match answer {
                 Ok(report) => views.extend(report.nodes),
@@ -315,6 +317,7 @@ impl Session<'_> {
                 Err(miss) => failures.push((node, miss.failure())),
             }
         }
+
         // A node that does not reach another one remembers its former version. An older node passes no version on.
         let mut told: Vec<_> = (views.iter().filter(|it| it.more.version.is_some())).collect();
         told.sort_by_key(|view| view.base.report.as_ref().map(|it| it.recovery_epoch));
@@ -324,6 +327,7 @@ impl Session<'_> {
             report: ClusterReport::new(views.into_iter().map(|view| view.base).collect()),
             failures,
         };
+
         if survey.is_unknown() {
             let has_answer = survey.report.newest().is_some();
             let health = &mut survey.report.health;
@@ -399,6 +403,7 @@ impl Session<'_> {
             }
             Ok((own.id, all))
         });
+
         let mut views = Vec::new();
         let mut directories = Vec::new();
         let mut failure = Failure::new("name a host in --nodes");
@@ -414,6 +419,7 @@ impl Session<'_> {
         if views.is_empty() {
             return Err(Failure::new(format!("no host answers: {failure}")));
         }
+
         views.sort_by_key(|(is_hearsay, _)| *is_hearsay);
         Ok(HostsReport::new(
             views.into_iter().map(|(_, view)| view).collect(),
@@ -683,6 +689,7 @@ impl Session<'_> {
             .map(ToString::to_string)
             .unwrap_or_default();
         let url = format!("{}{path}", node.trim_end_matches('/'));
+
         // This client retries by itself, at all its nodes and within its own timeout.
         let request = request.header("prefer", "wait=0");
         let invalid = |error| Miss::Refused(Failure::new(format!("{node}: {error}")));
@@ -690,6 +697,7 @@ impl Session<'_> {
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
+
         let only_reads = request.method() == Method::GET;
         let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
             Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Ok(answer),
@@ -705,9 +713,11 @@ impl Session<'_> {
             Ok(Err(error)) => Failure::of(&error),
             Err(frozen) => Failure::of(&frozen),
         };
-        Err(match only_reads {
-            true => Miss::Elsewhere(lost),
-            false => Miss::Unknown(Failure::new(format!("{lost}. {MAY_BE_DONE}"))),
+
+        Err(if only_reads {
+            Miss::Elsewhere(lost)
+        } else {
+            Miss::Unknown(Failure::new(format!("{lost}. {MAY_BE_DONE}")))
         })
     }
 }

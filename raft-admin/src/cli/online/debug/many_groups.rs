@@ -21,13 +21,15 @@ pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), F
     let inventory = Inventory::selected(session).await?;
     let fleet = &inventory.fleet;
     let groups = inventory.groups.values();
-    let detailed: Vec<&Group> = match session.overrides().selection.is_given() {
-        true => groups.collect(),
-        false => groups
+    let detailed: Vec<&Group> = if session.overrides().selection.is_given() {
+        groups.collect()
+    } else {
+        groups
             .filter(|it| has_problem(&inventory, it))
             .take(DETAILED_MAX)
-            .collect(),
+            .collect()
     };
+
     let tally = Tally::of("groups described", detailed.iter().map(|it| it.candidate()));
     let details = RefCell::new(BTreeMap::new());
     let describe = async |fleet: &Fleet, group: &&Group| {
@@ -56,6 +58,7 @@ pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), F
         describe,
     )
     .await;
+
     let mut details = details.into_inner();
     let groups = inventory.groups.keys().map(|id| {
         json!({
@@ -66,10 +69,12 @@ pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), F
         })
     });
     let groups = Vec::from_iter(groups);
+
     let metrics = fleet.each(async |url| {
         let text = session.look_at_text(url, "/metrics").await;
         or_error(text.map(|text| text.lines().collect()))
     });
+
     let summary = tally.finish();
     let bundle = json!({
         "status": health(session).await?,

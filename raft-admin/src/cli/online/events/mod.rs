@@ -68,6 +68,7 @@ async fn print_from(
     let mut known = Events::new();
     let mut latest = read().await?;
     let mut is_failing = false;
+
     loop {
         let mut new = Vec::new();
         for (node, events) in latest.into_iter().filter(|(_, events)| !events.is_empty()) {
@@ -79,13 +80,15 @@ async fn print_from(
         session
             .name_groups(new.iter_mut().map(|event| &mut event.text))
             .await;
-        match session.is_for_program() {
-            true => new.iter().try_for_each(print_json)?,
-            false => merged(new).iter().for_each(print),
+        if session.is_for_program() {
+            new.iter().try_for_each(print_json)?;
+        } else {
+            merged(new).iter().for_each(print);
         }
         if !follow {
             return Ok(());
         }
+
         sleep(LOOK_EVERY).await;
         // The nodes may be restarting.
         let answer = read().await;
@@ -131,7 +134,8 @@ fn print_json(event: &EventReport) -> Result<(), Failure> {
 fn print(line: &Line) {
     let at = format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(line.event.at));
     let nodes: Vec<String> = line.nodes.iter().map(u64::to_string).collect();
-    let (nodes, EventReport { kind, text, .. }) = (nodes.join(","), &line.event);
+    let nodes = nodes.join(",");
+    let EventReport { kind, text, .. } = &line.event;
     let line = printable::line(&format!("{at} node {nodes} {kind}: {text}"));
     say(format_args!("{line}"));
 }

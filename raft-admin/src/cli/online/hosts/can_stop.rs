@@ -42,9 +42,10 @@ pub(crate) async fn can_stop(
     if verdict.safe || session.is_for_program() {
         session.tell(&verdict, &verdict)?;
     }
-    match verdict.safe {
-        true => Ok(()),
-        false => Err(Failure::new(verdict.to_string())),
+    if verdict.safe {
+        Ok(())
+    } else {
+        Err(Failure::new(verdict.to_string()))
     }
 }
 

@@ -107,10 +107,12 @@ impl CreateGroup {
         new.id = id;
         new.label = self.label.clone().unwrap_or_default();
         new.voters = self.voters.clone();
-        let path = match self.if_absent {
-            true => "/groups?if_absent=true",
-            false => "/groups",
+        let path = if self.if_absent {
+            "/groups?if_absent=true"
+        } else {
+            "/groups"
         };
+
         for (host, _) in fleet.answering() {
             if found.is_empty() && is_named(host.id) && host.disk_is_full {
                 complain(format_args!(
@@ -119,6 +121,7 @@ impl CreateGroup {
                 ));
             }
         }
+
         let created: GroupReport = match session.post(url, path, &new).await {
             Ok(created) => created,
             Err(failure) => return Err(self.with_declines(session, failure).await),
@@ -164,7 +167,8 @@ impl CreateGroup {
 
 fn member(text: &str) -> Result<NewMember, String> {
     let parsed = text.split_once('=').and_then(|(id, address)| {
-        let (id, address) = (id.parse().ok()?, address.to_owned());
+        let id = id.parse().ok()?;
+        let address = address.to_owned();
         Some(NewMember { id, address })
     });
     parsed.ok_or_else(|| "write ID=HOST:PORT, for example 1=10.0.0.1:7000".to_owned())

@@ -39,6 +39,7 @@ pub(crate) async fn for_each<T>(
     let mut pending = Vec::from_iter(pending);
     let mut newer_fleet = None;
     let mut pause = PAUSE;
+
     loop {
         let fleet = newer_fleet.as_ref().unwrap_or(fleet);
         let attempts = stream::iter(pending).map(async |group| {
@@ -53,6 +54,7 @@ pub(crate) async fn for_each<T>(
         if pending.is_empty() {
             return;
         }
+
         sleep(pause).await;
         pause = PAUSE_MAX.min(2 * pause);
         newer_fleet = Fleet::survey(session).await.ok().or(newer_fleet);

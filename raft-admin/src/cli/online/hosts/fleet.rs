@@ -49,7 +49,8 @@ impl Fleet {
         let total = self.answering().map(|(host, _)| host.groups.total() as u64);
         let bar = progress("reading the replicas", total.sum());
         let each = self.answering().map(async |(host, url)| {
-            let (mut all, mut path) = (Vec::new(), format!("/groups?{query}"));
+            let mut all = Vec::new();
+            let mut path = format!("/groups?{query}");
             loop {
                 let page: GroupList = session.look(url, &path).await?;
                 bar.inc(page.groups.len() as u64);

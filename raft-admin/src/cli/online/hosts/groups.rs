@@ -93,7 +93,8 @@ impl ListGroups {
         let session = self.client.open_hosts()?;
         let fleet = survey_of(&session, self.host).await?;
         for host in fleet.silent() {
-            let (id, error) = (host.id, host.error.as_deref().unwrap_or_default());
+            let id = host.id;
+            let error = host.error.as_deref().unwrap_or_default();
             complain(format_args!(
                 "warning: the replicas of host {id} are not listed: {error}"
             ));
@@ -143,6 +144,7 @@ fn table(rows: &[Extended<GroupReport, Origin>]) -> Table {
         "label",
         "",
     ]);
+
     for Extended { base: group, more } in rows {
         let members = |votes| {
             let members = group.members.iter().filter(|it| it.voter == votes);

@@ -58,6 +58,7 @@ impl<'a> Inventory<'a> {
             Some(directory) => directory.records().await?,
             None => Records::default(),
         };
+
         let existing = listed
             .iter()
             .filter(|(_, it)| it.report.state != "deleting");
@@ -76,6 +77,7 @@ impl<'a> Inventory<'a> {
                 }
             }
         }
+
         Ok(Self {
             session,
             fleet,
@@ -155,6 +157,7 @@ impl Group {
         let mut hosts = self.hosts.clone();
         let mut asked = 0;
         let mut has_replica = false;
+
         while let Some(host) = hosts.get(asked).copied() {
             asked += 1;
             let mut further = Vec::new();
@@ -167,15 +170,18 @@ impl Group {
                 has_replica = true;
                 further.extend(report.members.iter().map(|member| member.id));
             }
+
             if !has_replica && asked == self.hosts.len() {
                 further.extend(fleet.answering().map(|(host, _)| host.id));
             }
             further.retain(|host| !hosts.contains(host));
             hosts.extend(further);
         }
-        Err(Miss::Elsewhere(Failure::new(match has_replica {
-            true => "no leader answers: see `status --group`",
-            false => "no replica runs on a host that answers: see `status`",
+
+        Err(Miss::Elsewhere(Failure::new(if has_replica {
+            "no leader answers: see `status --group`"
+        } else {
+            "no replica runs on a host that answers: see `status`"
         })))
     }
 }

@@ -17,6 +17,7 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure> {
     let fleet = Fleet::survey(session).await?;
     let (host, url) = fleet.host(id)?;
+
     let bar = progress("leaderships transferred", host.groups.leader as u64);
     let show_progress = async {
         loop {
@@ -32,6 +33,7 @@ pub(crate) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     };
     bar.finish_and_clear();
     let drained = drained?;
+
     let text = format!("host {id} leads only where no other host can. To undo this: resume {id}");
     session.tell(&drained, &text)?;
     if drained.leading > 0 {
@@ -40,6 +42,7 @@ pub(crate) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
             drained.leading
         ));
     }
+
     match stop_verdict(session, id, SETTLES_WITHIN).await {
         Ok(verdict) if !verdict.safe => complain(format_args!("warning: {verdict}")),
         Ok(_) if session.is_for_program() => {}

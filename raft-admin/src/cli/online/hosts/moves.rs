@@ -74,6 +74,7 @@ pub(super) async fn follow(
     let mut pending = BTreeSet::new();
     let mut counted = BTreeSet::new();
     let mut since = Instant::now();
+
     loop {
         let asked = Instant::now();
         let mut moves = match directory.moves().await {
@@ -84,6 +85,7 @@ pub(super) async fn follow(
             }
             Err(failure) => return Err(failure),
         };
+
         // The wanted ones may be in line behind the others.
         let mut has_progress = moves.iter().any(|it| it.waits.is_none());
         moves.retain(&wanted);
@@ -95,6 +97,7 @@ pub(super) async fn follow(
         if has_progress && session.within().is_none() {
             since = Instant::now();
         }
+
         let waited = since.elapsed();
         let gives_up = waited >= session.wait_max();
         for next in &moves {
@@ -112,6 +115,7 @@ pub(super) async fn follow(
                 tally.waits(next.group, reason);
             }
         }
+
         if gives_up || left.is_empty() {
             return Ok(counted);
         }

@@ -79,6 +79,7 @@ impl ForgetGroup {
         for id in ids {
             groups.insert(id, directory.look(&format!("/groups/{id}")).await?);
         }
+
         let tally = Tally::of("groups forgotten", groups.values().map(candidate));
         for (id, group) in groups {
             let outcome = if group.state == RecordState::Destroyed {
@@ -107,6 +108,7 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
     groups.retain(|_, group| group.state == RecordState::Live);
     let chosen = flags.selection.choose(groups.values().map(candidate))?;
     groups.retain(|id, _| chosen.contains(id));
+
     let tally = Tally::new(replicas.map_or("groups pinned", |_| "groups placed"), 0);
     if !flags.is_dry_run {
         for ids in Vec::from_iter(chosen).chunks(GROUPS_PER_REQUEST) {
@@ -119,6 +121,7 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
         .await?;
         groups.retain(|id, _| !moved.contains(id));
     }
+
     for (id, mut group) in groups {
         let is_same = group.replicas == replicas;
         group.replicas = replicas;
@@ -131,6 +134,7 @@ async fn set_replicas(session: &Session<'_>, replicas: Option<u8>) -> Result<(),
         tally.expect(candidate(&group));
         tally.record(id, Ok(outcome));
     }
+
     tally.finish().conclude(session.is_for_program())?;
     replicas.map_or(Ok(()), |it| check_enough(&directory.report.hosts, it))
 }

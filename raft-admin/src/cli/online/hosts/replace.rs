@@ -56,6 +56,7 @@ pub(crate) async fn replace(
     let member = member.map_err(|reason| Failure::new(format!("nothing was done: {reason}")))?;
     let directory = DirectoryClient::find(session, &fleet, &[old]).await;
     let directory = directory.filter(|it| it.report.hosts.iter().any(|host| host.id == old));
+
     let tally = Tally::new("replicas moved", 0);
     let replacement = Replacement {
         session,
@@ -66,6 +67,7 @@ pub(crate) async fn replace(
         last_stall: RefCell::default(),
     };
     let pinned = replacement.move_pinned(&fleet, directory.as_ref()).await?;
+
     let is_whole = match &directory {
         Some(_) if tally.has_failures() => Ok(()),
         Some(directory) => {
@@ -81,14 +83,16 @@ pub(crate) async fn replace(
         }
         None => check_others_answer(&fleet, old, &[]),
     };
+
     let summary = tally.finish();
     let moved = summary.done + summary.already;
-    let text = match session.overrides().is_dry_run {
-        true => summary.to_string(),
-        false => format!(
+    let text = if session.overrides().is_dry_run {
+        summary.to_string()
+    } else {
+        format!(
             "replicas moved from host {old} to host {new}: {}",
             thousands(moved)
-        ),
+        )
     };
     let result = Extended {
         base: &summary,
@@ -184,6 +188,7 @@ impl Replacement<'_> {
             if listed.is_empty() {
                 return Ok(seen);
             }
+
             let mut listed = Vec::from_iter(listed.into_values());
             // A host dials one address for each peer, so a wrong one that an earlier run has left could stop every move.
             listed.sort_by_key(|it| {
@@ -192,6 +197,7 @@ impl Replacement<'_> {
                     .iter()
                     .all(|member| member.id != self.new.id)
             });
+
             let moves = listed.iter().map(Group::of_list).map(|group| {
                 self.tally.expect(group.candidate());
                 (
@@ -221,17 +227,20 @@ impl Replacement<'_> {
                 }
             }
         };
+
         if self.session.overrides().is_dry_run {
             return Ok(Outcome::Planned(format!(
                 "would move to host {} at {}",
                 self.new.id, self.new.address
             )));
         }
+
         if new.is_some_and(|it| !it.voter && it.address != self.new.address)
             && !is_heard(&report, self.new.id)
         {
             return Err(self.correct_address(&url, &report).await);
         }
+
         let Some(change) = change else {
             if new.is_some() {
                 self.watch(fleet, job, &url)
@@ -241,9 +250,11 @@ impl Replacement<'_> {
             let text = "a membership change is in progress: see `status --group`, and `abort`";
             return Err(Miss::Elsewhere(Failure::new(text)));
         };
+
         if let Some(reason) = self.general_stall() {
             return Err(job.give_up(format!("not begun, because {reason}")));
         }
+
         let stalled = async {
             let sent = Instant::now();
             loop {
@@ -259,6 +270,7 @@ impl Replacement<'_> {
                 }
             }
         };
+
         // A timeout of the request would hide the reason.
         let session = self.session.without_timeout();
         tokio::select! {
@@ -360,9 +372,10 @@ impl Move {
             return miss;
         }
         self.rejections.set(self.rejections.get() + 1);
-        match self.rejections.get() < REJECTIONS_MAX {
-            true => Miss::Elsewhere(miss.failure()),
-            false => miss,
+        if self.rejections.get() < REJECTIONS_MAX {
+            Miss::Elsewhere(miss.failure())
+        } else {
+            miss
         }
     }
 
@@ -405,6 +418,7 @@ fn change_for(
         unchanged_since: Some(leader.membership_at),
         ..ChangeRequest::default()
     };
+
     match (votes(old), votes(new.id)) {
         (None, _) => return Ok(None),
         (Some(true), None) => change.add.push(new.clone()),

@@ -161,6 +161,7 @@ impl RosterChange {
         if self.are_lost {
             self.require_silence(session).await?;
         }
+
         let is_dry_run = session.overrides().is_dry_run;
         if only_records && !is_dry_run {
             let hosts = self.record(&directory).await?;
@@ -169,13 +170,16 @@ impl RosterChange {
                 &"the change is recorded: `hosts plan` shows the moves",
             );
         }
+
         let added = self.added.as_ref().map(|host| &host.id);
         if let Some(id) = added.filter(|id| !is_known(id) && !session.is_for_program()) {
             complain(format_args!("no host {id} has contacted the cluster yet"));
         }
+
         let tally = Tally::new("groups moved", 0);
         self.carry_out(&directory, &tally).await?;
         tally.finish().conclude(session.is_for_program())?;
+
         if !is_dry_run && !session.is_for_program() {
             say_text(&match &self.added {
                 Some(host) => format!("host {} is active, and has its share", host.id),
@@ -212,10 +216,12 @@ impl RosterChange {
             }
             return Ok(());
         }
+
         self.record(directory).await?;
         if let Some(host) = &self.added {
             await_state(directory, host.id, HostState::Active).await?;
         }
+
         follow(directory, tally, |it| {
             self.causes(it) && !self.handled.contains(&it.group)
         })
@@ -331,6 +337,7 @@ impl ShowPlan {
             follow(&directory, &tally, |_| true).await?;
             return tally.finish().conclude(session.is_for_program());
         }
+
         let report = &directory.report;
         let moves = directory.moves().await?;
         let mut hosts = Table::new(["host", "state", "zone", "weight", "replicas", "target", ""]);
@@ -347,6 +354,7 @@ impl ShowPlan {
                 if is_missed { "silent" } else { "" }.to_owned(),
             ]);
         }
+
         let mut lines = vec![format!(
             "{hosts}\n\nmoves left: {}",
             thousands(moves.len() as u64)
@@ -361,6 +369,7 @@ impl ShowPlan {
         if !moves.is_empty() {
             lines.push(format!("\n{}", table_of(&moves)));
         }
+
         session.tell(
             &json!({ "directory": report, "moves": moves }),
             &lines.join("\n"),

@@ -15,11 +15,12 @@ use crate::printable;
 pub(crate) async fn show(session: &Session<'_>) -> Result<(), Failure> {
     let report = health(session).await?;
     session.tell(&report, &text(&report))?;
-    match report.health.is_available() {
-        true => Ok(()),
-        false => Err(Failure::new(
+    if report.health.is_available() {
+        Ok(())
+    } else {
+        Err(Failure::new(
             "some groups cannot commit or are in conflict, or some replicas know no leader",
-        )),
+        ))
     }
 }
 
@@ -101,6 +102,7 @@ fn row(host: &HostView) -> Vec<String> {
         row.extend(host.url.clone());
         return row;
     };
+
     let groups = &report.groups;
     let counts = [
         groups.total(),
@@ -118,6 +120,7 @@ fn row(host: &HostView) -> Vec<String> {
         _ if report.is_draining => "drained",
         _ => "up",
     };
+
     row.push(state.into());
     row.extend(counts.map(|count| thousands(count as u64)));
     row.extend(links);

@@ -54,6 +54,7 @@ pub(crate) async fn restore(
         BackupFolder::open(path).or_fail(|| format!("cannot restore {}", path.display()))?;
     select(&mut manifest, &flags.selection)?;
     let inventory = inventory_for(session, &manifest).await?;
+
     let journal_path = flags
         .journal
         .clone()
@@ -74,6 +75,7 @@ pub(crate) async fn restore(
     if is_confirmed {
         journal.begin().or_fail(cannot)?;
     }
+
     let named = inventory
         .groups
         .values()
@@ -88,6 +90,7 @@ pub(crate) async fn restore(
     if is_confirmed && !session.is_for_program() {
         restore.announce(&manifest);
     }
+
     let tally = Tally::of("groups restored", manifest.groups.iter().map(candidate));
     restore.run(&manifest, &tally).await;
     let concluded = tally.finish().conclude(session.is_for_program());
@@ -98,6 +101,7 @@ pub(crate) async fn restore(
         ));
     }
     concluded?;
+
     if !manifest.is_complete && flags.selection.is_all() {
         return Err(Failure::new(
             "the backup was not completed, so the cluster may have had further groups",
@@ -230,6 +234,7 @@ impl Restore<'_> {
             .verified
             .get_or_try_init(|| self.verify(job.saved))
             .await?;
+
         let group = match self.existing(job.saved)? {
             Some(group) => group,
             None if self.is_confirmed => {
@@ -243,6 +248,7 @@ impl Restore<'_> {
                     .map(|_| Outcome::Planned("would be created and restored".into()));
             }
         };
+
         let leader = group.leader(session, fleet).await?;
         let about: About = session
             .look(&leader.url, "/status")
@@ -256,6 +262,7 @@ impl Restore<'_> {
             state.id(),
             state.checksum
         );
+
         let intent = intent_to_pin(job.saved);
         if self.journal.take(&line) {
             self.journal.take(&intent);
@@ -266,14 +273,17 @@ impl Restore<'_> {
                 "would be restored, and lose what was written since the backup".into(),
             ));
         }
+
         if job.saved.is_pinned && (job.created.initialized() || self.journal.has(&intent)) {
             self.pin(job.saved, &leader.report).await?;
             self.journal.take(&intent);
         }
+
         let body = self.body(&verified.file).map_err(rejected)?;
         session
             .change::<Changed>(&leader.url, Request::post("/restore"), body)
             .await?;
+
         let noted = self
             .journal
             .add(&line)

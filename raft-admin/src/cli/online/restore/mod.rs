@@ -38,6 +38,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
             "nothing was done: {name} is the backup of a cluster. It needs hosts, and --groups in place of --group. Or name one file in it"
         )));
     }
+
     let mut input = BackupInput::open(file).or_fail(cannot)?;
     let raw_above = raw_index(session, file).or_fail(cannot)?;
     if !yes {
@@ -54,18 +55,21 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         ));
         return Ok(());
     }
+
     let raw = match raw_above {
         Some(above) => input.describe_raw(above).map(Some),
         // A corrupt file need not enter the log. A pipe can be read only once, so only the leader verifies it, which it
         // does before the state changes.
         None => input.verify_if_rewindable().map(|()| None),
     };
-    let (raw, mut data) = (raw.or_fail(cannot)?, BufReader::new(input));
+    let raw = raw.or_fail(cannot)?;
+    let mut data = BufReader::new(input);
     let mut header = raw
         .map_or_else(|| Header::read(&mut data), Ok)
         .or_fail(cannot)?;
     header.backup = session.overrides().apply(header.backup);
     let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
+
     let bar = progress_of_bytes("sending the backup", stream.length);
     let sent = bar.clone();
     let pieces = stream.pieces;
@@ -75,6 +79,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         () = show_rest(session, &bar) => return Ok(()), // It has no end.
     };
     bar.finish_and_clear();
+
     let restored: Changed = restored?;
     let Changed { index, term } = restored;
     session.tell(
@@ -100,6 +105,7 @@ async fn describe(session: &Session<'_>, input: &mut BackupInput) -> io::Result<
     input.read_into(&mut verifier)?;
     let hosted = verifier.hosted();
     let backup = verifier.finish()?.backup;
+
     let mut lines = vec![format!("is an intact {backup}")];
     if let Some(hosted) = &hosted {
         lines.push(format!(
@@ -107,10 +113,12 @@ async fn describe(session: &Session<'_>, input: &mut BackupInput) -> io::Result<
             Candidate::new(hosted.group, &hosted.label)
         ));
     }
+
     let Ok(Some(target)) = timeout(COMPARE_WITHIN, any_status(session)).await else {
         lines.push("no node has responded, so it was not compared with the group".into());
         return Ok(lines.join("\n"));
     };
+
     let bootstrap_id = backup.snapshot.header.membership.founding();
     let bootstrap_ids = bootstrap_id.zip(target.more.bootstrap_id);
     let difference = if backup
@@ -161,7 +169,8 @@ fn rest(cluster: &ClusterReport) -> String {
         return "the group has no leader".into();
     };
     if leader.committed < leader.last {
-        let (committed, last) = (thousands(leader.committed), thousands(leader.last));
+        let committed = thousands(leader.committed);
+        let last = thousands(leader.last);
         return format!("the nodes store the backup: {committed} of {last} entries are committed");
     }
     let reports = cluster.nodes.iter().filter_map(|node| node.report.as_ref());

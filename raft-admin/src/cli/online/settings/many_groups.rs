@@ -22,9 +22,10 @@ type Values = BTreeMap<String, BTreeMap<String, Vec<u64>>>;
 
 pub(crate) async fn settings(session: &Session<'_>, changes: &[NewSetting]) -> Result<(), Failure> {
     let inventory = Inventory::selected(session).await?;
-    match changes.is_empty() {
-        true => show(&inventory).await?,
-        false => change(&inventory, &values_of(changes)).await?,
+    if changes.is_empty() {
+        show(&inventory).await?;
+    } else {
+        change(&inventory, &values_of(changes)).await?;
     }
     inventory.check_complete()
 }
@@ -53,18 +54,21 @@ async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
         read,
     )
     .await;
+
     let mut values = values.into_inner();
     let mut table = Table::new(["setting", "value", "groups"]);
     for (name, found) in &mut values {
         for (value, groups) in found {
             groups.sort_unstable();
-            let among = match groups.len() as u64 == summary.total {
-                true => "all".to_owned(),
-                false => summary.some_of(groups),
+            let among = if groups.len() as u64 == summary.total {
+                "all".to_owned()
+            } else {
+                summary.some_of(groups)
             };
             table.row([name, value, &among]);
         }
     }
+
     let result = Extended {
         base: &summary,
         more: json!({ "settings": values }),
@@ -81,6 +85,7 @@ async fn change(inventory: &Inventory<'_>, values: &SettingValues) -> Result<(),
     if session.overrides().is_dry_run {
         with_values(&Config::default(), values.clone()).map_err(Failure::new)?;
     }
+
     let change = async |fleet: &Fleet, group: &Group, leader: Leader| {
         let mut replicas = reports(session, fleet, group, &leader).await?;
         sort_for_change(&mut replicas, Some(leader.report.id), values);
@@ -100,6 +105,7 @@ async fn change(inventory: &Inventory<'_>, values: &SettingValues) -> Result<(),
         change,
     )
     .await;
+
     summary.conclude(session.is_for_program())?;
     if summary.done > 0 && !session.is_for_program() {
         say_text(

@@ -65,9 +65,10 @@ pub(super) async fn show(session: &Session<'_>, among: Among) -> Result<(), Fail
             .iter()
             .map(|(_, report)| value(report, &setting.name));
         let values = values.map(|value| value.map_or("?".to_owned(), text));
-        let may_change = match setting.needs_restart {
-            true => "fixed",
-            false => "may change",
+        let may_change = if setting.needs_restart {
+            "fixed"
+        } else {
+            "may change"
         };
         let name = [setting.name.clone()].into_iter();
         table.row(name.chain(values).chain([may_change.to_owned()]));
@@ -88,7 +89,9 @@ pub(super) async fn change(
         let leader = cluster.leader().map(|leader| leader.id);
         sort_for_change(&mut nodes, leader, &settings);
     }
-    let (mut done, mut refusals) = (Vec::new(), Vec::new());
+
+    let mut done = Vec::new();
+    let mut refusals = Vec::new();
     for (url, SettingsReport { node, .. }) in &nodes {
         let answer = session.post::<SettingsChanged>(url, "/settings", &settings);
         match answer.await {
@@ -96,6 +99,7 @@ pub(super) async fn change(
             Err(failure) => refusals.push(format!("node {node} keeps its settings: {failure}")),
         }
     }
+
     if !done.is_empty() {
         let lines = done.iter().map(
             |SettingsChanged { node, changed }| match changed.as_slice() {
@@ -106,9 +110,11 @@ pub(super) async fn change(
         let last = "this lasts until a node restarts: change the configuration files, too";
         session.tell(&done, &(lines.collect::<String>() + last))?;
     }
-    match refusals.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::new(refusals.join("; "))),
+
+    if refusals.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(refusals.join("; ")))
     }
 }
 
@@ -131,9 +137,10 @@ fn sort_for_change(
         let present = value(report, HEARTBEAT).and_then(duration);
         leads(report) && settings.get(HEARTBEAT).and_then(duration) > present
     });
-    match becomes_slower {
-        true => nodes.sort_by_key(|(_, report)| leads(report)),
-        false => nodes.sort_by_key(|(_, report)| Reverse(leads(report))),
+    if becomes_slower {
+        nodes.sort_by_key(|(_, report)| leads(report));
+    } else {
+        nodes.sort_by_key(|(_, report)| Reverse(leads(report)));
     }
 }
 
@@ -162,7 +169,9 @@ async fn reports(
             urls.filter(|urls| !urls.is_empty()).unwrap_or(given)
         }
     };
-    let (mut reports, mut last) = (Vec::new(), None);
+
+    let mut reports = Vec::new();
+    let mut last = None;
     for url in urls {
         match session.look::<SettingsReport>(&url, "/settings").await {
             Ok(report) => reports.push((url, report)),
@@ -173,9 +182,11 @@ async fn reports(
             break;
         }
     }
-    match reports.is_empty() {
-        true => Err(last.unwrap_or_else(|| Failure::new("no node of the group answers"))),
-        false => Ok(reports),
+
+    if reports.is_empty() {
+        Err(last.unwrap_or_else(|| Failure::new("no node of the group answers")))
+    } else {
+        Ok(reports)
     }
 }
 

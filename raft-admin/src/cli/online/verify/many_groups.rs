@@ -15,9 +15,10 @@ pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Fai
     let tally = inventory.tally("groups with equal states");
     let compare = async |_: &Fleet, _: &Group, leader: Leader| {
         let found: Verification = session.exchange(&leader.url, route, &()).await?;
-        match found.is_unanimous() {
-            true => Ok(Outcome::Done),
-            false => Err(Miss::Refused(Failure::new(found.to_string()))),
+        if found.is_unanimous() {
+            Ok(Outcome::Done)
+        } else {
+            Err(Miss::Refused(Failure::new(found.to_string())))
         }
     };
     let summary = at_leaders(&inventory, tally, "would be verified", compare).await;

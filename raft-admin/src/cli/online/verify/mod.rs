@@ -51,9 +51,10 @@ impl Verify {
         if found.is_unanimous() {
             return Ok(());
         }
-        Err(Failure::new(match found.has_mismatch() {
-            true => format!("the states differ: {found}. `status` shows the remedy"),
-            false => format!("the verification is incomplete: {found}"),
+        Err(Failure::new(if found.has_mismatch() {
+            format!("the states differ: {found}. `status` shows the remedy")
+        } else {
+            format!("the verification is incomplete: {found}")
         }))
     }
 }
