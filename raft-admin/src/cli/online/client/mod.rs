@@ -69,6 +69,7 @@ pub struct ClientProof {
     pub cert: Option<PathBuf>,
     /// The private key of your certificate (PEM).
     #[arg(id = "private_key", long = "key", env = "RAFT_KEY", requires = "cert")]
+    #[arg(value_name = "KEY")]
     pub key: Option<PathBuf>,
 }
 
