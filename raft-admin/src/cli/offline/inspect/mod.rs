@@ -34,9 +34,9 @@ use raft_backends::{OpenError, StoreConfig, StoreKind};
 /// The directory, and what to show.
 #[derive(Clone, Debug, Args)]
 pub struct InspectOptions {
-    /// The directory of a node or a host, or a store that was set aside in it (damaged-1). The node must be stopped; it cannot start
+    /// The directory of a node or a host, or a store that was set aside in it (`damaged-1`). The node must be stopped; it cannot start
     /// while this runs. Or a backup file or folder, which is verified; - reads a file from standard input. Or the copy of a
-    /// deleted replica (set-aside/7-1), also while its host runs.
+    /// deleted replica (`set-aside/7-1`), also while its host runs.
     pub directory: PathBuf,
     /// The store backend. Default: detected from the directory's files.
     #[arg(long)]
