@@ -36,7 +36,7 @@ pub(super) fn inspect(path: &Path, json: bool) -> Result<(), Failure> {
         if json {
             say_json(&report)?;
         } else {
-            say(format_args!("{}", table(&report)))
+            say(format_args!("{}", table(&report)));
         }
     }
     verified.map(drop).or_fail(name)

@@ -53,9 +53,9 @@ pub(super) fn copy_others(from: &Path, to: &Path) -> io::Result<()> {
     for name in others_in(to)? {
         let outdated = to.join(name);
         if outdated.symlink_metadata()?.is_dir() {
-            fs::remove_dir_all(outdated)?
+            fs::remove_dir_all(outdated)?;
         } else {
-            fs::remove_file(outdated)?
+            fs::remove_file(outdated)?;
         }
     }
     for name in others_in(from)? {
