@@ -3,6 +3,9 @@
 mod help;
 #[cfg(test)]
 #[cfg(feature = "certs")]
+mod manual;
+#[cfg(test)]
+#[cfg(feature = "certs")]
 mod reference;
 
 use std::io::stdout;
