@@ -129,6 +129,7 @@ mod machine_error;
 mod node_map;
 mod queue;
 mod remedy;
+mod shape;
 
 pub use change::MembershipChange;
 pub use config::{Config, ConfigError};

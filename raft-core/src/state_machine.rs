@@ -25,6 +25,7 @@ use bytes::Bytes;
 use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::membership::Membership;
+use crate::shape::TypeShape;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
 
@@ -247,6 +248,8 @@ pub struct CommandVersions {
     of: Option<Arc<VersionOf>>,
     /// The kind of the machine whose versions these are. Empty until a node has asked the machine.
     kind: String,
+    /// Reads the shapes of the commands and of the responses. `None` if they are bytes.
+    pub(crate) shapes: Option<fn() -> [TypeShape; 2]>,
 }
 
 type VersionOf = dyn Fn(&Bytes) -> Option<u16> + Send + Sync;
@@ -287,7 +290,17 @@ impl CommandVersions {
     {
         let of = Some(Arc::new(of) as Arc<VersionOf>);
         let kind = String::new();
-        Self { latest, of, kind }
+        Self {
+            latest,
+            of,
+            kind,
+            shapes: None,
+        }
+    }
+
+    /// The same versions, of a machine whose types have these shapes.
+    pub(crate) fn with_shapes(self, shapes: Option<fn() -> [TypeShape; 2]>) -> Self {
+        Self { shapes, ..self }
     }
 
     /// The same versions, of a machine of this [kind](StateMachine::backup_kind).

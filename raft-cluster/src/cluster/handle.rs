@@ -196,6 +196,12 @@ impl Directory {
         self.local.refreshed().await.map(drop)
     }
 
+    /// This host's replica of the directory, if it runs. Only for `raft-service`.
+    #[doc(hidden)]
+    pub fn replica(&self) -> Option<raft_core::Node> {
+        self.local.current().ok().map(|current| current.node)
+    }
+
     /// All hosts in this host's copy, in the order of their ids. Empty if it has none.
     pub fn hosts(&self) -> Vec<HostRecord> {
         self.local.roster()

@@ -132,6 +132,7 @@ impl Raft {
             group: setup.group,
             config: Arc::new(setup.config),
             command_version: setup.command_version,
+            last_versions: None,
             hard_state,
             log,
             memberships: recovery.memberships,
@@ -177,6 +178,16 @@ impl Raft {
     /// The present settings.
     pub(crate) fn config(&self) -> &Arc<Config> {
         &self.state.config
+    }
+
+    /// Whether this node knows a command version that its log does not contain yet.
+    pub(crate) fn knows_unused_version(&self) -> bool {
+        self.state.command_version > self.state.log.command_version()
+    }
+
+    /// Sets the versions that count for members that this node has not heard as their leader.
+    pub(crate) fn set_last_versions(&mut self, versions: Arc<BTreeMap<NodeId, u16>>) {
+        self.state.last_versions = Some(versions);
     }
 
     /// The setup of a core that replaces this one.

@@ -16,6 +16,7 @@ use super::shell::workers::{Answer, Shell};
 use super::status::{GroupPage, GroupQuery, GroupSummary, HostEvent, HostStatus};
 use crate::config::Config;
 use crate::id::{GroupId, NodeId};
+use crate::node::program::HookSlot;
 use crate::node::requests::request::Requests;
 use crate::node::{EventStream, Node, StopReason};
 use crate::store::StoreError;
@@ -82,6 +83,10 @@ impl Host {
     pub fn node(&self, group: GroupId) -> Option<Node> {
         // A program may take the id from a client, whose commands must not reach the cluster's directory.
         self.any_node(group).filter(|it| !it.shared.is_internal)
+    }
+
+    pub(crate) fn hooks(&self) -> &HookSlot {
+        &self.common.settings.hooks
     }
 
     pub(super) fn any_node(&self, group: GroupId) -> Option<Node> {

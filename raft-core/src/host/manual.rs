@@ -10,6 +10,7 @@ use crate::config::ConfigError;
 use crate::node::clock::Clock;
 use crate::node::events::Signals;
 use crate::node::handle::{Shared, Surroundings};
+use crate::node::program::HookSlot;
 use crate::node::replica::Replica;
 use crate::node::replica::dispatch::ForDriver;
 use crate::node::requests::reply_queue::ReplyQueues;
@@ -33,6 +34,7 @@ impl ManualNode {
             address: None,
             transport: None,
             replies: ReplyQueues::without_runtime(),
+            hooks: HookSlot::default(),
             links_heard: Mutex::default(),
         });
         let shared = Arc::new(shared_of(key, replica, parts, host, Clock::start()));

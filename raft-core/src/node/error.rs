@@ -207,6 +207,17 @@ pub enum ProposeError {
         /// Whether the command may have been appended.
         outcome: Outcome,
     },
+    /// The command contains a variant of an enum that was never used, and a member may not know it yet. Start a program
+    /// that knows it on every member, and propose it again. Only a node that `raft-service` runs checks this.
+    #[error(
+        "the command uses {variant}, and node {member} may not know it: start the newer program on every member first"
+    )]
+    NewVariant {
+        /// The name of the variant for people, such as `Command::Split`, or a list of several.
+        variant: Box<str>,
+        /// The member or host that may not know it.
+        member: NodeId,
+    },
 }
 
 /// The reason why a backup did not become the state, or has no known result. See [`RestoreError::outcome`].
@@ -598,6 +609,7 @@ impl ProposeError {
             | Self::TermChanged { .. }
             | Self::Overwritten { .. }
             | Self::TooNew { .. }
+            | Self::NewVariant { .. }
             | Self::UnknownCommand
             | Self::TooLarge { .. } => Outcome::NeverApplied,
             Self::TimedOut { appended: None } => Outcome::NeverApplied,

@@ -16,6 +16,7 @@ use super::error::{
     TransferLeadershipError,
 };
 use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
+use super::program::HookSlot;
 use super::replica::published::{DELEGATED, Published};
 use super::requests::pending_snapshots::SNAPSHOT_TIMEOUT;
 use super::requests::reply_queue::ReplyQueues;
@@ -56,6 +57,7 @@ pub(crate) struct Surroundings {
     /// A handle must not keep the transport of a stopped node. `None` in the simulator.
     pub(crate) transport: Option<Weak<dyn Transport>>,
     pub(crate) replies: ReplyQueues,
+    pub(crate) hooks: HookSlot,
     /// The time at which the link with each host has last worked.
     pub(crate) links_heard: Mutex<BTreeMap<NodeId, Timestamp>>,
 }

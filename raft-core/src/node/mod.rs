@@ -23,6 +23,7 @@ pub(crate) mod events;
 pub(crate) mod handle;
 pub(crate) mod latency;
 pub(crate) mod peer_request;
+pub(crate) mod program;
 mod propose;
 pub(crate) mod replica;
 pub(crate) mod requests;

@@ -23,6 +23,8 @@ pub(crate) enum PeerRequest {
     /// Has its own framing.
     Restore(Notice),
     Remedy(RemedyMessage),
+    /// One service tells a different one about its [program](super::program).
+    Announcement(Vec<u8>),
 }
 
 /// Precedes a whole [`PeerRequest`].

@@ -1,5 +1,6 @@
 //! The methods by which a handle proposes commands.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::error::{Outcome, ProposeError};
 use super::handle::Node;
+use super::program::Admission;
 use super::requests::pending_proposals::Responder;
 use super::requests::request::Request;
 use super::results::{Applied, ProposeResult};
@@ -96,7 +98,12 @@ impl Node {
         options: ProposeOptions,
     ) -> Result<Applied, ProposeError> {
         let deadline = self.deadline_of(options);
-        let (proposal, responder, answer) = self.admit(command.into(), deadline)?;
+        let command = command.into();
+        if let Some(admission) = self.ask_service(&command, options) {
+            admission.await?;
+        }
+
+        let (proposal, responder, answer) = self.admit(command, deadline)?;
         let request = Request::Propose(proposal, responder, options.conditions);
         let lost = self.send_proposals(request);
         self.answer(answer, lost).await
@@ -117,15 +124,26 @@ impl Node {
         options: ProposeOptions,
     ) -> Vec<Result<Applied, ProposeError>> {
         let deadline = self.deadline_of(options);
+
+        // They wait together, so that they share the time limit.
+        let admissions: Vec<_> = commands
+            .iter()
+            .enumerate()
+            .filter_map(|(position, command)| Some((position, self.ask_service(command, options)?)))
+            .collect();
+        let mut decisions = BTreeMap::new();
+        for (position, admission) in admissions {
+            decisions.insert(position, admission.await);
+        }
+
         let mut batch = Vec::with_capacity(commands.len());
-        let admit = |command| match self.admit(command, deadline) {
-            Ok((proposal, responder, answer)) => {
-                batch.push((proposal, responder));
-                Ok(answer)
-            }
-            Err(error) => Err(error),
+        let admit = |(position, command)| {
+            decisions.remove(&position).transpose()?;
+            let (proposal, responder, answer) = self.admit(command, deadline)?;
+            batch.push((proposal, responder));
+            Ok(answer)
         };
-        let admitted: Vec<_> = commands.into_iter().map(admit).collect();
+        let admitted: Vec<_> = commands.into_iter().enumerate().map(admit).collect();
 
         let lost = self.send_proposals(Request::ProposeMany(batch, options.conditions));
 
@@ -142,6 +160,17 @@ impl Node {
     fn deadline_of(&self, options: ProposeOptions) -> Option<Timestamp> {
         let within = options.deadline?;
         Some(self.shared.clock.now() + within)
+    }
+
+    /// `None` unless the service holds the command back, because a member may not know it.
+    fn ask_service(&self, command: &Bytes, options: ProposeOptions) -> Option<Admission> {
+        let shared = &self.shared;
+        let hooks = shared.host.hooks.get().filter(|_| !shared.is_internal)?;
+        hooks.admit(
+            command,
+            &|| shared.command_versions.of(command),
+            options.deadline,
+        )
     }
 
     /// Checks a command and computes its checksum, on the caller's thread.

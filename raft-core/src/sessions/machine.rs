@@ -197,12 +197,14 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     /// The versions of the wrapped machine.
     fn command_versions(&self) -> CommandVersions {
         let machine = self.machine.command_versions();
+        let shapes = machine.shapes;
         CommandVersions::new(machine.latest(), move |command| {
             match machine_command(command).ok()? {
                 Some(command) => machine.of(&command),
                 None => Some(0),
             }
         })
+        .with_shapes(shapes)
     }
 
     fn upgrade_first_format(&self, command: Bytes) -> Bytes {

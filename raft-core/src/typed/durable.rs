@@ -322,7 +322,7 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
     }
 
     fn command_versions(&self) -> CommandVersions {
-        command_versions(M::COMMAND_VERSION, Some(0), M::version_of)
+        command_versions::<_, M::Response>(M::COMMAND_VERSION, Some(0), M::version_of)
     }
 
     fn last_applied(&self) -> Option<LogId> {

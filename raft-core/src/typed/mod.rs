@@ -12,7 +12,7 @@
 //! A command's encoding is stored in the log, and read again after an upgrade: add variants to an enum at
 //! its end, and never change or remove one that was ever proposed. Give new variants a new
 //! [version](TypedStateMachine::COMMAND_VERSION), so that none gets into the log before every member knows
-//! it.
+//! it. A service of `raft-service` checks these rules, and holds a new variant back even without a version.
 //!
 //! # Exactly once
 //!
@@ -92,6 +92,7 @@ use crate::codec::{self, CONTROL_BYTES_MAX};
 use crate::id::LogId;
 use crate::membership::Membership;
 use crate::sessions::{is_of_a_session, refuse_sessions};
+use crate::shape::TypeShape;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
     CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
@@ -234,7 +235,11 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
 
     /// A command that cannot be decoded is unknown.
     fn command_versions(&self) -> CommandVersions {
-        command_versions(M::COMMAND_VERSION, M::LARGE_COMMANDS_SINCE, M::version_of)
+        command_versions::<_, M::Response>(
+            M::COMMAND_VERSION,
+            M::LARGE_COMMANDS_SINCE,
+            M::version_of,
+        )
     }
 
     fn last_applied(&self) -> Option<LogId> {
@@ -250,7 +255,7 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
     }
 }
 
-fn command_versions<C: DeserializeOwned>(
+fn command_versions<C: DeserializeOwned, R: DeserializeOwned>(
     latest: u16,
     large_since: Option<u16>,
     version_of: impl Fn(&C) -> u16 + Send + Sync + 'static,
@@ -263,6 +268,7 @@ fn command_versions<C: DeserializeOwned>(
         let command = codec::decode_large("command", command).ok()?;
         Some(version_of(&command).max(of_size))
     })
+    .with_shapes(Some(|| [TypeShape::of::<C>(), TypeShape::of::<R>()]))
 }
 
 fn decode_committed<C: DeserializeOwned>(

@@ -8,7 +8,8 @@
 //! **Command versions.** New releases of a program can have new commands, and the members are upgraded one after
 //! another. A member that cannot apply an entry has to stop. So members tell their leader the latest version that
 //! they know, and the leader accepts the first command of a new version only if every member knows it. After
-//! that, the log contains the version, and all commands up to that version are accepted.
+//! that, the log contains the version, and all commands up to that version are accepted. A member that is down counts
+//! with the version that it has last announced, if a service remembers that (rule 260).
 
 use crate::consensus::effect::Refusal;
 use crate::consensus::state::role::Leader;
@@ -63,10 +64,18 @@ impl Leader {
         if version <= state.log.command_version() {
             return None;
         }
-        let known = |member| match member == state.id {
-            true => Some(state.command_version),
-            false => self.peers.get(&member)?.command_version,
+
+        let told = |member| {
+            if member == state.id {
+                return Some(state.command_version);
+            }
+            self.peers.get(&member)?.command_version
         };
+        // A remembered member may return with an older program, and stop. So the others must form a quorum.
+        let may_remember = quorum::has_majority(state.membership(), |voter| told(voter).is_some());
+        let remembered = state.last_versions.as_ref().filter(|_| may_remember);
+        let known = |member| told(member).or_else(|| remembered?.get(&member).copied());
+
         let mut members = state.membership().members().keys().copied();
         let member = members.find(|member| known(*member) < Some(version))?;
         let known = known(member);

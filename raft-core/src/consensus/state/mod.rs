@@ -50,6 +50,8 @@ pub(crate) struct NodeState {
     pub(crate) config: Arc<Config>,
     /// The latest version of commands that this node's state machine knows.
     pub(crate) command_version: u16,
+    /// The version that each member has last announced, if a service remembers that (`admission`).
+    pub(crate) last_versions: Option<Arc<BTreeMap<NodeId, u16>>>,
 
     /// The current term and the vote. They are on disk before a message that depends on them is sent.
     pub(crate) hard_state: HardState,

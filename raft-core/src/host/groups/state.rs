@@ -24,6 +24,7 @@ use crate::host::status::HostCounters;
 use crate::id::{GroupId, NodeId};
 use crate::node::StopReason;
 use crate::node::latency::SharedLatencies;
+use crate::node::program::HookSlot;
 use crate::node::replica::Queues;
 use crate::node::requests::request::ReplicaKey;
 use crate::time::Timestamp;
@@ -107,6 +108,8 @@ pub struct Settings {
     pub config: Arc<Config>,
     /// The limits of the whole host.
     pub limits: HostLimits,
+    /// The calls to the service that runs the host.
+    pub hooks: HookSlot,
     /// The form of the transport's addresses.
     pub address_form: AddressForm,
     /// The address at which others reach this host, if its settings say so.
@@ -217,6 +220,7 @@ impl Settings {
             identity,
             config: Arc::new(config),
             limits,
+            hooks: HookSlot::default(),
             address_form: AddressForm::Opaque,
             stated_address: None,
             notices_max: 4_096,

@@ -42,6 +42,7 @@ use crate::node::clock::Clock;
 use crate::node::error::panic_message;
 use crate::node::events::Signals;
 use crate::node::handle::Surroundings;
+use crate::node::program::HookSlot;
 use crate::node::requests::reply_queue::ReplyQueues;
 use crate::node::requests::request::Requests;
 use crate::node::startup::stores::Recovered;
@@ -403,8 +404,11 @@ fn common(launch: &Launch) -> Arc<Common> {
         Contents::Lone { .. } => (HostLimits::default(), None),
         Contents::Host { store, limits, .. } => (limits.clone(), store.directory()),
     };
+    let hooks = HookSlot::default();
+
     Arc::new(Common {
         settings: Settings {
+            hooks: hooks.clone(),
             address_form: transport.address_form(),
             stated_address: transport.stated_address(),
             ..Settings::new(launch.identity, launch.config.clone(), limits)
@@ -413,6 +417,7 @@ fn common(launch: &Launch) -> Arc<Common> {
             address: transport.local_address(),
             transport: Some(Arc::downgrade(transport)),
             replies: ReplyQueues::new(),
+            hooks,
             links_heard: Mutex::default(),
         }),
         directory,

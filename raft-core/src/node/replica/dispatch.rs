@@ -9,6 +9,7 @@ use crate::consensus::Event;
 use crate::membership::Membership;
 use crate::node::check_config::SetConfigError;
 use crate::node::error::FoundError;
+use crate::node::peer_request::PeerRequest;
 use crate::node::requests::pending_changes::ChangeResult;
 use crate::node::requests::request::Request;
 use crate::node::workers::replay_start::ReplayStart;
@@ -40,6 +41,9 @@ impl Replica {
             Request::Restore(order) => self.restore(*order),
             Request::Read(mode, reply) => self.read(mode, reply),
             Request::StatusAfter(steps, within, reply) => self.status_after(steps, within, reply),
+            Request::Announce(to, content) => {
+                self.tell_peer(to, PeerRequest::Announcement(content))
+            }
             Request::Hold(hold) => self.hold(hold),
             Request::ReadLog(read) => self.read_log(read),
             Request::Snapshot(within, reply) => self.snapshot_within(within, reply),

@@ -103,6 +103,9 @@ impl Replica {
             return;
         }
 
+        if let Body::Propose { .. } = message.body {
+            self.update_last_versions();
+        }
         if self.history_end.is_none() {
             self.history_end = match message.body {
                 Body::Append { commit, .. } => Some(commit),

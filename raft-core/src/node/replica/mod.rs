@@ -35,6 +35,7 @@ mod lineage;
 pub(crate) mod output;
 mod peer_requests;
 pub(crate) mod peers;
+mod program;
 pub(crate) mod published;
 mod remedies;
 mod requests;
@@ -65,6 +66,7 @@ use self::stated_addresses::StatedAddresses;
 use super::error::{FoundError, StopReason};
 use super::events::NodeEvent;
 use super::latency::LatencyMeter;
+use super::program::HookSlot;
 use super::requests::PendingRequests;
 use super::requests::pending_snapshots::Snapshotting;
 use super::requests::retention::Retention;
@@ -124,6 +126,9 @@ pub struct Replica {
     bootstrapping: Option<oneshot::Sender<Result<(), FoundError>>>,
     peers: Peers,
     silence: Silence,
+    /// `None` for a replica that no host drives.
+    hooks: Option<HookSlot>,
+    uses_last_versions: bool,
     stated_addresses: StatedAddresses,
     /// The address at which others reach this node, if its settings say so.
     own_address: Option<String>,
@@ -207,6 +212,8 @@ impl Replica {
             silence: Silence::new(&status.membership, config.election_timeout),
             stated_addresses: StatedAddresses::new(&status.membership, config.election_timeout),
             own_address: None,
+            hooks: None,
+            uses_last_versions: false,
             leadership: Arc::new(Watched::new(status.leadership)),
             counters: Counters::default(),
             latency: LatencyMeter::default(),

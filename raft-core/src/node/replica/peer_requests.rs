@@ -55,6 +55,7 @@ impl Replica {
 
     fn on_peer_request(&mut self, from: NodeId, incarnation: Incarnation, request: PeerRequest) {
         match request {
+            PeerRequest::Announcement(content) => self.on_announcement(from, content),
             PeerRequest::Digest(message) => self.on_digest_message(from, incarnation, message),
             PeerRequest::Restore(notice) => self.on_restore_notice(notice),
             PeerRequest::Remedy(message) => self.on_remedy_message(from, message),

@@ -107,6 +107,7 @@ impl Replica {
     fn flush_proposals(&mut self) {
         let Proposals { conditions, batch } = std::mem::take(&mut self.proposals);
         if !batch.is_empty() {
+            self.update_last_versions();
             self.push_event(Event::Proposed(conditions, batch));
         }
     }

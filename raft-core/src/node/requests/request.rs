@@ -15,6 +15,7 @@ use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Conditions, TransferTarget};
 use crate::entry::Proposal;
+use crate::id::NodeId;
 use crate::membership::Membership;
 use crate::node::check_config::SetConfigError;
 use crate::node::error::{
@@ -61,6 +62,7 @@ pub(crate) enum Request {
         oneshot::Sender<Result<Vec<SettingChange>, SetConfigError>>,
     ),
     Hold(Weak<Hold>),
+    Announce(NodeId, Vec<u8>),
     ReadLog(LogRead),
     StartReplay(ReplayStart),
     Bootstrap(Box<Membership>, oneshot::Sender<Result<(), FoundError>>),
@@ -136,6 +138,7 @@ impl Request {
             | Self::ReadLog(_)
             | Self::StartReplay(_)
             | Self::Bootstrap(..)
+            | Self::Announce(..)
             | Self::Turn
             | Self::Campaign
             | Self::Found

@@ -10,6 +10,7 @@ const WORDS: Ring = &[
     "address",
     "change",
     "codec",
+    "shape",
     "config",
     "deprecated",
     "entry",

@@ -220,6 +220,7 @@ impl<D: Driver> Groups<D> {
             replica.raft_mut().snapshot_cost().room.is_on_disk = true;
             recovered.snapshots.note_state_on_disk();
         }
+        replica.set_hooks(self.settings.hooks.clone(), is_internal);
         replica.set_addressing(
             self.settings.address_form,
             self.settings.stated_address.clone(),

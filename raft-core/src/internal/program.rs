@@ -1,0 +1,37 @@
+//! Shapes, and the hooks by which a service learns which program each member runs.
+
+use crate::consensus::has_majority;
+use crate::host::Host;
+use crate::id::NodeId;
+use crate::membership::Membership;
+use crate::node::Node;
+use crate::node::requests::request::Request;
+use crate::state_machine::CommandVersions;
+
+pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};
+pub use crate::shape::{Comparison, Mismatch, TypeShape, VariantId, Variants};
+
+/// The shapes of a typed machine's commands and responses. `None` if they are bytes.
+pub fn shapes_of(machine: &CommandVersions) -> Option<[TypeShape; 2]> {
+    machine.shapes.map(|read| read())
+}
+
+/// The hooks of a lone node.
+pub fn hooks_of_node(node: &Node) -> &HookSlot {
+    &node.shared.host.hooks
+}
+
+/// The hooks of all replicas of a host.
+pub fn hooks_of_host(host: &Host) -> &HookSlot {
+    host.hooks()
+}
+
+/// Sends up to 1 MiB to the [hooks](ProgramHooks::hear) of a member of the node's group. It may be lost.
+pub fn announce(node: &Node, to: NodeId, announcement: Vec<u8>) {
+    node.send(Request::Announce(to, announcement));
+}
+
+/// Whether the voters for which `counts` holds form a quorum.
+pub fn is_quorum(membership: &Membership, counts: &dyn Fn(NodeId) -> bool) -> bool {
+    has_majority(membership, counts)
+}

@@ -1,0 +1,60 @@
+//! Connects the replicas of a process with the service that knows which program each member runs.
+//!
+//! That knowledge belongs to a process, not to a group, and a service stores it. A node without a service has no hooks.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::error::ProposeError;
+use crate::id::NodeId;
+
+/// The calls that a replica makes to its service. None may block.
+pub trait ProgramHooks: Send + Sync {
+    /// A member has sent an announcement. Called on the event loop.
+    fn hear(&self, from: NodeId, announcement: Vec<u8>);
+
+    /// Called for each command before it is proposed, on the caller's thread. `None` lets it pass at once.
+    ///
+    /// `version` decodes the command, and returns `None` if it is unknown. `within` is the caller's time limit.
+    fn admit(
+        &self,
+        payload: &Bytes,
+        version: &dyn Fn() -> Option<u16>,
+        within: Option<Duration>,
+    ) -> Option<Admission>;
+
+    /// The command version that each other process has last announced. Called on the event loop.
+    fn last_versions(&self) -> Arc<LastVersions>;
+}
+
+/// The latest command version of each of some nodes.
+pub type LastVersions = BTreeMap<NodeId, u16>;
+
+/// The decision on a command that has to wait.
+pub type Admission = Pin<Box<dyn Future<Output = Result<(), ProposeError>> + Send + Sync>>;
+
+/// The hooks of a process, once its service has set them. Clones share them.
+#[derive(Clone, Default)]
+pub struct HookSlot(Arc<OnceLock<Arc<dyn ProgramHooks>>>);
+
+impl HookSlot {
+    /// Only the first call has an effect.
+    pub fn set(&self, hooks: Arc<dyn ProgramHooks>) {
+        self.0.get_or_init(|| hooks);
+    }
+
+    pub(crate) fn get(&self) -> Option<&dyn ProgramHooks> {
+        self.0.get().map(Arc::as_ref)
+    }
+}
+
+impl fmt::Debug for HookSlot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HookSlot").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,243 @@
+//! Decides whether a program reads the values that a program with a different shape has written.
+//!
+//! The bytes must be the same. Names may change, but a name must not move: the bytes would then get a different meaning.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::flatten::Flat;
+use super::form::{Definition, Form, TypeShape, Variant, VariantId, Variants};
+use super::mismatch::{Edit, Mismatch};
+
+/// The result of [`TypeShape::compare`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// Empty if the program reads every stored value as it was meant. The outermost come first.
+    pub mismatches: Vec<Mismatch>,
+    /// The program's variants that stored values may contain.
+    pub used: Variants,
+}
+
+struct Comparer<'a> {
+    stored: &'a TypeShape,
+    stored_used: &'a Variants,
+    program: &'a TypeShape,
+    /// The contents that are still to be compared, with their paths. Types may contain themselves, so nothing recurses.
+    waiting: VecDeque<(String, Flat<'a>, Flat<'a>)>,
+    seen_enums: BTreeSet<(usize, usize)>,
+    /// The pairs of contents of options and lists, by their addresses in the two shapes.
+    seen_contents: BTreeSet<(*const Form, *const Form)>,
+    finds_moved_variants: bool,
+    result: Comparison,
+}
+
+impl TypeShape {
+    /// Compares this program's type with the one that wrote the stored values, which contain only the variants `used`.
+    /// Paths begin with `what` if the stored type has no name.
+    pub fn compare(&self, stored: &Self, used: &Variants, what: &str) -> Comparison {
+        let path = match &stored.root {
+            root @ Form::Type(_) => stored.describe(root),
+            _ => what.to_owned(),
+        };
+
+        let mut comparer = Comparer::new(stored, used, self);
+        comparer.queue_content(path, &stored.root, &self.root);
+        comparer.finish()
+    }
+}
+
+impl<'a> Comparer<'a> {
+    fn new(stored: &'a TypeShape, stored_used: &'a Variants, program: &'a TypeShape) -> Self {
+        Self {
+            stored,
+            stored_used,
+            program,
+            waiting: VecDeque::new(),
+            seen_enums: BTreeSet::new(),
+            seen_contents: BTreeSet::new(),
+            finds_moved_variants: true,
+            result: Comparison::default(),
+        }
+    }
+
+    fn finish(mut self) -> Comparison {
+        while let Some((path, old, new)) = self.waiting.pop_front() {
+            let comparable = self.align(&path, &old, &new);
+
+            for (old, new) in old.values.iter().zip(&new.values).take(comparable) {
+                self.compare_value(format!("{path}{}", old.path), old.form, new.form);
+            }
+            for value in new.values.iter().skip(comparable) {
+                self.assume_used(value.form);
+            }
+        }
+        self.result
+    }
+
+    fn queue_content(&mut self, path: String, old: &'a Form, new: &'a Form) {
+        if self.seen_contents.insert((old, new)) {
+            let old = Flat::of_form(self.stored, old);
+            let new = Flat::of_form(self.program, new);
+            self.waiting.push_back((path, old, new));
+        }
+    }
+
+    fn queue_variant(&mut self, path: String, old: &'a Variant, new: &'a Variant) {
+        let old = Flat::of_fields(self.stored, &old.fields);
+        let new = Flat::of_fields(self.program, &new.fields);
+        self.waiting.push_back((path, old, new));
+    }
+
+    /// Reports added, removed and moved fields. Returns the number of leading values that correspond to each other.
+    fn align(&mut self, path: &str, old: &Flat<'a>, new: &Flat<'a>) -> usize {
+        // An opaque value may stand for any number of values on the other side.
+        let old_opaque = old.opaque_positions();
+        let new_opaque = new.opaque_positions();
+        if old_opaque != new_opaque {
+            return old_opaque.into_iter().chain(new_opaque).min().unwrap_or(0);
+        }
+
+        if old.values.len() != new.values.len() {
+            let from = old.describe();
+            let to = new.describe();
+            self.report(path.to_owned(), Edit::Changed { from, to });
+            return 0;
+        }
+
+        if let Some((field, to)) = old.moved_field(new) {
+            let from = field.values.start;
+            self.report(
+                format!("{path}{}", field.path),
+                Edit::MovedField { from, to },
+            );
+            return 0;
+        }
+        old.values.len()
+    }
+
+    fn compare_value(&mut self, path: String, old: &'a Form, new: &'a Form) {
+        const BYTE: &Form = &Form::Unsigned(8);
+
+        match (old, new) {
+            (Form::Type(old), Form::Type(new)) => self.compare_enum(&path, *old, *new),
+            (Form::Option(old), Form::Option(new)) => self.queue_content(path, old, new),
+            (Form::List(old), Form::List(new)) => self.queue_content(path + "[]", old, new),
+            (Form::List(element), Form::Text | Form::Bytes | Form::CheckedBytes)
+                if may_be(self.stored, element, BYTE) => {}
+            (Form::Text | Form::Bytes | Form::CheckedBytes, Form::List(element))
+                if may_be(self.program, element, BYTE) => {}
+            // Like a list of bytes, these are a length and the bytes.
+            (Form::Bytes, Form::Text | Form::CheckedBytes)
+            | (Form::Text | Form::CheckedBytes, Form::Bytes) => {}
+            _ if old == new => {}
+            _ => {
+                let from = self.stored.describe(old);
+                let to = self.program.describe(new);
+                self.report(path, Edit::Changed { from, to });
+                self.assume_used(new);
+            }
+        }
+    }
+
+    fn compare_enum(&mut self, path: &str, old_type: usize, new_type: usize) {
+        if !self.seen_enums.insert((old_type, new_type)) {
+            return;
+        }
+        let olds = self.stored.variants_of(old_type);
+        let news = self.program.variants_of(new_type);
+
+        for (index, old) in olds.iter().enumerate() {
+            let id_in = |of_type| VariantId { of_type, index };
+            if !self.stored_used.contains(&id_in(old_type)) {
+                continue;
+            }
+
+            if let Some((moved, edit)) = self.moved_variant(olds, news, index) {
+                self.report(format!("{path}::{}", moved.name()), edit);
+            }
+
+            let path = format!("{path}::{}", old.name());
+            match news.get(index) {
+                Some(new) => {
+                    self.result.used.insert(id_in(new_type));
+                    self.queue_variant(path, old, new);
+                }
+                None => self.report(path, Edit::MissingVariant { index }),
+            }
+        }
+    }
+
+    /// The variant that has left `index` or has moved to it, unless the one at `index` was only renamed.
+    fn moved_variant(
+        &self,
+        olds: &'a [Variant],
+        news: &'a [Variant],
+        index: usize,
+    ) -> Option<(&'a Variant, Edit)> {
+        let old = olds.get(index)?;
+        let new = news.get(index)?;
+        if !self.finds_moved_variants || old.shares_name_with(new) {
+            return None;
+        }
+
+        if let Some(to) = news.iter().position(|it| self.is_same_variant(old, it)) {
+            return Some((old, Edit::MovedVariant { from: index, to }));
+        }
+        let from = olds.iter().position(|it| self.is_same_variant(it, new))?;
+        Some((new, Edit::MovedVariant { from, to: index }))
+    }
+
+    /// The name is not enough: it is safe to rename `Add` to `AddV1`, and to append an `Add` with different fields.
+    fn is_same_variant(&self, old: &'a Variant, new: &'a Variant) -> bool {
+        if !old.shares_name_with(new) {
+            return false;
+        }
+
+        let mut contents = Self::new(self.stored, self.stored_used, self.program);
+        contents.finds_moved_variants = false;
+        contents.seen_enums.clone_from(&self.seen_enums);
+        contents.queue_variant(String::new(), old, new);
+        contents.finish().mismatches.is_empty()
+    }
+
+    /// Nothing is known about the stored values at this place, so they may contain every variant within `form`.
+    fn assume_used(&mut self, form: &'a Form) {
+        let mut waiting = vec![form];
+        let mut seen = BTreeSet::new();
+
+        while let Some(form) = waiting.pop() {
+            let of_type = match form {
+                Form::Option(inner) | Form::List(inner) => {
+                    waiting.push(inner);
+                    continue;
+                }
+                Form::Tuple(elements) => {
+                    waiting.extend(elements);
+                    continue;
+                }
+                Form::Type(index) if seen.insert(*index) => *index,
+                _ => continue,
+            };
+
+            if let Definition::Struct { fields, .. } = self.program.definition(of_type) {
+                waiting.extend(fields.iter().map(|field| &field.form));
+            }
+            for (index, variant) in self.program.variants_of(of_type).iter().enumerate() {
+                self.result.used.insert(VariantId { of_type, index });
+                waiting.extend(variant.fields.iter().map(|field| &field.form));
+            }
+        }
+    }
+
+    fn report(&mut self, path: String, edit: Edit) {
+        self.result.mismatches.push(Mismatch { path, edit });
+    }
+}
+
+/// Whether `form` is encoded as the one value `plain`, or is opaque.
+fn may_be(shape: &TypeShape, form: &Form, plain: &Form) -> bool {
+    match Flat::of_form(shape, form).values.as_slice() {
+        [only] => only.form == plain || *only.form == Form::Opaque,
+        _ => false,
+    }
+}

@@ -1,0 +1,99 @@
+//! Finds the variants in an encoded value, without decoding it. This follows the layout of [`crate::codec`].
+
+use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, VariantId};
+
+struct Scanner<'a> {
+    shape: &'a TypeShape,
+    rest: &'a [u8],
+    found: &'a mut dyn FnMut(VariantId),
+}
+
+impl TypeShape {
+    /// Calls `found` for each variant in `encoded`. The search ends early at an opaque part, and at invalid bytes. Returns
+    /// whether it has covered the whole value.
+    pub fn scan(&self, encoded: &[u8], found: &mut dyn FnMut(VariantId)) -> bool {
+        let mut scanner = Scanner {
+            shape: self,
+            rest: encoded,
+            found,
+        };
+        scanner.value(&self.root, 0).is_some() && scanner.rest.is_empty()
+    }
+}
+
+impl Scanner<'_> {
+    fn value(&mut self, form: &Form, depth: usize) -> Option<()> {
+        match form {
+            Form::Opaque => None,
+            Form::Bool => self.skip(1),
+            Form::Unsigned(bits) | Form::Signed(bits) | Form::Float(bits) => {
+                self.skip(usize::from(bits / 8))
+            }
+            // The first byte of UTF-8 tells the length.
+            Form::Char => self.skip(self.rest.first()?.leading_ones().max(1) as usize),
+            Form::Text | Form::Bytes | Form::CheckedBytes => {
+                let len = self.length()?;
+                self.skip(len)
+            }
+            Form::Option(inner) => match self.take()? {
+                [0] => Some(()),
+                [_] => self.value(inner, depth),
+            },
+            Form::List(element) => self.list(element, depth),
+            Form::Tuple(elements) => elements.iter().try_for_each(|it| self.value(it, depth)),
+            Form::Type(index) => self.named(*index, depth),
+        }
+    }
+
+    fn list(&mut self, element: &Form, depth: usize) -> Option<()> {
+        let len = self.length()?;
+        if let Form::Unsigned(bits) | Form::Signed(bits) | Form::Float(bits) = element {
+            return self.skip(len.checked_mul(usize::from(bits / 8))?);
+        }
+
+        for _ in 0..len {
+            let before = self.rest.len();
+            self.value(element, depth)?;
+            // Elements without bytes have no variants, and their number has no limit.
+            if self.rest.len() == before {
+                break;
+            }
+        }
+        Some(())
+    }
+
+    fn named(&mut self, of_type: usize, depth: usize) -> Option<()> {
+        if depth == DEPTH_MAX {
+            return None;
+        }
+
+        let fields: &[Field] = match self.shape.definition(of_type) {
+            Definition::Opaque => return None,
+            Definition::Struct { fields, .. } => fields,
+            Definition::Enum { variants, .. } => {
+                let index = u32::from_le_bytes(self.take()?) as usize;
+                let variant = variants.get(index)?;
+                (self.found)(VariantId { of_type, index });
+                &variant.fields
+            }
+        };
+        fields
+            .iter()
+            .try_for_each(|field| self.value(&field.form, depth + 1))
+    }
+
+    fn length(&mut self) -> Option<usize> {
+        u64::from_le_bytes(self.take()?).try_into().ok()
+    }
+
+    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (taken, rest) = self.rest.split_first_chunk()?;
+        self.rest = rest;
+        Some(*taken)
+    }
+
+    fn skip(&mut self, bytes: usize) -> Option<()> {
+        self.rest = self.rest.get(bytes..)?;
+        Some(())
+    }
+}
