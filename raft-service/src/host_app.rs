@@ -9,12 +9,15 @@ use raft_core::host::StateMachines;
 use crate::config::ServiceConfig;
 use crate::group::{Groups, Link};
 use crate::replicas::Replicas;
+use crate::shape::Program;
 
 /// The state machines of a host, and the HTTP routes that use them. See
 /// [`Service::open_host`](crate::Service::open_host).
 pub struct HostApp {
     pub(crate) machines: Box<dyn StateMachines>,
     pub(crate) link: Option<Arc<Link>>,
+    /// `None` if the groups may have any machines.
+    pub(crate) program: Option<Program>,
     pub(crate) routes: Box<dyn FnOnce(Replicas) -> Router + Send>,
 }
 
@@ -25,6 +28,7 @@ impl HostApp {
         let machines = link.machines(&config.raft.directory);
         Self {
             machines: Box::new(machines.clone()),
+            program: Some(link.program()),
             link: Some(Arc::clone(&link)),
             routes: Box::new(move |replicas| {
                 link.set_host(replicas, machines);
@@ -44,6 +48,7 @@ impl HostApp {
         Self {
             machines: Box::new(machines),
             link: None,
+            program: None,
             routes: Box::new(routes),
         }
     }

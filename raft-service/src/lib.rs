@@ -94,6 +94,7 @@ mod routing;
 mod server;
 mod service;
 pub mod session;
+mod shape;
 mod submission;
 
 pub use app::App;
@@ -109,6 +110,7 @@ pub use replicas::Replicas;
 pub use replicated::{InMemory, Replicated};
 pub use server::Embedded;
 pub use service::Service;
+pub use shape::Shape;
 
 pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right};

@@ -271,7 +271,7 @@ impl Proposer for Local {
             None => options.forward(),
         };
         let proposed = self.node.propose_with(command, options).await;
-        if let Err(ProposeError::TooNew { .. }) = proposed {
+        if let Err(ProposeError::TooNew { .. } | ProposeError::NewVariant { .. }) = proposed {
             // Fails outside of `unless_too_new`.
             let _ = IS_TOO_NEW.try_with(|is| is.set(true));
         }

@@ -19,6 +19,7 @@ use crate::group::{Group, Groups};
 use crate::host_app::HostApp;
 use crate::replica::SESSION_LIMITS;
 use crate::routing::Routing;
+use crate::shape::Shape;
 
 /// A replicated service, ready to [run](Service::run) as the whole program, or to [start](Service::start) within yours. `A`
 /// is the type of the section `[app]` in its configuration.
@@ -56,6 +57,8 @@ pub(crate) struct Parts {
     pub(crate) configuration: Option<ReadText>,
     pub(crate) admin: Box<dyn Fn(AdminOptions) -> AdminOptions + Send + Sync>,
     pub(crate) sessions: SessionLimits,
+    /// The shape, if it is known before the application is opened.
+    pub(crate) shape: Option<Shape>,
     pub(crate) members: Members,
     /// Whether the standard output gets a line when the node is up.
     pub(crate) prints_url: bool,
@@ -67,9 +70,12 @@ impl Service {
     ///
     /// `name` is the name of the program, and the prefix of its [environment variables](ServiceConfig).
     pub fn one_group<S: 'static>(name: &'static str, group: Group<S>, routes: Router) -> Self {
-        Self::open(name, move |config, _| {
+        let shape = group.link().map(|link| link.program().shape);
+        let mut service = Self::open(name, move |config, _| {
             App::of(config, &group, routes.clone())
-        })
+        });
+        service.parts.shape = shape;
+        service
     }
 
     /// As [`Service::one_group`], for a cluster of [hosts](raft_core::host) that share many groups among them.
@@ -99,9 +105,11 @@ impl Service {
     /// }
     /// ```
     pub fn many_groups<S: 'static>(name: &'static str, groups: Groups<S>, routes: Router) -> Self {
+        let shape = groups.link().program().shape;
         Self::open_host(name, move |config, _| {
             Ok(HostApp::of(config, &groups, routes.clone()))
         })
+        .shape(shape)
     }
 }
 
@@ -160,6 +168,7 @@ impl<A> Service<A> {
             configuration: None,
             admin: Box::new(|options| options),
             sessions: SESSION_LIMITS,
+            shape: None,
             members: Members::Required,
             prints_url: false,
         };
@@ -269,6 +278,15 @@ impl<A> Service<A> {
         change: impl Fn(AdminOptions) -> AdminOptions + Send + Sync + 'static,
     ) -> Self {
         self.parts.admin = Box::new(change);
+        self
+    }
+
+    /// Declares the shape of the commands and responses, for a service from [`Service::open`] or [`Service::open_host`].
+    ///
+    /// Such a service learns its shape only when it opens the application, so without this call [`Service::check`] cannot
+    /// compare it. With [`HostApp::new`] it learns none at all; declare one only if all groups have the same types.
+    pub fn shape(mut self, shape: Shape) -> Self {
+        self.parts.shape = Some(shape);
         self
     }
 

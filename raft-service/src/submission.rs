@@ -86,7 +86,7 @@ fn needs_fallback(error: &SessionError, has_sessions: bool) -> bool {
         SessionError::NameReused => true,
         SessionError::Unanswered {
             outcome,
-            cause: ProposeError::TooNew { .. },
+            cause: ProposeError::TooNew { .. } | ProposeError::NewVariant { .. },
         } => *outcome == Outcome::NeverApplied || !has_sessions,
         _ => false,
     }

@@ -30,6 +30,8 @@ pub struct ServiceConfig {
     pub(crate) founders: Option<Vec<Address>>,
     pub(crate) backup: BackupConfig,
     pub(crate) placement: PlacementConfig,
+    /// The ID of one change of the commands or responses with which the node starts although it is unsafe.
+    pub(crate) accept_shape: Option<String>,
     /// The section `[app]`, to tell whether it has changed.
     app: Table,
     has_host_section: HasSection,
@@ -222,6 +224,7 @@ impl ServiceConfig {
         let placement = file.take_section("placement")?;
         let raft = file.clone().take::<Table>("raft").ok().flatten();
         let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
+        let accept_shape = file.take("accept_shape")?;
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
 
@@ -235,6 +238,7 @@ impl ServiceConfig {
             founders: founders.or_else(|| others.as_ref().map(|_| Vec::new())),
             backup,
             placement,
+            accept_shape,
             app: raw,
             has_host_section,
         };
@@ -295,6 +299,9 @@ impl ServiceConfig {
         keys.insert("backup".into(), Value::try_from(&self.backup)?);
         keys.insert("placement".into(), Value::try_from(&self.placement)?);
         keys.insert("app".into(), self.app.clone().into());
+        if let Some(id) = &self.accept_shape {
+            keys.insert("accept_shape".into(), id.clone().into());
+        }
         if let Some(founders) = &self.founders {
             keys.insert("founders".into(), Value::try_from(founders)?);
             let others = keys.remove("join");

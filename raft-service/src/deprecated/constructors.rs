@@ -95,10 +95,14 @@ impl HostApp {
         initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
         routes: impl FnOnce(TypedReplicas<S>) -> Router + Send + 'static,
     ) -> Self {
+        let link = Groups::in_memory(initial).link();
         // States in memory use no directory.
-        let machines = Groups::in_memory(initial).link().machines(Path::new(""));
-        Self::new(machines.clone(), |replicas| {
+        let machines = link.machines(Path::new(""));
+
+        let mut app = Self::new(machines.clone(), |replicas| {
             routes(TypedReplicas::new(replicas, machines))
-        })
+        });
+        app.program = Some(link.program());
+        app
     }
 }

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::machines::{Machines, Opener, View};
 use crate::replica::Replica;
 use crate::replicas::Replicas;
+use crate::shape::Program;
 
 /// The part that all handles of one service share.
 pub(crate) struct Link {
@@ -65,6 +66,10 @@ impl Link {
             is_for_host: true,
             ..Self::for_node(opener)
         }
+    }
+
+    pub(crate) fn program(&self) -> Program {
+        self.opener.program.clone()
     }
 
     pub(crate) fn machines(&self, data_directory: &Path) -> Machines {

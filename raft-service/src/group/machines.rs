@@ -17,6 +17,7 @@ use raft_core::{
 };
 
 use crate::replicated::{InMemory, Replicated};
+use crate::shape::{Program, Shape};
 
 /// The replica whose machine is being opened. See [`Group::on_disk`](crate::Group::on_disk) and
 /// [`Group::of_machine`](crate::Group::of_machine).
@@ -35,6 +36,7 @@ pub(super) struct Opener {
     open: Arc<Open>,
     /// Whether the application opens the machine. It may then create files, and the view is a reader of its own.
     is_custom: bool,
+    pub(super) program: Program,
 }
 
 type Open = dyn Fn(Opening<'_>) -> Result<Opened, StateMachineError> + Send + Sync;
@@ -121,6 +123,10 @@ impl Opener {
                 Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
             }),
             is_custom: false,
+            program: Program::new(
+                Shape::of::<S::Command, S::Response>(),
+                Some(S::COMMAND_VERSION),
+            ),
         }
     }
 
@@ -134,6 +140,10 @@ impl Opener {
                 Ok((Box::new(machine), Arc::new(reader)))
             }),
             is_custom: true,
+            program: Program::new(
+                Shape::of::<M::Command, M::Response>(),
+                Some(M::COMMAND_VERSION),
+            ),
         }
     }
 
@@ -146,6 +156,10 @@ impl Opener {
                 Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
             }),
             is_custom: true,
+            program: Program::new(
+                Shape::of::<M::Command, M::Response>(),
+                Some(M::COMMAND_VERSION),
+            ),
         }
     }
 
@@ -259,6 +273,7 @@ mod tests {
                     .and(Err(StateMachineError::new("no space")))
             }),
             is_custom: true,
+            program: Program::new(Shape::of::<(), ()>(), None),
         };
         let machines = opener.machines(place.path());
         fs::create_dir_all(directory_of(place.path(), GroupId::new(1))).unwrap();

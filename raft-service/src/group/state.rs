@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::replicated::Replicated;
+use crate::shape::Shape;
 
 /// The state of a [`Group`](crate::Group): any [`Replicated`] type, [`Machine`] or [`OnDisk`]. You cannot implement this
 /// trait; it is a bound for code that works with all three.
@@ -43,6 +44,13 @@ pub struct Machine<M, R>(PhantomData<fn() -> (M, R)>);
 /// The state of a [`Group`](crate::Group) whose machine `M` keeps it in a database. Reads get the `R` that was opened with
 /// the machine, such as a pool of connections.
 pub struct OnDisk<M, R>(PhantomData<fn() -> (M, R)>);
+
+impl Shape {
+    /// The shape of the commands and responses of a [`Group<S>`](crate::Group).
+    pub fn of_state<S: TypedState>() -> Self {
+        Self::of::<S::Command, S::Response>()
+    }
+}
 
 impl<S: Replicated> TypedState for S {
     type Command = S::Command;

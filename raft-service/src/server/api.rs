@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
-use raft_admin::http::{Credentials, HttpLimits, HttpServer};
+use raft_admin::http::{Credentials, HttpClient, HttpLimits, HttpServer};
 use raft_admin::server::{Access, AdminOptions, CurrentAccess, HostAdmin, Right, router};
+use raft_core::id::ClusterId;
 use raft_core::{Host, Membership};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -108,6 +109,20 @@ impl Api {
             .admin()
             .guard(remote_routes(replicas.clone()), Right::Operate);
         routes.nest("/raft", replicas.admin().router().merge(commands))
+    }
+
+    /// Adds routes below `/raft` that only other nodes use.
+    pub(super) fn add_for_peers(&self, routes: Router, added: Router) -> Router {
+        let access = Access::Current(self.access.clone());
+        routes.nest("/raft", access.guard(added, Right::Operate))
+    }
+
+    /// A client for the APIs of the other nodes.
+    pub(super) fn client(&self, config: &ServiceConfig) -> HttpClient {
+        match self.credentials.clone() {
+            Some(own) => HttpClient::of_node(own, ClusterId::from_name(&config.cluster)),
+            None => HttpClient::new(),
+        }
     }
 
     fn admin_options(&self, parts: &Parts, config: &ServiceConfig) -> AdminOptions {

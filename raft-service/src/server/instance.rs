@@ -13,6 +13,7 @@ use super::tuning::Tuning;
 use crate::config::ServiceConfig;
 use crate::replicas::Replicas;
 use crate::service::Parts;
+use crate::shape::{Everybody, Exchange};
 
 pub(super) enum Instance {
     Node(Node),
@@ -26,11 +27,28 @@ pub(super) enum Cause {
     /// The node has no data, and its cluster has this recovery epoch.
     LaterEpoch(RecoveryEpoch),
     NodeStopped(StopReason),
+    /// A peer has shown that this program misreads the data.
+    WrongProgram(Failure),
 }
 
 impl Instance {
     /// Does the background work until the instance cannot go on.
-    pub(super) async fn run(&self) -> Cause {
+    pub(super) async fn run(&self, exchange: Option<&mut Exchange>) -> Cause {
+        let Some(exchange) = exchange else {
+            return self.watch().await;
+        };
+
+        let everybody = match self {
+            Self::Node(node) => Everybody::OfNode(node.clone()),
+            Self::Host(replicas, _) => Everybody::OfHost(replicas.directory().clone()),
+        };
+        tokio::select! {
+            cause = self.watch() => cause,
+            failure = exchange.run(&everybody) => Cause::WrongProgram(failure),
+        }
+    }
+
+    async fn watch(&self) -> Cause {
         match self {
             Self::Node(node) => match node.later_epoch().await {
                 Ok(epoch) => Cause::LaterEpoch(epoch),
@@ -78,6 +96,7 @@ impl Instance {
 
         match cause {
             Cause::LaterEpoch(epoch) => Err(End::LaterEpoch(epoch)),
+            Cause::WrongProgram(failure) => Err(End::Failed(failure)),
             Cause::Stop | Cause::NodeStopped(_) => Ok(()),
         }
     }

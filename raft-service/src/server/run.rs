@@ -20,8 +20,8 @@ use super::instance::Cause;
 use super::process::{Hangups, READY, STOPPING, notify};
 use super::reload::{Reload, Reloads};
 use super::repair::{End, StateRepairs, await_closed};
-use super::start::Start;
-use super::startup::{announce, credentials, prepare, warn_of};
+use super::start::{Start, Started};
+use super::startup::{announce, credentials, history, prepare, warn_of};
 use crate::config::{Members, ServiceConfig, read_text};
 use crate::group::Attachment;
 use crate::service::{Open, Service};
@@ -68,6 +68,8 @@ impl<A: DeserializeOwned> Service<A> {
     /// Validates a configuration file, its environment variables and its certificates, and logs a warning for each risky
     /// setting. It writes nothing and opens no port, so it works beside a running node.
     ///
+    /// It also fails if this program would misread the data in the data directory: see [`Shape`](crate::Shape).
+    ///
     /// # Errors
     /// [`Failure`] says what to correct.
     pub fn check(&self, path: &Path) -> Result<(), Failure> {
@@ -82,6 +84,7 @@ impl<A: DeserializeOwned> Service<A> {
             );
         }
         config.backup.check().map_err(|error| Failure::of(&error))?;
+        history(&self.parts, &config)?;
         credentials(&config, true).map(drop)
     }
 
@@ -168,18 +171,27 @@ impl<A: DeserializeOwned> Service<A> {
     ) -> Result<(), End> {
         let parts = &self.parts;
         let credentials = prepare(config)?;
-        let port = lasting.front.open(config).await?;
         let api = Api::new(parts, config, credentials, lasting.limits.clone());
+
+        // Before the port is bound, or nodes that start together would wait for each other's answers.
+        let mut history = history(parts, config)?;
+        history.ask_peers(&api.client(config)).await;
+        let port = lasting.front.open(config).await?;
 
         let start = Start {
             parts,
             config,
             api: &api,
+            history,
             epoch: lasting.epoch,
             bad_state: lasting.repairs.awaited.take(),
             handles: &mut lasting.handles,
         };
-        let (instance, routes) = match Box::pin(start.run(&self.open, settings)).await {
+        let Started {
+            instance,
+            routes,
+            mut exchange,
+        } = match Box::pin(start.run(&self.open, settings)).await {
             Err(End::Failed(failure)) => return Err(End::NotStarted(failure)),
             started => started?,
         };
@@ -195,7 +207,7 @@ impl<A: DeserializeOwned> Service<A> {
         let mut cause = Cause::Stop;
         let stop = async {
             tokio::select! {
-                ended = instance.run() => cause = ended,
+                ended = instance.run(exchange.as_mut()) => cause = ended,
                 () = told_to_stop => {}
                 () = Box::pin(reload.at_each(&mut lasting.reloads)) => {} // It never ends.
             }
@@ -210,6 +222,9 @@ impl<A: DeserializeOwned> Service<A> {
 
         if let Some(handles) = &lasting.handles {
             handles.suspend();
+        }
+        if let Some(exchange) = exchange {
+            exchange.close().await;
         }
         instance.stop(cause, parts, config).await
     }

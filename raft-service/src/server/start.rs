@@ -6,6 +6,7 @@ use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::internal::program::{HookSlot, hooks_of_host, hooks_of_node};
 use raft_core::internal::{BadState, StateRepair};
 use raft_core::store::HostStore;
 use raft_core::{Host, Node, Stores, Transport};
@@ -22,12 +23,14 @@ use crate::group::Attachment;
 use crate::host_app::HostApp;
 use crate::replica::Replica;
 use crate::service::{Open, Parts};
+use crate::shape::{Exchange, History, Program};
 
 /// The things that one start needs.
 pub(super) struct Start<'a> {
     pub(super) parts: &'a Parts,
     pub(super) config: &'a ServiceConfig,
     pub(super) api: &'a Api,
+    pub(super) history: History<'a>,
     /// The recovery epoch that the node has learnt from its cluster.
     pub(super) epoch: RecoveryEpoch,
     /// Set if the node is to run without its application, until it has a replacement for this state.
@@ -35,8 +38,13 @@ pub(super) struct Start<'a> {
     pub(super) handles: &'a mut Option<Attachment>,
 }
 
-/// An instance, with the routes of its application and its admin API.
-type Started = (Instance, Router);
+pub(super) struct Started {
+    pub(super) instance: Instance,
+    /// The routes of the application and of the admin API.
+    pub(super) routes: Router,
+    /// `None` if nothing is known about the commands.
+    pub(super) exchange: Option<Exchange>,
+}
 
 impl Start<'_> {
     /// The application is opened after the stores, whose lock keeps other nodes out of the directory.
@@ -105,9 +113,13 @@ impl Start<'_> {
             }
             None => End::Failed(failure),
         })?;
+
+        let mut exchange = None;
         // The handles wait for the application's next start.
         if !app.machine.is_stand_in() {
             Attachment::renew(self.handles, app.link)?;
+            let versions = app.machine.command_versions();
+            exchange = self.compare(Program::of_machine(&versions, self.parts.shape.clone()))?;
         }
 
         let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
@@ -125,6 +137,7 @@ impl Start<'_> {
                 None => corrupt_stores_or(self.parts, config, error.is_damage(), failure),
             }
         })?;
+        install(exchange.as_mut(), hooks_of_node(&node)).await;
 
         // The configuration counts until the cluster has begun.
         if config.founders.is_none()
@@ -138,7 +151,7 @@ impl Start<'_> {
         let replica = Replica::with_limits(node.clone(), self.parts.sessions);
         let routes = (app.routes)(replica.clone());
         let routes = self.api.of_node(self.parts, config, &replica, routes);
-        Ok((Instance::Node(node), routes))
+        Ok(self.started(Instance::Node(node), routes, exchange))
     }
 
     async fn host(
@@ -150,6 +163,8 @@ impl Start<'_> {
         let config = self.config;
         let app = app?;
         Attachment::renew(self.handles, app.link)?;
+        let declared = || Some(Program::new(self.parts.shape.clone()?, None));
+        let mut exchange = self.compare(app.program.or_else(declared))?;
 
         let directory = DirectoryOptions::new(config.backends().network.advertise)
             .peers(config.other_raft_addresses())
@@ -161,6 +176,7 @@ impl Start<'_> {
             .limits(config.raft.host.clone());
         let host = directory.install(builder).start().await;
         let host = host.or_fail(|| format!("node {} cannot start", config.id))?;
+        install(exchange.as_mut(), hooks_of_host(&host)).await;
 
         let tuning = Arc::new(Tuning::of(&host));
         let replicas = self.api.replicas(self.parts, config, host, directory);
@@ -168,6 +184,33 @@ impl Start<'_> {
         let routes = self
             .api
             .of_host(self.parts, config, &replicas, &tuning, routes);
-        Ok((Instance::Host(replicas, tuning), routes))
+        Ok(self.started(Instance::Host(replicas, tuning), routes, exchange))
+    }
+
+    /// Fails if the program would misread the data.
+    fn compare(&self, program: Option<Program>) -> Result<Option<Exchange>, Failure> {
+        program
+            .map(|program| Exchange::new(&self.history, program))
+            .transpose()
+    }
+
+    fn started(&self, instance: Instance, routes: Router, exchange: Option<Exchange>) -> Started {
+        let routes = match &exchange {
+            Some(exchange) => self.api.add_for_peers(routes, exchange.routes()),
+            None => routes,
+        };
+        Started {
+            instance,
+            routes,
+            exchange,
+        }
+    }
+}
+
+/// Called before the application can propose, and after the start, so that a program that fails to start is not recorded.
+async fn install(exchange: Option<&mut Exchange>, hooks: &HookSlot) {
+    if let Some(exchange) = exchange {
+        hooks.set(exchange.hooks());
+        exchange.save().await;
     }
 }

@@ -11,6 +11,7 @@ use raft_core::id::ClusterId;
 use super::process::raise_limit;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
+use crate::shape::History;
 
 /// Raises the limit of open files, and loads the certificate.
 pub(super) fn prepare(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>, Failure> {
@@ -19,6 +20,20 @@ pub(super) fn prepare(config: &ServiceConfig) -> Result<Option<Arc<Credentials>>
     // A first start records the cluster and the ID permanently. Later, the stores report a wrong one more exactly.
     let is_first = StoreConfig::detect(&config.raft.directory).is_none();
     credentials(config, is_first)
+}
+
+/// Reads the recorded shape, and compares the program's with it if that is known already. Writes nothing.
+pub(super) fn history<'a>(
+    parts: &Parts,
+    config: &'a ServiceConfig,
+) -> Result<History<'a>, Failure> {
+    let is_durable = !parts.has_configured_store() || config.raft.store.is_durable();
+    let history = History::load(config, is_durable)?;
+
+    if let Some(shape) = &parts.shape {
+        history.check(shape)?;
+    }
+    Ok(history)
 }
 
 /// Says that the server is up.

@@ -2,6 +2,7 @@
 
 mod any_host;
 mod application;
+mod changed_commands;
 mod corrupt_state;
 mod embedded;
 mod like_a_lone_service;

@@ -1,0 +1,22 @@
+//! Keeps a changed program from misreading commands and responses (rules 254 to 259).
+//!
+//! | module | job |
+//! |---|---|
+//! | `program` | the [`Shape`] and the command version of a program, and the rules by which two are compared |
+//! | `record` | what a node knows: its program, the variants that are in use, and the programs of its peers |
+//! | `file` | stores the record in the data directory |
+//! | `startup` | compares a starting program with that file, or else with the peers |
+//! | `gate` | holds back a command with a variant that was never used |
+//! | `exchange` | exchanges programs with the peers, and opens the gate when they all know a variant |
+
+mod exchange;
+mod file;
+mod gate;
+mod program;
+mod record;
+mod startup;
+
+pub(crate) use exchange::{Everybody, Exchange};
+pub(crate) use program::Program;
+pub use program::Shape;
+pub(crate) use startup::History;
