@@ -32,6 +32,7 @@
 //! | `damage 1 [unreadable]` | node 1 has found its disk damaged, and starts with rebuilt stores; with `unreadable` they do not know their former owner |
 //! | `copy 1`, `put-back 1` | keeps a copy of the disk of node 1; starts the node on that copy, as the incarnation that it was then |
 //! | `forget 2` | the checks accept the loss of the committed entries that the disk of node 2 lacks |
+//! | `remember 1 2,3 program=1` | node 1's service remembers that nodes 2 and 3 have announced this command version |
 //! | `restart 1 [program=1]` | starts node 1 on its disk, with a program that knows commands through this version |
 //! | `partition 1\|2,3`, `heal` | cuts the network, joins it |
 //! | `cut 1,2 3` | loses all messages from nodes 1 and 2 to node 3 until `heal` |
@@ -54,6 +55,7 @@
 //! | `status [1,2]`, `log 1`, `state 1`, `members 1`, `incarnations 1`, `sessions 1`, `messages` | shows the status, the log, the state, and so on |
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::change::MembershipChange;
@@ -130,6 +132,7 @@ pub(crate) const COMMANDS: &[(&str, Run)] = &[
     ("load", Harness::load),
     ("crash", Harness::crash),
     ("restart", |it, command| it.each(command, |script, node| restart(script, node, command.number("program")))),
+    ("remember", |it, command| it.each(command, |script, node| remember(script, node, command))),
     ("suspend", |it, command| it.script.suspended.extend(command.nodes(0))),
     ("resume", |it, command| it.script.suspended.retain(|node| !command.nodes(0).contains(node))),
     ("apply", |it, command| it.each(command, Script::let_apply)),
@@ -516,6 +519,21 @@ fn restart(script: &mut Script, node: NodeId, program: Option<u64>) {
     script.start(node);
     script.step(node, Event::TimePassed);
     script.show_status(node);
+}
+
+fn remember(script: &mut Script, node: NodeId, command: &Command<'_>) {
+    let version = u16::try_from(command.number("program").unwrap()).unwrap();
+    let versions = command
+        .nodes(1)
+        .into_iter()
+        .map(|peer| (peer, version))
+        .collect();
+
+    script.act(node, |cluster| {
+        cluster.turn(node, |replica| {
+            replica.set_last_versions(Arc::new(versions))
+        })
+    });
 }
 
 fn delegate(script: &mut Script, node: NodeId, peers: &BTreeSet<NodeId>) {
