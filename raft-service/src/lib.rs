@@ -116,4 +116,4 @@ pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right};
 pub use raft_core::host::GroupInfo;
 pub use raft_core::id::{GroupId, LogIndex};
-pub use raft_core::{EntryMeta, ReadMode};
+pub use raft_core::{EntryMeta, Outcome, ReadMode};

@@ -18,8 +18,8 @@ use raft_core::sessions::Sessions;
 use raft_core::{Membership, MemoryStores, Network, Node, StateMachine, TypedAdapter};
 use raft_examples::local::free_ports;
 use raft_service::{
-    Access, App, EntryMeta, Failure, InMemory, ReadMode, Replica, Replicated, Right, Service,
-    TypedReplica,
+    Access, App, EntryMeta, Failure, InMemory, Outcome, ReadMode, Replica, Replicated, Right,
+    Service, TypedReplica,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, mpsc};
@@ -159,7 +159,7 @@ async fn falls_back_for_an_older_member<const IDEMPOTENT: bool, const SESSIONS_S
         let unhurried = replica.with_timeout(Duration::MAX);
         let applied = loop {
             match timeout(PATIENCE, unhurried.execute(1)).await.unwrap() {
-                Err(problem) if problem.code == "unknown" => {} // The leader has changed.
+                Err(problem) if problem.outcome() == Outcome::Unknown => {} // The leader has changed.
                 applied => break applied.unwrap(),
             }
         };

@@ -28,8 +28,9 @@ const BODY_TOO_LARGE: &str =
 #[error("{message}")]
 pub struct Problem {
     /// The kind of the error for programs: `not_leader`, `refused`, `unavailable` (nothing was done, and a later
-    /// attempt may succeed), `unknown`, `stopped`, `no_replica` (the host has no replica of the group), `not_local`,
-    /// `no_token`, `no_certificate`, `no_right` or `other_site`.
+    /// attempt may succeed), `unknown`, `stopped`, `no_replica` (the host has no replica of the group), `no_group`,
+    /// `no_directory` (the cluster has no directory yet, or this host is not in it), `not_local`, `no_token`, `no_certificate`,
+    /// `no_right` or `other_site`. [`Problem::outcome`] says whether the request may have taken effect.
     pub code: String,
     /// The error and how to fix it, for people.
     pub message: String,
@@ -85,6 +86,16 @@ impl Problem {
         };
         let texts: Vec<&str> = refusals.iter().map(|it| it.message.as_str()).collect();
         Self::new(last.status(), &last.code, &texts.join("; or "))
+    }
+
+    /// Whether the failed call may have taken effect. After [`Outcome::Unknown`], which is the code `unknown`, repeat the call only
+    /// if it is idempotent or has an idempotency key. For a code of your own, this is [`Outcome::NeverApplied`].
+    pub fn outcome(&self) -> Outcome {
+        if self.code == "unknown" {
+            Outcome::Unknown
+        } else {
+            Outcome::NeverApplied
+        }
     }
 
     /// The HTTP status of the response.
