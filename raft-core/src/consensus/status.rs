@@ -198,6 +198,14 @@ impl Raft {
         (self.state.term(), self.state.committed)
     }
 
+    /// The index of the last entry, and its time if it is an uncommitted entry of the current term.
+    pub(crate) fn last_index_and_time_in_flight(&self) -> (LogIndex, Option<ClusterTime>) {
+        let log = &self.state.log;
+        let last = log.last().id;
+        let is_in_flight = last.term == self.state.term() && last.index > self.state.committed;
+        (last.index, is_in_flight.then(|| log.last_time()))
+    }
+
     /// The end of this leader's lease, and the last time as of which this node has applied every commit.
     pub(crate) fn read_limits(&self) -> (Option<Timestamp>, Option<Timestamp>) {
         let leader = self.role.as_leader();

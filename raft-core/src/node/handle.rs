@@ -151,6 +151,20 @@ impl Node {
             .unwrap_or_else(|reason| Err(ReadError::Stopped(reason)))
     }
 
+    /// An estimate of the group's current time, as `now` for a [named request](crate::sessions::execute_named). It costs no message,
+    /// and advances while the group is idle.
+    ///
+    /// It may be behind by the delay of a message. It is ahead by 0.1 % of the time without writes, and after an election by up to
+    /// all of that time, so never use it to decide that something has expired.
+    ///
+    /// `None` until this node has seen an entry before its commit, after its start and after it has installed a snapshot or a
+    /// backup. Use [`ReadMode::Timed`] then.
+    pub fn estimated_time(&self) -> Option<crate::time::ClusterTime> {
+        self.shared
+            .published
+            .estimated_time(self.shared.clock.now())
+    }
+
     /// One consistent view of the node.
     ///
     /// # Errors

@@ -39,7 +39,7 @@
 //!   [`Sessions::meter`] shows its size.
 //! - A full table rejects only new names. Repetitions, sessions and plain commands continue.
 //! - The same name with a different command is an error ([`SessionError::NameReused`]). Commands are
-//!   compared by length and CRC.
+//!   compared by length and CRC. If a retry may be encoded differently, use [`execute_named_from`].
 //!
 //! During a rolling upgrade, all replicas apply the same commands. A replica of a release without
 //! [`NamedLimits`] only replies differently: it answers a reused name with the first response, and does not
@@ -85,6 +85,7 @@ mod limits;
 mod machine;
 mod named;
 mod once;
+mod origin;
 mod proposer;
 mod replay;
 pub(crate) mod reply;
@@ -100,7 +101,7 @@ pub use client::{SessionClient, SessionError};
 pub use durable::{DurableSessions, RecordsOf, SessionRecord};
 pub use limits::{InvalidLimits, NamedLimits, SessionLimits};
 pub use machine::Sessions;
-pub use once::{execute_named, execute_named_with, execute_once};
+pub use once::{execute_named, execute_named_from, execute_named_with, execute_once};
 pub use proposer::Proposer;
 pub(crate) use request::{Sequence, is_of_a_session};
 pub use request::{UnknownRequest, machine_command, plain};

@@ -20,6 +20,7 @@
 //!
 //! Two values ask for a reply that not every release gives: the session [`USAGE`], and a limit that
 //! [compares](Once::compares_commands). A replica that does not know them changes its state in the same way.
+//! The same holds for the lookups of `origin.rs`.
 
 use std::time::Duration;
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::answers::Answers;
 use super::limits::SessionLimits;
 use super::named::{Fingerprint, Named, NamedRequests, NamedTable};
+use super::origin::Origin;
 use super::reply::{Answer, Reply};
 use super::request::{Call, Once};
 use super::{Sequence, SessionId};
@@ -115,7 +116,7 @@ impl Table {
     }
 
     /// The entry of a named request. The first copy of the request in the log creates it under `id`; later
-    /// ones find it.
+    /// ones find it, and so does a lookup with the same [`Origin`].
     ///
     /// # Errors
     /// The reply if it is too late for the request, if its name is in use for a different command, or if the
@@ -127,6 +128,13 @@ impl Table {
         command: &[u8],
         now: ClusterTime,
     ) -> Result<SessionId, Reply> {
+        if let Some(origin) = Origin::of_lookup(once)
+            && let Some(first) = self.named.find(once.token)
+            && Origin::of_deadline(first.deadline) == origin
+        {
+            return Ok(first.id);
+        }
+
         if once.until <= now {
             return Err(Reply::Expired);
         }

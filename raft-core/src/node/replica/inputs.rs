@@ -258,6 +258,7 @@ impl Replica {
             FollowUp::Restored(count) => {
                 self.restores = self.restores.saturating_sub(count);
                 self.note_new_state();
+                self.forget_time();
                 self.retain_snapshots();
             }
             FollowUp::Delayed => self.snapshotting.delayed(),

@@ -113,6 +113,7 @@ pub struct Replica {
     pub(crate) published: Arc<Published>,
     /// The view that readers have. `None` before the first.
     view: Option<ReadView>,
+    group_clock: published::GroupClock,
     /// The last write of the core.
     last_write: Sequence,
     /// The last index of the last snapshot that has replaced the log since the start, or zero.
@@ -201,6 +202,7 @@ impl Replica {
             applied: status.applied,
             published: Arc::new(Published::new()),
             view: None,
+            group_clock: published::GroupClock::default(),
             last_write: Sequence::default(),
             installed: LogIndex::ZERO,
             retention: Retention::new(status.snapshot.map_or(LogIndex::ZERO, |last| last.index)),
@@ -234,6 +236,7 @@ impl Replica {
             replica.review_reads();
         }
         replica.publish_reads();
+        replica.publish_time();
         replica
     }
 
@@ -321,6 +324,7 @@ impl Replica {
         self.raft.step(self.now, event, effects);
         // Before the effects, because one of them may give up the lease, or tell a commit.
         self.publish_reads();
+        self.publish_time();
         if self.is_hosted {
             self.publish_end_of_delegation();
         }
@@ -416,6 +420,20 @@ impl Replica {
         if self.view.replace(view) != Some(view) {
             self.published.set(&view);
         }
+    }
+
+    /// Lets the handles estimate the group's time.
+    fn publish_time(&mut self) {
+        let (last, in_flight) = self.raft.last_index_and_time_in_flight();
+        if let Some(sample) = self.group_clock.observe(last, in_flight, self.now) {
+            self.published.set_time_sample(Some(sample));
+        }
+    }
+
+    /// A new state may come from a backup, which moves the group's time forward.
+    fn forget_time(&mut self) {
+        self.group_clock = published::GroupClock::default();
+        self.published.set_time_sample(None);
     }
 
     /// Makes no further step.

@@ -178,6 +178,7 @@ impl Replica {
         // The earlier snapshot and its log can undo the restore.
         self.raft.snapshot_cost().room.is_being_made = false;
         self.note_new_state();
+        self.forget_time();
         self.published.restored.replace(());
         if self.history_end.is_some_and(|end| end < meta.id().index) {
             log!(self, info, %meta, "a backup has replaced the state");

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::memory::fixtures::log_id;
 use crate::node::{Applied, ProposeError, SessionUsage};
+use crate::sessions::origin::Origin;
 use crate::sessions::reply::Reply;
 use crate::sessions::request::{Once, Request, USAGE};
 use crate::sessions::room::Room;
@@ -222,6 +223,58 @@ async fn a_name_with_a_different_command_is_an_error_also_after_a_snapshot() {
         assert_eq!(group.named(7, "a", SMALL).await.unwrap(), "a");
     }
     assert_eq!(group.0.lock().unwrap().0.machine().0, ["a"]);
+}
+
+#[tokio::test]
+async fn a_retry_needs_the_same_command_or_the_same_request_also_after_a_snapshot() {
+    let group = Group::new();
+    let execute = async |request_hash, command: &'static str| {
+        let now = ClusterTime::from_micros(123_456);
+        execute_named_from(&group, 7, request_hash, command, SMALL, now, WITHIN).await
+    };
+    execute(1, "a").await.unwrap();
+    {
+        let (machine, log) = &mut *group.0.lock().unwrap();
+        assert_eq!(log.len(), 1);
+        let bytes = bytes_of(machine.snapshot().unwrap());
+        machine
+            .restore(&meta(&bytes), &mut bytes.as_slice())
+            .unwrap();
+    }
+
+    assert_eq!(execute(1, "b").await.unwrap(), "a");
+    assert_eq!(execute(2, "a").await.unwrap(), "a");
+    let error = execute(2, "b").await.unwrap_err();
+    assert!(matches!(error, SessionError::NameReused), "{error}");
+    assert_eq!(group.0.lock().unwrap().0.machine().0, ["a"]);
+}
+
+/// A released replica takes a lookup for an expired request, and must keep the same state.
+#[test]
+fn a_lookup_changes_nothing() {
+    let origin = Origin::of_hash(u64::MAX);
+    let deadline = origin.deadline(ClusterTime::from_micros(9_900_000));
+    assert_eq!(deadline.as_micros(), 10_551_615);
+    let lookup = |name| Request::Once {
+        once: origin.lookup(name),
+        command: "b".into(),
+    };
+    let log = log(&[once(7, deadline.as_micros(), 9, "a"), lookup(7), lookup(8)]);
+
+    let mut machine = Sessions::new(Echo::default());
+    let first = Reply::Applied("a".into());
+    assert_eq!(
+        replies(&mut machine, &log),
+        [first.clone(), first, Reply::Expired]
+    );
+    assert_eq!(machine.machine().0, ["a"]);
+
+    let mut without = Sessions::new(Echo::default());
+    without.apply(&log[..1]).unwrap();
+    assert_eq!(
+        bytes_of(machine.snapshot().unwrap()),
+        bytes_of(without.snapshot().unwrap())
+    );
 }
 
 /// Such requests count both tables, and do not compare commands.

@@ -483,6 +483,26 @@ async fn the_time_of_the_group_goes_on_from_the_time_of_the_backup() {
 }
 
 #[cluster_test(start_paused = true)]
+async fn a_member_that_has_missed_a_restore_does_not_estimate_the_former_time() {
+    let (mut meta, bytes) = backup_with(100..103).await;
+    let later = meta.snapshot.header.time.plus(Duration::from_secs(3_600));
+    meta.snapshot.header.time = later;
+    let (cluster, leader) = group_with(0..3).await;
+    let absent = cluster.other_than(leader);
+    cluster.all_reach(&lines(0..3)).await;
+    assert!(cluster.node(absent).estimated_time().is_some());
+
+    cluster.network.isolate(absent);
+    restore(cluster.node(leader), &meta, &bytes).await.unwrap();
+    cluster.network.heal();
+    cluster.all_reach(&lines(100..103)).await;
+
+    assert!(time_of(cluster.node(absent)).await >= later);
+    let estimate = cluster.node(absent).estimated_time();
+    assert!(estimate.is_none_or(|time| time >= later), "{estimate:?}");
+}
+
+#[cluster_test(start_paused = true)]
 async fn a_deadline_ends_a_restoration_that_cannot_go_on() {
     let (meta, bytes) = backup_with(100..120).await;
     let (cluster, leader) = group_with(0..3).await;

@@ -6,10 +6,13 @@
 //! A lease also ends by the reader's own look at the clock, so an event loop that stands still does not extend it. Every
 //! read that the published state does not allow goes to the event loop.
 
+mod group_clock;
 mod seqlock;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+pub(super) use self::group_clock::GroupClock;
+use self::group_clock::Sample;
 use self::seqlock::SeqLock;
 use crate::consensus::Raft;
 use crate::id::{LogIndex, RecoveryEpoch};
@@ -32,6 +35,8 @@ pub struct ReadView {
 /// Only the replica writes this.
 pub(crate) struct Published {
     view: CacheLines,
+    /// A [`Sample`]: the group's time, and the local time in nanoseconds plus one. Zeros if there is none.
+    time_sample: SeqLock<2>,
     /// The time at which a leader was last heard, in nanoseconds plus one. Zero if none was, or if this node has led since.
     pub(crate) leader_heard: AtomicU64,
     /// Changes whenever a backup replaces the state.
@@ -92,6 +97,7 @@ impl Published {
                 is_withheld: AtomicBool::new(false),
                 is_slow: AtomicBool::new(false),
             },
+            time_sample: SeqLock::new(),
             leader_heard: AtomicU64::new(0),
             restored: Watched::new(()),
             later_epoch: Watched::new(None),
@@ -106,6 +112,24 @@ impl Published {
             word(view.lease_end),
             word(view.complete_as_of),
         ]);
+    }
+
+    pub(super) fn set_time_sample(&self, sample: Option<Sample>) {
+        let words = match sample {
+            Some(Sample { time, at }) => [time.as_micros(), at.as_nanos().saturating_add(1)],
+            None => [0, 0],
+        };
+        self.time_sample.write(words);
+    }
+
+    /// The estimate of the group's time at `now`. `None` without a sample.
+    pub(crate) fn estimated_time(&self, now: Timestamp) -> Option<ClusterTime> {
+        let [time, at] = (0..ATTEMPTS).find_map(|_| self.time_sample.read())?;
+        let sample = Sample {
+            time: ClusterTime::from_micros(time),
+            at: Timestamp::from_nanos(at.checked_sub(1)?),
+        };
+        Some(sample.time_at(now))
     }
 
     /// Sends all reads to the event loop, which rejects them, or ends that.
