@@ -90,6 +90,7 @@ pub mod logging;
 mod replica;
 mod replicas;
 mod replicated;
+mod request;
 mod routing;
 mod server;
 mod service;

@@ -18,12 +18,14 @@ use raft_core::node::{
     StopReason,
 };
 use raft_core::sessions::{
-    NamedLimits, Proposer, SessionError, SessionLimits, execute_named_with, plain,
+    NamedLimits, Proposer, SessionError, SessionLimits, execute_named_from, execute_named_with,
+    plain,
 };
 use raft_core::time::ClusterTime;
 use tokio::time::{Instant, timeout_at};
 
 use crate::gather::gather;
+use crate::request::{note_effect, note_failure};
 use crate::session::{LIMITS, LazySession};
 
 /// The local node, with commands as bytes. [`Group`](crate::Group) is the typed handle. A clone is a handle to the same node
@@ -116,7 +118,7 @@ impl Replica {
     pub async fn execute(&self, command: impl Into<Bytes>) -> Result<Bytes, SessionError> {
         let command = command.into();
         gather().await;
-        self.session.execute(&command, self.timeout).await
+        noted(self.session.execute(&command, self.timeout).await)
     }
 
     /// As [`Replica::execute`], if the node's machine is an `M`.
@@ -149,21 +151,30 @@ impl Replica {
     /// which begins now.
     ///
     /// # Errors
-    /// As [`Replica::read_point`]. No command was proposed then.
+    /// As [`Replica::read_point`], if the node has to ask for the [group's time](Node::estimated_time). No command was proposed then.
     pub async fn named_requests(
         &self,
         limits: NamedLimits,
     ) -> Result<NamedRequests<'_>, ReadError> {
         let deadline = Instant::now() + self.timeout;
-        // The lifetime counts from the group's time, which stands still while the log is idle.
-        let within = limits.lifetime / 100;
-        let now = self.read_point(ReadMode::Timed { within }).await?.time;
+        let now = match self.node().estimated_time() {
+            Some(now) => now,
+            None => self.read_time(limits).await?,
+        };
         Ok(NamedRequests {
-            proposer: self.session.proposer(),
+            replica: self,
             limits,
             now,
             deadline,
         })
+    }
+
+    /// Asks the leader for the time from which a name's lifetime counts. In an idle group this takes a commit.
+    async fn read_time(&self, limits: NamedLimits) -> Result<ClusterTime, ReadError> {
+        let within = limits.lifetime / 100;
+        // Boxed, so that this rare step does not enlarge the future of every command.
+        let point = Box::pin(self.read_point(ReadMode::Timed { within })).await?;
+        Ok(point.time)
     }
 
     /// Applies a command at least once, without a session.
@@ -195,6 +206,12 @@ impl Replica {
     /// # Errors
     /// [`ReadError`] if no leader has confirmed the read within the timeout. Overload is reported at once.
     pub async fn read_point(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
+        self.read_with_retries(mode)
+            .await
+            .inspect_err(|error| note_failure(&error.clone().into()))
+    }
+
+    async fn read_with_retries(&self, mode: ReadMode) -> Result<ReadPoint, ReadError> {
         // The other modes rarely need a round of messages.
         if mode == ReadMode::Linearizable {
             gather().await;
@@ -227,7 +244,7 @@ impl Replica {
 /// Applies commands once for each name. See [`Replica::named_requests`].
 #[derive(Debug)]
 pub struct NamedRequests<'a> {
-    proposer: &'a Local,
+    replica: &'a Replica,
     limits: NamedLimits,
     now: ClusterTime,
     deadline: Instant,
@@ -239,9 +256,59 @@ impl NamedRequests<'_> {
     /// # Errors
     /// As [`execute_named_with`].
     pub async fn execute(&self, name: u128, command: Bytes) -> Result<Bytes, SessionError> {
-        let left = self.deadline.saturating_duration_since(Instant::now());
-        execute_named_with(self.proposer, name, command, self.limits, self.now, left).await
+        self.execute_from(name, None, command).await
     }
+
+    /// As [`Self::execute`]. With the hash of the client's request, a retry may have a different command.
+    pub(crate) async fn execute_from(
+        &self,
+        name: u128,
+        request_hash: Option<u64>,
+        command: Bytes,
+    ) -> Result<Bytes, SessionError> {
+        gather().await;
+        let mut executed = self
+            .execute_at(self.now, name, request_hash, command.clone())
+            .await;
+
+        // The estimate of the time was too early. A new deadline is safe only if no attempt can have been applied, because the
+        // group has forgotten the name by now.
+        if let Err(SessionError::Expired {
+            outcome: Outcome::NeverApplied,
+        }) = executed
+            && let Ok(Ok(now)) =
+                timeout_at(self.deadline, self.replica.read_time(self.limits)).await
+        {
+            executed = self.execute_at(now, name, request_hash, command).await;
+        }
+        noted(executed)
+    }
+
+    async fn execute_at(
+        &self,
+        now: ClusterTime,
+        name: u128,
+        request_hash: Option<u64>,
+        command: Bytes,
+    ) -> Result<Bytes, SessionError> {
+        let proposer = self.replica.session.proposer();
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        match request_hash {
+            Some(hash) => {
+                execute_named_from(proposer, name, hash, command, self.limits, now, left).await
+            }
+            None => execute_named_with(proposer, name, command, self.limits, now, left).await,
+        }
+    }
+}
+
+/// Adds the result of a command to the record of the current HTTP request.
+fn noted(executed: Result<Bytes, SessionError>) -> Result<Bytes, SessionError> {
+    match &executed {
+        Ok(_) => note_effect(),
+        Err(error) => note_failure(&error.clone().into()),
+    }
+    executed
 }
 
 /// Proposes through the local node.

@@ -13,8 +13,7 @@ use crate::replica::{Replica, unless_too_new};
 /// A command, and the way in which its retries are made safe.
 pub(crate) struct Submission {
     pub(crate) command: Bytes,
-    /// The hash of its idempotency key.
-    pub(crate) name: Option<u128>,
+    pub(crate) name: Option<Name>,
     pub(crate) limits: NamedLimits,
     /// The command version from which every member has sessions. `None` if the command is idempotent.
     pub(crate) sessions_since: Option<u16>,
@@ -22,11 +21,29 @@ pub(crate) struct Submission {
     pub(crate) has_fallback: bool,
 }
 
+/// Identifies the repetitions of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Name {
+    /// The hash of the idempotency key.
+    pub(crate) key: u128,
+    /// The hash of the client's request. `None` if only the commands can be compared.
+    pub(crate) request_hash: Option<u64>,
+}
+
 /// The reason why a [`Submission`] has no response.
 pub(crate) struct Failed {
     pub(crate) problem: Problem,
     /// Whether the command of an earlier version may succeed, and is safe to submit.
     pub(crate) needs_fallback: bool,
+}
+
+impl Name {
+    pub(crate) fn new(key: u128) -> Self {
+        Self {
+            key,
+            request_hash: None,
+        }
+    }
 }
 
 impl Submission {
@@ -67,7 +84,9 @@ impl Submission {
             return Ok(replica.execute(command).await);
         };
         let requests = replica.named_requests(self.limits).await?;
-        Ok(requests.execute(name, command).await)
+        Ok(requests
+            .execute_from(name.key, name.request_hash, command)
+            .await)
     }
 }
 
@@ -95,8 +114,7 @@ fn needs_fallback(error: &SessionError, has_sessions: bool) -> bool {
 fn problem_of(error: SessionError) -> Problem {
     match error {
         SessionError::NameReused => {
-            let text =
-                "this Idempotency-Key was used for a different request: give each its own key";
+            let text = "this Idempotency-Key was used for a different request, which was applied: give each request its own key";
             Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "refused", &text)
         }
         // A client that retries on 503 would go on until the key is forgotten, and apply the command again.
@@ -107,7 +125,7 @@ fn problem_of(error: SessionError) -> Problem {
 
 /// Whether the command may have been applied.
 pub(crate) fn is_unknown(problem: &Problem) -> bool {
-    problem.code == "unknown"
+    problem.outcome() == Outcome::Unknown
 }
 
 /// The error of two attempts. If the earlier one may have been applied, the later one must not deny that.

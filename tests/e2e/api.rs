@@ -94,6 +94,8 @@ async fn a_request_with_an_idempotency_key_may_be_sent_again_to_any_node() {
     assert_eq!(put(3, &named, "Utrecht"), first);
     let (status, _, body) = cluster.http(1, "PUT /kv/city", &named, "Leiden");
     assert_eq!(status, 422, "{body}");
+    let empty = ["Idempotency-Key: "];
+    assert_eq!(cluster.http(1, "PUT /kv/city", &empty, "Leiden").0, 400);
     assert_eq!(cluster.get(1, "city").await, "Delft");
     assert_eq!(cluster.http(1, "PUT /kv/town", &named, "Leiden").0, 200);
     assert_eq!(cluster.get(1, "town").await, "Leiden");

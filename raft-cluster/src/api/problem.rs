@@ -129,7 +129,10 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let mut answer = (self.status(), Json(self)).into_response();
+        let mut answer = (self.status(), Json(&self)).into_response();
+        // Middleware need not parse the body.
+        answer.extensions_mut().insert(self);
+
         let (name, value) = match answer.status() {
             StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer"),
             StatusCode::TOO_MANY_REQUESTS => (RETRY_AFTER, "1"),

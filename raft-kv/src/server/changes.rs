@@ -131,6 +131,11 @@ impl Service {
         let command = self.encode(transaction)?;
         let response = match idempotency_key {
             None => self.replica.execute(command).await?,
+            Some(header) if header.is_empty() || header == "\"\"" => {
+                return Err(bad_request(
+                    &"the Idempotency-Key is empty: send a random key, or none",
+                ));
+            }
             // Boxed, so that it does not enlarge the future of every change.
             Some(header) => Box::pin(self.change_named(header, transaction, command)).await?,
         };

@@ -50,7 +50,7 @@ impl<M: DurableStateMachine> DurableReplica<M> {
     /// [`DurableReplica::with_named_limits`]. After that time a repetition is a new command.
     ///
     /// # Errors
-    /// As [`DurableReplica::execute`]. The status is 422 if the key was used for a different command, and 410 if the
+    /// As [`DurableReplica::execute`]. The status is 422 if the key was used for a different request, and 410 if the
     /// command was applied before and its response was too large to be kept.
     pub async fn execute_request(
         &self,
@@ -59,7 +59,7 @@ impl<M: DurableStateMachine> DurableReplica<M> {
     ) -> Result<M::Response, Problem> {
         let submission = Submission {
             command: encode(command, true)?,
-            name: IdempotencyKey::of(headers).0,
+            name: IdempotencyKey::of(headers).name_in(self.node().identity().group)?,
             limits: self.limits,
             sessions_since: Some(0),
             has_fallback: false,

@@ -3,28 +3,81 @@
 use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
-use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use xxhash_rust::xxh3::xxh3_128;
+use axum::http::{HeaderMap, StatusCode};
+use raft_admin::server::Problem;
+use raft_core::id::GroupId;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+
+use crate::request::{self, IDEMPOTENCY_KEY};
+use crate::submission::Name;
 
 /// The key of a request that a client may repeat, for [`Group::execute_keyed`](crate::Group::execute_keyed). The default is
 /// no key.
 ///
 /// As an argument of a handler, it is the header `Idempotency-Key`, or no key if the request lacks that. All clients and
 /// routes of a group share the keys, so use random ones.
+///
+/// A call with a known key is a retry if it has the same command, or if it handles the same HTTP request: the same method, path,
+/// query, body and headers, apart from those of connections, proxies and traces. So a handler may put a `HashMap`, the time or a
+/// random ID into its command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct IdempotencyKey(pub(crate) Option<u128>);
+pub struct IdempotencyKey(Key);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Key {
+    #[default]
+    Absent,
+    /// Usually an unset variable of a client, whose requests would all count as retries of each other.
+    Empty,
+    Given(Name),
+}
 
 impl IdempotencyKey {
-    /// A key of any length. The group stores its 128-bit hash.
+    /// A key of any length. The group stores its 128-bit hash. A command with an empty key is rejected.
     pub fn new(key: impl AsRef<[u8]>) -> Self {
-        // All nodes and releases must compute the same hash.
-        Self(Some(xxh3_128(key.as_ref())))
+        match key.as_ref() {
+            // Clients may quote the header's value.
+            b"" | b"\"\"" => Self(Key::Empty),
+            // All nodes and releases must compute the same hash.
+            key => Self(Key::Given(Name::new(xxh3_128(key)))),
+        }
+    }
+
+    /// The same key, with the bytes that identify the client's request. They take the place of the HTTP request when a retry is
+    /// compared with the first attempt, so include everything that the client can choose.
+    ///
+    /// Use it where the service does not see the request: in a spawned task, in a route that was not given to the
+    /// [`Service`](crate::Service), or with a different protocol. Without it, only the commands are compared there.
+    #[must_use]
+    pub fn for_request(mut self, request: impl AsRef<[u8]>) -> Self {
+        if let Key::Given(name) = &mut self.0 {
+            name.request_hash = Some(xxh3_64(request.as_ref()));
+        }
+        self
     }
 
     pub(crate) fn of(headers: &HeaderMap) -> Self {
-        let header = headers.get("idempotency-key");
-        header.map(Self::new).unwrap_or_default()
+        headers
+            .get(IDEMPOTENCY_KEY)
+            .map(Self::new)
+            .unwrap_or_default()
+    }
+
+    /// The name for one command to `group`, which its fallbacks share. `None` without a key.
+    pub(crate) fn name_in(self, group: GroupId) -> Result<Option<Name>, Problem> {
+        match self.0 {
+            Key::Absent => Ok(None),
+            Key::Empty => {
+                let text = "the Idempotency-Key is empty: send a random key, or none";
+                Err(Problem::new(StatusCode::BAD_REQUEST, "refused", &text))
+                    .inspect_err(request::note_failure)
+            }
+            Key::Given(Name { key, request_hash }) => Ok(Some(Name {
+                key,
+                request_hash: request_hash.or_else(|| request::hash_for_key(group, key)),
+            })),
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use super::state::{Machine, OnDisk, TypedState};
 use super::target::Target;
 use crate::replicas::Replicas;
 use crate::replicated::Replicated;
+use crate::request::note_failure;
 
 /// Finds and creates the [`Group`]s of a cluster of hosts by their names. The cluster places and moves their replicas.
 ///
@@ -82,10 +83,12 @@ impl<S> Groups<S> {
         let replicas = self.replicas().await?;
         let found = replicas.id_of(name, self.timeout);
         let id = self.in_time(replicas.directory(), found).await?;
-        id.map(|id| self.by_id(id)).ok_or_else(|| {
-            let text = format!("no group is named {name:?}: create it first");
-            Problem::new(StatusCode::NOT_FOUND, "no_group", &text)
-        })
+        id.map(|id| self.by_id(id))
+            .ok_or_else(|| {
+                let text = format!("no group is named {name:?}: create it first");
+                Problem::new(StatusCode::NOT_FOUND, "no_group", &text)
+            })
+            .inspect_err(note_failure)
     }
 
     /// The group with this name, which is created if there is none. Concurrent calls on any hosts get the same group. This
@@ -167,7 +170,10 @@ impl<S> Groups<S> {
     }
 
     async fn replicas(&self) -> Result<Replicas, Problem> {
-        self.link.replicas(Retry::within(self.timeout)).await
+        self.link
+            .replicas(Retry::within(self.timeout))
+            .await
+            .inspect_err(note_failure)
     }
 
     async fn in_time<T>(
@@ -176,7 +182,7 @@ impl<S> Groups<S> {
         call: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
         if let Ok(answer) = timeout(self.timeout, call).await {
-            return answer;
+            return answer.inspect_err(note_failure);
         }
         let problem = directory.report().await.problem;
         let remedy = problem
@@ -185,6 +191,7 @@ impl<S> Groups<S> {
         Err(Problem::unavailable(&format!(
             "the directory has not answered in time: {remedy}"
         )))
+        .inspect_err(note_failure)
     }
 }
 

@@ -21,7 +21,8 @@ use super::subscription::Subscription;
 use super::target::Target;
 use crate::replica::{Replica, decode, encode};
 use crate::replicated::{InMemory, Replicated};
-use crate::submission::{Submission, of_both};
+use crate::request::note_failure;
+use crate::submission::{Name, Submission, of_both};
 
 /// The handle through which a program uses a Raft group: commands, reads, leader tasks and subscriptions.
 ///
@@ -88,29 +89,40 @@ impl<S: TypedState> Group<S> {
     /// [a member may lack sessions](Replicated::SESSIONS_SINCE).
     ///
     /// # Errors
-    /// A [`Problem`] with the code `unknown` if the command may have been applied. With any other code it was not.
+    /// A [`Problem`], whose [outcome](Problem::outcome) says whether the command may have been applied.
     pub async fn execute(&self, command: S::Command) -> Result<S::Response, Problem> {
         self.execute_keyed(IdempotencyKey::default(), command).await
     }
 
-    /// As [`Group::execute`], for a request that a client may repeat at any node. A repetition with the same key gets the
+    /// As [`Group::execute`], for a request that a client may repeat at any node. A [retry](IdempotencyKey) gets the
     /// response to the first one. The key has no effect on a command that is applied at least once.
     ///
     /// By default a key is remembered for 10 minutes, with a response of up to 1 KiB: see [`Group::with_named_limits`]. After
-    /// that time a repetition is a new command.
+    /// that time a retry may count as a new command.
     ///
     /// # Errors
-    /// As [`Group::execute`]. The status is 422 if the key was used for a different command, and 410 if the command was applied
-    /// before and its response was too large to be kept.
+    /// As [`Group::execute`]. The status is 400 if the key is empty, 422 if it was used for a different request, and 410 if the
+    /// command was applied before and its response was too large to be kept.
     pub async fn execute_keyed(
         &self,
         key: IdempotencyKey,
+        command: S::Command,
+    ) -> Result<S::Response, Problem> {
+        let name = key.name_in(self.id())?;
+        self.execute_named(name, command)
+            .await
+            .inspect_err(note_failure)
+    }
+
+    async fn execute_named(
+        &self,
+        name: Option<Name>,
         mut command: S::Command,
     ) -> Result<S::Response, Problem> {
         let mut earlier = None;
         // The version falls in each round, so the loop ends.
         loop {
-            let mut submission = self.submission(key, &command)?;
+            let mut submission = self.submission(name, &command)?;
             let older = S::older_command(command);
             submission.has_fallback = older.is_some();
             let failed = match self.target.submit(submission).await {
@@ -140,15 +152,22 @@ impl<S: TypedState> Group<S> {
         command: S::Command,
         fallback: impl FnOnce() -> Option<S::Command>,
     ) -> Result<S::Response, Problem> {
-        let mut submission = self.submission(key, &command)?;
+        let name = key.name_in(self.id())?;
+        let mut submission = self.submission(name, &command).inspect_err(note_failure)?;
         submission.has_fallback = true;
+
         let earlier = match self.target.submit(submission).await {
             Ok(response) => return decode(&response),
             Err(failed) if failed.needs_fallback => failed.problem,
-            Err(failed) => return Err(failed.problem),
+            Err(failed) => return Err(failed.problem).inspect_err(note_failure),
         };
-        let executed = self.execute_keyed(key, fallback().unwrap_or(command)).await;
-        executed.map_err(|later| of_both(Some(earlier), later))
+
+        let executed = self
+            .execute_named(name, fallback().unwrap_or(command))
+            .await;
+        executed
+            .map_err(|later| of_both(Some(earlier), later))
+            .inspect_err(note_failure)
     }
 
     /// Reads the local state. The read is linearizable: it sees every command that any node acknowledged before the call.
@@ -174,7 +193,11 @@ impl<S: TypedState> Group<S> {
         mode: ReadMode,
         read: impl FnOnce(&S::View, ReadPoint) -> T,
     ) -> Result<T, Problem> {
-        let (local, point) = self.target.read_point(mode).await?;
+        let (local, point) = self
+            .target
+            .read_point(mode)
+            .await
+            .inspect_err(note_failure)?;
         Ok(S::with_view(&*local.view, |view| read(view, point)))
     }
 
@@ -220,10 +243,10 @@ impl<S: TypedState> Group<S> {
         task.run()
     }
 
-    fn submission(&self, key: IdempotencyKey, command: &S::Command) -> Result<Submission, Problem> {
+    fn submission(&self, name: Option<Name>, command: &S::Command) -> Result<Submission, Problem> {
         Ok(Submission {
             command: encode(command, S::HAS_LARGE_COMMANDS)?,
-            name: key.0,
+            name,
             limits: self.target.limits,
             sessions_since: S::USES_SESSIONS_FROM,
             has_fallback: false,
@@ -251,7 +274,8 @@ impl<S> Group<S> {
         let local = self
             .target
             .local(Retry::within(self.target.timeout))
-            .await?;
+            .await
+            .inspect_err(note_failure)?;
         Ok(local.replica.node().clone())
     }
 

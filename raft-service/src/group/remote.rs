@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::replicas::Replicas;
-use crate::submission::{Failed, Submission};
+use crate::submission::{Failed, Name, Submission};
 
 /// A [`Submission`] without its command, as JSON. A later release may add fields.
 #[derive(Serialize, Deserialize)]
@@ -30,6 +30,8 @@ struct Envelope {
     group: GroupId,
     timeout: Duration,
     name: u128,
+    /// Missing if the sender is of 0.1.3.
+    request_hash: Option<u64>,
     lifetime: Duration,
     response_bytes_max: u32,
     table_bytes_max: u64,
@@ -51,11 +53,13 @@ pub(super) async fn submit(
     submission: &mut Submission,
     within: Duration,
 ) -> Result<Bytes, Failed> {
+    let name = *submission.name.get_or_insert_with(random_name);
     let envelope = Envelope {
         cluster: replicas.host().identity().cluster.to_string(),
         group,
         timeout: within,
-        name: *submission.name.get_or_insert_with(random_name),
+        name: name.key,
+        request_hash: name.request_hash,
         lifetime: submission.limits.lifetime,
         response_bytes_max: submission.limits.response_bytes_max,
         table_bytes_max: submission.limits.table_bytes_max,
@@ -103,10 +107,10 @@ fn unknown(what: &str) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", &text)
 }
 
-fn random_name() -> u128 {
+fn random_name() -> Name {
     // The standard library takes the 128-bit key of this hash from the system's random numbers.
     let random = RandomState::new();
-    u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1))
+    Name::new(u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1)))
 }
 
 /// The receiving end, without a check of the permission.
@@ -154,7 +158,10 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Bytes, Failed>
     limits.table_bytes_max = envelope.table_bytes_max;
     let submission = Submission {
         command,
-        name: Some(envelope.name),
+        name: Some(Name {
+            key: envelope.name,
+            request_hash: envelope.request_hash,
+        }),
         limits,
         sessions_since: envelope.sessions_since,
         has_fallback: envelope.has_fallback,

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::link::{Link, Local, Stage};
 use super::remote;
 use crate::replicas::Replicas;
+use crate::request::note_effect;
 use crate::submission::{Failed, Submission, is_unknown, of_both};
 
 /// A handle without its types.
@@ -66,7 +67,10 @@ impl Target {
 
         loop {
             let failed = match self.attempt(&mut submission, left).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    note_effect();
+                    return Ok(response);
+                }
                 Err(failed) => failed,
             };
 

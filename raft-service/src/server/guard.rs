@@ -2,11 +2,12 @@
 //!
 //! They are the steps of one middleware, because each layer of axum clones all layers below it for every request.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
@@ -16,16 +17,18 @@ use raft_core::Node;
 use raft_core::consensus::Leadership;
 use tokio::sync::watch;
 
+use super::errors;
 use super::tuning::Tuning;
 use crate::replica::Replica;
 use crate::replicas::{IS_WRITE, Replicas};
+use crate::request::{RequestRecord, note_failure};
 use crate::routing::Routing;
 use crate::service::{Parts, Permission, permission_by_method};
 
 impl Replica {
     /// Adds the checks that a [`Service`](crate::Service) puts around its routes, for an HTTP server of your own. They
     /// verify the permission, limit the body, reject requests to a removed node and writes to a [fenced](Replica::fence)
-    /// one, honour `Prefer: wait`, turn errors into a [`Problem`], and add the headers `raft-epoch` and `raft-role`.
+    /// one, honour `Prefer: wait`, turn errors in plain text into a [`Problem`], and add the headers `raft-epoch` and `raft-role`.
     /// Without `access`, anybody may use the routes.
     pub fn guard(&self, routes: Router, access: Option<Access>) -> Router {
         self.guard_with(routes, access, Arc::new(permission_by_method))
@@ -110,9 +113,11 @@ struct BodyLimit {
     declared: Option<u64>,
 }
 
-async fn guarded(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
-    let answer = guard.run(request, next).await.into_response();
-    let mut answer = Problem::complete(answer).await;
+async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
+    let record = RequestRecord::new(&mut request);
+    let (answer, record) = record.during(pin!(guard.run(request, next))).await;
+
+    let mut answer = errors::complete(answer.into_response(), &record).await;
     if let Target::Lone(lone) = &guard.target {
         lone.state.add_to(&mut answer);
     }
@@ -146,7 +151,7 @@ impl Guard {
                 Retry::scope(preferred, answer).await
             }
         };
-        limit.check_answer(&answer)?;
+        limit.check_answer(&answer).inspect_err(note_failure)?;
         Ok(match admission {
             Some(admission) => admission.limit_response(answer),
             None => answer,
@@ -246,13 +251,12 @@ impl BodyLimit {
 
     /// Fails if an extractor has rejected the body, because its answer is plain text that does not name the limit.
     fn check_answer(&self, answer: &Response) -> Result<(), Problem> {
-        if answer.status() != StatusCode::PAYLOAD_TOO_LARGE || self.declared.is_some() {
-            return Ok(());
+        let is_rejected =
+            answer.status() == StatusCode::PAYLOAD_TOO_LARGE && errors::is_plain(answer);
+        if is_rejected && self.declared.is_none() {
+            return Err(self.exceeded());
         }
-        match answer.headers().get(CONTENT_TYPE) {
-            Some(kind) if kind == "application/json" => Ok(()),
-            _ => Err(self.exceeded()),
-        }
+        Ok(())
     }
 
     fn exceeded(&self) -> Problem {
@@ -272,6 +276,7 @@ const BODY_BYTES_MIN: usize = 1 << 20;
 mod tests {
     use std::time::Duration;
 
+    use axum::http::header::CONTENT_TYPE;
     use raft_admin::server::{AdminOptions, Tokens, router};
     use raft_core::{EntryMeta, MemoryStores, Network, TypedAdapter};
     use serde_json::json;

@@ -2,6 +2,7 @@
 
 mod api;
 mod embedded;
+mod errors;
 mod first_start;
 mod full_disk;
 mod guard;

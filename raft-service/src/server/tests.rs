@@ -7,6 +7,7 @@ mod corrupt_state;
 mod embedded;
 mod like_a_lone_service;
 mod one_handle;
+mod requests;
 
 use std::fmt::Write as _;
 use std::fs;

@@ -62,12 +62,16 @@ pub(super) fn start(cluster: &Processes, ids: impl IntoIterator<Item = u64>) {
     }
 }
 
-/// Sends a request such as `GET /path`, with an `Idempotency-Key`. Returns the status and the body.
+/// Sends a request such as `GET /path`, with an `Idempotency-Key` unless `key` is empty. Returns the status and the body.
 async fn send(port: u16, request: &str, key: &str, body: &[u8]) -> Option<(u16, Vec<u8>)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
+    let key_header = match key {
+        "" => String::new(),
+        key => format!("idempotency-key: {key}\r\n"),
+    };
     // The response to HTTP/1.0 is never chunked.
     let head = format!(
-        "{request} HTTP/1.0\r\nhost: 127.0.0.1:{port}\r\nidempotency-key: {key}\r\ncontent-length: {}\r\n\r\n",
+        "{request} HTTP/1.0\r\nhost: 127.0.0.1:{port}\r\n{key_header}content-length: {}\r\n\r\n",
         body.len()
     );
     stream

@@ -46,11 +46,16 @@ async fn a_group_is_created_used_and_destroyed_by_name_at_any_host() {
     ];
     let create = async |at: usize| hosts[at].get_or_create(NAME).await.unwrap();
     let groups: [_; 3] = tokio::join!(create(0), create(1), create(2)).into();
-    let key = IdempotencyKey::new("first");
+    let key = IdempotencyKey::new("first").for_request("add");
     let mut files = Vec::new();
     for (count, group) in (11..).zip(&groups) {
         assert_eq!(group.execute_keyed(key, 10).await.unwrap(), 10);
-        assert_eq!(group.execute_keyed(key, 9).await.unwrap_err().status(), 422);
+        assert_eq!(group.execute_keyed(key, 8).await.unwrap(), 10);
+        let reused = key.for_request("add again");
+        assert_eq!(
+            group.execute_keyed(reused, 9).await.unwrap_err().status(),
+            422
+        );
         assert_eq!(group.execute(1).await.unwrap(), count);
         match group.read(Clone::clone).await {
             Ok(file) => files.push(file),

@@ -161,7 +161,8 @@ impl<S: TypedState<Command = u64, Response = u64>> Members<S> {
                 node.watch().borrow().leader == Some(leader)
             })
             .await;
-            assert_ne!(deposed.execute(100).await.unwrap_err().code, "unknown");
+            let problem = deposed.execute(100).await.unwrap_err();
+            assert_eq!(problem.outcome(), crate::Outcome::NeverApplied);
         }
         loop {
             let leader = self.leaders.recv().await.unwrap();

@@ -1,0 +1,124 @@
+//! The hash by which a client's retry is recognised. All nodes and releases must compute the same one.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::HeaderMap;
+use bytes::Bytes;
+use http_body::{Frame, SizeHint};
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64, xxh3_64_with_seed};
+
+/// The hash of a request's method, path, query and headers, and of as much of its body as the handler has read.
+#[derive(Clone)]
+pub(super) struct RequestHash(Arc<Mutex<Xxh3Default>>);
+
+/// Hashes a body as it passes, so that an upload is not buffered.
+struct HashedBody {
+    body: Body,
+    hash: RequestHash,
+}
+
+impl RequestHash {
+    pub(super) fn attach(request: &mut Request) -> Self {
+        let uri = request.uri();
+        let mut hasher = Xxh3Default::new();
+        for part in [
+            request.method().as_str(),
+            uri.path(),
+            uri.query().unwrap_or_default(),
+        ] {
+            hasher.update(part.as_bytes());
+            hasher.update(b"\n");
+        }
+        hasher.update(&hash_of_headers(request.headers()).to_le_bytes());
+
+        let hash = Self(Arc::new(Mutex::new(hasher)));
+        *request.body_mut() = Body::new(HashedBody {
+            body: std::mem::take(request.body_mut()),
+            hash: hash.clone(),
+        });
+        hash
+    }
+
+    pub(super) fn get(&self) -> u64 {
+        self.hasher().digest()
+    }
+
+    fn hasher(&self) -> MutexGuard<'_, Xxh3Default> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl http_body::Body for HashedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let next = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if let Some(Ok(frame)) = &next
+            && let Some(data) = frame.data_ref()
+        {
+            self.hash.hasher().update(data);
+        }
+        Poll::Ready(next)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Does not depend on the order of the headers.
+fn hash_of_headers(headers: &HeaderMap) -> u64 {
+    headers
+        .iter()
+        .filter(|(name, _)| !varies_between_attempts(name.as_str()))
+        .map(|(name, value)| xxh3_64_with_seed(value.as_bytes(), xxh3_64(name.as_ref())))
+        .fold(0, u64::wrapping_add)
+}
+
+/// Whether a header describes the connection, the route through proxies, or a trace.
+///
+/// Any other header may name the user or change the command. Ignoring such a one would acknowledge a write that was never applied,
+/// which is worse than rejecting a retry.
+fn varies_between_attempts(name: &str) -> bool {
+    const PREFIXES: [&str; 4] = ["raft-", "x-b3-", "x-datadog-", "x-envoy-"];
+    const NAMES: [&str; 25] = [
+        "b3",
+        "baggage",
+        "cf-ray",
+        "connection",
+        "content-length",
+        "date",
+        "expect",
+        "forwarded",
+        "host",
+        "keep-alive",
+        "prefer",
+        "sentry-trace",
+        "te",
+        "traceparent",
+        "tracestate",
+        "transfer-encoding",
+        "via",
+        "x-amzn-trace-id",
+        "x-cloud-trace-context",
+        "x-forwarded-for",
+        "x-forwarded-host",
+        "x-forwarded-port",
+        "x-forwarded-proto",
+        "x-real-ip",
+        "x-request-id",
+    ];
+    NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
