@@ -1,7 +1,7 @@
 //! The command line of a service.
 
 use std::future::pending;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -9,6 +9,7 @@ use raft_admin::terminal::say;
 use serde::de::DeserializeOwned;
 
 use crate::config::Members;
+use crate::dev::DevOptions;
 use crate::logging::{Log, LogFormat};
 use crate::service::Service;
 
@@ -25,6 +26,8 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Run a single node on 127.0.0.1 for development, without a configuration file.
+    Dev(DevOptions),
     /// Run one node.
     Serve {
         /// The configuration file (TOML).
@@ -46,6 +49,7 @@ impl<A: DeserializeOwned> Service<A> {
     /// Starts the log, and carries out the command line of this process:
     ///
     /// ```text
+    /// NAME dev [--port PORT] [--data DIRECTORY]       runs a single node on 127.0.0.1, and prints its URLs
     /// NAME serve --config FILE [--log-format json]    runs a node, and prints its URL when it is up
     /// NAME FILE                                       the same; the file need not name other nodes
     /// NAME check --config FILE                        validates the file
@@ -57,7 +61,16 @@ impl<A: DeserializeOwned> Service<A> {
         let (name, version) = (self.parts.name, self.parts.version.unwrap_or(own));
         let parser = Options::command().name(name).version(version);
         let options = Options::from_arg_matches(&parser.get_matches());
-        let Options { file, command } = options.unwrap_or_else(|error| error.exit());
+        let Options {
+            mut file,
+            mut command,
+        } = options.unwrap_or_else(|error| error.exit());
+
+        // A node whose file has this name must not start with empty, temporary data.
+        if std::env::args_os().skip(1).eq(["dev"]) && Path::new("dev").is_file() {
+            file = Some("dev".into());
+            command = None;
+        }
         if !matches!(command, Some(Command::Serve { .. })) {
             // Files for `NAME FILE` have never had to name other nodes, and `check` accepts whatever runs.
             self.parts.members = Members::Optional;
@@ -66,7 +79,12 @@ impl<A: DeserializeOwned> Service<A> {
             config: file.unwrap_or_default(),
             log_format: LogFormat::Text,
         });
+
         let (log, done) = match command {
+            Command::Dev(options) => {
+                let log = Log::start(LogFormat::Text);
+                (log, Box::pin(self.dev(options)).await)
+            }
             Command::Serve { config, log_format } => {
                 self.parts.prints_url = true;
                 let log = Log::start(log_format);

@@ -29,6 +29,8 @@
 //! }
 //! ```
 //!
+//! `cargo run -- dev` runs this as a single node without any file, and `curl -X POST 127.0.0.1:8001/tickets` draws a ticket.
+//!
 //! # Start here
 //!
 //! | to | use |
@@ -61,7 +63,7 @@
 //!
 //! | part | default | to replace it |
 //! |---|---|---|
-//! | command line | `serve`, `check`, `--help`, `--version` | call [`Service::serve`] and [`Service::check`] instead of [`Service::run`] |
+//! | command line | `dev`, `serve`, `check`, `--help`, `--version` | call [`Service::dev`], [`Service::serve`] and [`Service::check`] instead of [`Service::run`] |
 //! | configuration | [a TOML file and environment variables](config::ServiceConfig); SIGHUP reloads it | [`Service::configuration`] |
 //! | stores | those of `[raft]`; a node with corrupt data repairs itself | [`Service::stores`], [`Service::host_store`] |
 //! | transport | that of `[raft]`, with mTLS | [`Service::transport`] |
@@ -82,6 +84,7 @@ mod app;
 mod cli;
 pub mod config;
 mod deprecated;
+mod dev;
 mod digest;
 mod gather;
 mod group;
@@ -102,6 +105,7 @@ pub use app::App;
 pub use config::ServiceConfig;
 #[expect(deprecated, reason = "released programs import them from here")]
 pub use deprecated::{DurableReplica, TypedReplica, TypedReplicas};
+pub use dev::DevOptions;
 pub use group::{
     Group, Groups, IdempotencyKey, Machine, OnDisk, Opening, Subscription, TypedState,
 };

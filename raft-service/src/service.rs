@@ -62,6 +62,8 @@ pub(crate) struct Parts {
     pub(crate) members: Members,
     /// Whether the standard output gets a line when the node is up.
     pub(crate) prints_url: bool,
+    /// The configuration that the command `dev` has made, in place of a file.
+    pub(crate) dev_config: Option<String>,
 }
 
 impl Service {
@@ -171,6 +173,7 @@ impl<A> Service<A> {
             shape: None,
             members: Members::Required,
             prints_url: false,
+            dev_config: None,
         };
         Self { open, parts }
     }

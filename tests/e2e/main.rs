@@ -22,6 +22,8 @@ mod common;
 mod demo;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod deploy;
+#[cfg(unix)]
+mod dev;
 #[cfg(any(feature = "wal", feature = "redb", feature = "rocksdb"))]
 mod inspect;
 #[cfg(any(feature = "wal", feature = "redb", feature = "rocksdb"))]

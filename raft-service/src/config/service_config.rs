@@ -87,6 +87,24 @@ impl ServiceConfig {
         Self::read_with(path, text, &variables(name, std::env::vars_os())?, members)
     }
 
+    /// Reads the text of the command `dev`. Only the variables for `[app]` count, because the others may lead to the addresses, the
+    /// data or the backups of a real cluster.
+    pub(crate) fn for_dev<A: DeserializeOwned>(
+        text: &str,
+        name: &str,
+        members: Members,
+    ) -> Result<(Self, A), Failure> {
+        let prefix = variable_prefix(name) + "APP__";
+        let mut variables = variables(name, std::env::vars_os())?;
+        variables.retain(|(variable, _)| variable.starts_with(&prefix));
+
+        Self::parse_with(text, &variables, members).map_err(|error| {
+            Failure::new(format!(
+                "{error}\n`dev` reads no file: set each key of [app] as a variable {prefix}KEY"
+            ))
+        })
+    }
+
     /// Reads and checks a text, without environment variables. Its paths stay as they are.
     ///
     /// # Errors
@@ -372,13 +390,20 @@ pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
     })
 }
 
-/// The variables of a service. Their prefix has two underscores, because Kubernetes sets `NAME_PORT` and others.
+/// The prefix of a service's variables. It has two underscores, because Kubernetes sets `NAME_PORT` and others.
+fn variable_prefix(service: &str) -> String {
+    service
+        .replace(|char: char| !char.is_ascii_alphanumeric(), "_")
+        .to_ascii_uppercase()
+        + "__"
+}
+
+/// The variables of a service.
 pub(super) fn variables(
     service: &str,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Vec<(String, String)>, Failure> {
-    let prefix = service.replace(|char: char| !char.is_ascii_alphanumeric(), "_");
-    let prefix = prefix.to_ascii_uppercase() + "__";
+    let prefix = variable_prefix(service);
     let mut variables = Vec::new();
     for (name, value) in environment {
         let name = name.to_string_lossy().into_owned();

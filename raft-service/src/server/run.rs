@@ -237,6 +237,11 @@ impl<A: DeserializeOwned> Service<A> {
         };
         parts.check(members)?;
 
+        if let Some(text) = &parts.dev_config {
+            let (config, settings) = ServiceConfig::for_dev(text, parts.name, members)?;
+            return Ok(ConfigFile { config, settings });
+        }
+
         let text = parts.configuration.as_deref().unwrap_or(&read_text)(path)?;
         let (config, settings) = ServiceConfig::read_for(path, &text, parts.name, members)?;
         if members != Members::Hosts {

@@ -8,6 +8,7 @@ use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::{ClusterId, RecoveryEpoch};
 use raft_core::internal::program::{HookSlot, hooks_of_host, hooks_of_node};
 use raft_core::internal::{BadState, StateRepair};
+use raft_core::node::FoundError;
 use raft_core::store::HostStore;
 use raft_core::{Host, Node, Stores, Transport};
 
@@ -138,6 +139,14 @@ impl Start<'_> {
             }
         })?;
         install(exchange.as_mut(), hooks_of_node(&node)).await;
+
+        // A real node never does this by itself, because it would begin an empty cluster after the loss of its disk.
+        if self.parts.dev_config.is_some()
+            && let Err(error) = node.found().await
+            && !matches!(error, FoundError::Exists)
+        {
+            return Err(Failure::of(&error).into());
+        }
 
         // The configuration counts until the cluster has begun.
         if config.founders.is_none()

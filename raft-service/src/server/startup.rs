@@ -47,7 +47,12 @@ pub(super) fn announce(parts: &Parts, config: &ServiceConfig) {
         config.raft.directory.display()
     );
     if parts.prints_url {
-        let line = format!("node {} is up: {}/raft", config.id, config.own_url());
+        let url = config.own_url();
+        let line = if parts.dev_config.is_some() {
+            format!("your routes:             {url}\ndashboard and admin API: {url}/raft")
+        } else {
+            format!("node {} is up: {url}/raft", config.id)
+        };
         // The standard output may be a full pipe. Without a thread, only this line is lost.
         let _ = std::thread::Builder::new().spawn(move || say(format_args!("{line}")));
     }

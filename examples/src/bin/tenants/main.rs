@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use raft_admin::terminal::say;
 use raft_examples::local_demo::end_of_parent;
+use raft_service::DevOptions;
 use raft_service::logging::{Log, LogFormat};
 
 use self::service::service;
@@ -22,6 +23,8 @@ use self::service::service;
 enum Cli {
     /// Run a cluster under load: add a host, lose a zone, and verify every tenant.
     Demo(demo::Options),
+    /// Run a single host on 127.0.0.1 for development, without a configuration file.
+    Dev(DevOptions),
     /// Run one host.
     Serve {
         /// The configuration file (TOML).
@@ -45,6 +48,7 @@ async fn main() -> ExitCode {
     let log = Log::start(LogFormat::Text);
     let result = match cli {
         Cli::Demo(options) => demo::run(&options).await,
+        Cli::Dev(options) => service().dev(options).await,
         Cli::Serve {
             config,
             stop_with_parent,
