@@ -13,10 +13,3 @@ pub(crate) use raft_cluster::api::*;
 pub(crate) use raft_cluster::internal::api::*;
 #[cfg(test)]
 pub(crate) use raft_cluster::internal::samples;
-
-/// The requests and responses of the cluster directory.
-#[cfg(feature = "client")]
-pub(crate) mod directory {
-    pub(crate) use raft_cluster::internal::api::REPLICAS_MAX;
-    pub(crate) use raft_cluster::*;
-}

@@ -5,5 +5,3 @@ pub(crate) mod overview;
 pub(crate) use raft_cluster::health::ClusterReport;
 pub use raft_cluster::health::{Health, HealthState, StopVerdict, tolerance};
 pub(crate) use raft_cluster::internal::health::*;
-#[cfg(feature = "client")]
-pub(crate) use raft_cluster::internal::{health as hosts, health as listed};

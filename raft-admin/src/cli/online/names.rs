@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::directory::{GroupRecord, RecordState};
 use crate::cli::group_ref::{Candidate, GroupRef};
+use crate::cluster::{GroupRecord, RecordState};
 use crate::group_name::may_be_named;
 
 /// The names of some groups, by id.

@@ -9,7 +9,7 @@ use super::client::{AdminClient, LEADER_WITHIN, PAUSE, Session, block_on};
 use super::flags::ExtraFlags;
 use super::hosts;
 use crate::cli::failure::Failure;
-use crate::health::hosts::HostsReport;
+use crate::health::HostsReport;
 use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
 
 /// Tell whether a node or host can stop without an outage.

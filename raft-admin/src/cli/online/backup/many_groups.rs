@@ -9,7 +9,6 @@ use indicatif::ProgressBar;
 use raft_core::store::create_directory;
 
 use super::receive_file;
-use crate::api::directory::RecordState;
 use crate::api::now;
 use crate::backup::document::Document as _;
 use crate::backup::folder::{BackupFolder, MANIFEST};
@@ -22,6 +21,7 @@ use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 use crate::cli::terminal::complain;
+use crate::cluster::RecordState;
 
 /// The manifest is written first, and marked as complete last. A repeated run keeps the intact files of an incomplete backup.
 pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Failure> {

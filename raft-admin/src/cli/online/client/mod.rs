@@ -32,7 +32,7 @@ use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::GroupRef;
 use crate::cli::terminal::{say, say_text};
 use crate::health::ClusterReport;
-use crate::health::hosts::HostsReport;
+use crate::health::HostsReport;
 use crate::health::overview::Overview;
 use crate::http::watchdog::while_alive;
 use crate::http::{HttpClient, TlsConfig};

@@ -9,13 +9,13 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::fleet::Fleet;
-use crate::api::directory::DirectoryReport;
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{PAUSE, Session};
+use crate::cluster::DirectoryReport;
+use crate::health::Listed;
 use crate::health::StopVerdict;
-use crate::health::listed::Listed;
 
 /// The number of groups that are asked for their own verdict at a time.
 const ASKED_MAX: usize = 16;

@@ -5,13 +5,14 @@ use clap::{Args, value_parser};
 use super::directory::DirectoryClient;
 use super::fleet::Fleet;
 use super::groups::replicas;
-use crate::api::directory::{GroupRecord, NewPlacedGroup, REPLICAS_MAX};
+use crate::api::REPLICAS_MAX;
 use crate::api::{GroupReport, NewGroup, NewMember};
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::GroupRef;
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::complain;
+use crate::cluster::{GroupRecord, NewPlacedGroup};
 
 /// The options of `create-group`.
 #[derive(Clone, Debug, Args)]

@@ -7,11 +7,11 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use super::fleet::Fleet;
-use crate::api::directory::{
-    DirectoryReport, DirectoryState, GroupRecord, MoveList, MoveReport, RecordList,
-};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, PAUSE, Session};
+use crate::cluster::{
+    DirectoryReport, DirectoryState, GroupRecord, MoveList, MoveReport, RecordList,
+};
 
 /// The directory as one host has it. Only the host that has taken a change is sure to show it at once.
 pub(crate) struct DirectoryClient<'a> {

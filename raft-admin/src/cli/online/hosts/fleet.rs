@@ -8,7 +8,7 @@ use crate::api::{GroupList, HostReport, HostView};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::terminal::progress;
-use crate::health::listed::Listed;
+use crate::health::Listed;
 
 /// The hosts of a cluster, by id.
 pub(crate) struct Fleet(pub(super) Vec<HostView>);

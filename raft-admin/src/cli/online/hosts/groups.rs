@@ -15,7 +15,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::{Table, complain};
-use crate::health::listed::Listed;
+use crate::health::Listed;
 
 /// The options of `groups`.
 #[derive(Clone, Debug, Args)]

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use super::directory::{DirectoryClient, Records};
 use super::fleet::Fleet;
 use crate::api::NodeReport;
-use crate::api::directory::{GroupRecord, RecordState};
 use crate::cli::bulk::{Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{Miss, Session};
-use crate::health::listed::Listed;
+use crate::cluster::{GroupRecord, RecordState};
+use crate::health::Listed;
 
 pub(crate) struct Inventory<'a> {
     pub(crate) session: &'a Session<'a>,

@@ -6,11 +6,11 @@ use tokio::time::{Instant, sleep};
 
 use super::directory::DirectoryClient;
 use super::each::TELL_AFTER;
-use crate::api::directory::{GroupRecord, HostRecord, MoveReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::PAUSE;
+use crate::cluster::{GroupRecord, HostRecord, MoveReport};
 use crate::cluster::{needs_zone, target};
 
 /// The move of a group on these hosts. `None` if it stays.

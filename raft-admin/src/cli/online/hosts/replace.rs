@@ -17,12 +17,12 @@ use super::each::{Attempt, TELL_AFTER, for_each};
 use super::fleet::Fleet;
 use super::inventory::{Group, Leader};
 use super::roster::RosterChange;
-use crate::api::directory::{DirectoryState, GroupRecord, NewHost, RecordState};
 use crate::api::{ChangeRequest, Changed, Extended, HostReport, NewMember, NodeReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
 use crate::cli::terminal::{complain, thousands};
+use crate::cluster::{DirectoryState, GroupRecord, NewHost, RecordState};
 
 /// A rejection may be due to a change of the leader or the membership, and then does not repeat itself.
 const REJECTIONS_MAX: usize = 3;

@@ -9,10 +9,6 @@ use tokio::time::{Instant, sleep};
 use super::directory::DirectoryClient;
 use super::fleet::Fleet;
 use super::moves::{follow, foresee, newly_needed_zones, planned};
-use crate::api::directory::{
-    DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport,
-    NewHost, RecordState,
-};
 use crate::api::name;
 use crate::cli::bulk::{Tally, some_of};
 use crate::cli::failure::Failure;
@@ -21,6 +17,10 @@ use crate::cli::online::client::{AdminClient, PAUSE, Session};
 use crate::cli::online::flags::ExtraFlags;
 use crate::cli::terminal::{Table, complain, say_text, thousands};
 use crate::cluster::PlacementConfig;
+use crate::cluster::{
+    DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport,
+    NewHost, RecordState,
+};
 
 /// The number of moves that `hosts plan` prints. The JSON has all.
 const MOVES_SHOWN: usize = 50;

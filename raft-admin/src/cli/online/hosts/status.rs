@@ -2,14 +2,14 @@
 
 use serde_json::{Value, json};
 
-use crate::api::directory::{DirectoryReport, HostState};
 use crate::api::{HostView, name};
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::online::status::watch_with;
 use crate::cli::terminal::{Table, thousands};
-use crate::health::hosts::HostsReport;
+use crate::cluster::{DirectoryReport, HostState};
+use crate::health::HostsReport;
 use crate::printable;
 
 pub(crate) async fn show(session: &Session<'_>) -> Result<(), Failure> {

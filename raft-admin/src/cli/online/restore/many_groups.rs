@@ -12,7 +12,6 @@ use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
 use super::journal::Journal;
-use crate::api::directory::{GroupRecord, NewPlacedGroup, NewPlacement, RecordState};
 use crate::api::{About, Changed, NodeReport};
 use crate::backup::file::Header;
 use crate::backup::folder::{BackupFolder, Verified};
@@ -27,6 +26,7 @@ use crate::cli::online::hosts::each::{Attempt, for_each};
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::terminal::{complain, say_text};
+use crate::cluster::{GroupRecord, NewPlacedGroup, NewPlacement, RecordState};
 
 struct Restore<'a> {
     inventory: &'a Inventory<'a>,
