@@ -22,7 +22,7 @@
 //! | `durable` | runs with a state machine on disk |
 //! | `run` | the phases of a run, and the liveness checks after its faults |
 //! | `scenario` | the scenario tests, in which a script replaces the timeline |
-//! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-admin` |
+//! | `driven` | a cluster whose faults come from its caller, for the tests of `raft-cluster` |
 //! | `programs` | subscriptions, leader tasks and verifications, through the product's handles |
 //! | `faults`, `operator` | what goes wrong and what an operator does, as implementations of one trait |
 //! | `world` | the cluster: timeline, network, servers and groups |

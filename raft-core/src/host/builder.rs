@@ -16,7 +16,7 @@ use super::shell::start::{Contents, Launch, start, start_in_place};
 use crate::config::Config;
 use crate::id::{ClusterId, NodeId};
 use crate::node::StartError;
-use crate::node::check_config::check_transport;
+use crate::node::requests::check_config::check_transport;
 use crate::store::HostStore;
 use crate::transport::{HostIdentity, Transport};
 

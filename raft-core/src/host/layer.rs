@@ -1,4 +1,4 @@
-//! The calls that `raft-admin` makes on a host to keep a cluster's directory.
+//! The calls that `raft-cluster` makes on a host to keep a cluster's directory.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::{oneshot, watch};
 
 use super::backup::{BackupDescription, BackupMeta};
-use super::check_config::SetConfigError;
 use super::clock::Clock;
 use super::error::{
     ChangeMembershipError, FoundError, ReadError, SnapshotError, StopReason,
@@ -18,6 +17,7 @@ use super::error::{
 use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
 use super::program::HookSlot;
 use super::replica::published::{DELEGATED, Published};
+use super::requests::check_config::SetConfigError;
 use super::requests::pending_snapshots::SNAPSHOT_TIMEOUT;
 use super::requests::reply_queue::ReplyQueues;
 use super::requests::request::{ProposalLimit, ReplicaKey, Request, Requests};

@@ -16,7 +16,6 @@
 
 mod backup;
 mod calls;
-pub(crate) mod check_config;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod events;
@@ -24,14 +23,12 @@ pub(crate) mod handle;
 pub(crate) mod latency;
 pub(crate) mod peer_request;
 pub(crate) mod program;
-mod propose;
 pub(crate) mod replica;
 pub(crate) mod requests;
 pub(crate) mod restore;
 pub(crate) mod results;
 pub(crate) mod startup;
 mod status;
-mod subscription;
 pub(crate) mod verification;
 pub(crate) mod watched;
 pub(crate) mod workers;
@@ -39,7 +36,8 @@ pub(crate) mod workers;
 pub use crate::host::lone::NodeBuilder;
 pub use crate::state_machine::meter::{SessionMeter, SessionUsage};
 pub use backup::{BackupDescription, BackupMeta, BackupRejection, ForeignBackup};
-pub use check_config::SetConfigError;
+pub use calls::propose::ProposeOptions;
+pub use calls::subscription::Subscription;
 pub use error::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
     SnapshotError, StartError, StopReason, SubscriptionError, TransferLeadershipError,
@@ -47,9 +45,8 @@ pub use error::{
 pub use events::{EventStream, NodeEvent};
 pub use handle::Node;
 pub use latency::{Histogram, Latencies};
-pub use propose::ProposeOptions;
+pub use requests::check_config::SetConfigError;
 pub use requests::restore_order::Restored;
 pub use results::{Applied, ReadMode, ReadPoint};
 pub use status::{Counters, RestorePhase, RestoreStatus, Status};
-pub use subscription::Subscription;
 pub use verification::report::{Agreement, Verification, VerifiedMember};

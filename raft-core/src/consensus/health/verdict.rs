@@ -1,6 +1,6 @@
 //! The rules of the health verdict: which members a group can rely on, and what follows from that.
 //!
-//! `raft-admin` applies them to the reports of one group's nodes. A host applies them to each of its replicas.
+//! `raft-cluster` applies them to the reports of one group's nodes. A host applies them to each of its replicas.
 
 use std::fmt;
 

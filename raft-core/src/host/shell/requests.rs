@@ -10,9 +10,9 @@ use crate::config::{Config, ConfigError, SettingChange};
 use crate::consensus::ChangeRefusal;
 use crate::host::groups::{Groups, MEMBERS_MAX};
 use crate::membership::Membership;
-use crate::node::check_config::{check_change, inbox_bytes_max};
 use crate::node::replica::Replica;
 use crate::node::replica::dispatch::ForDriver;
+use crate::node::requests::check_config::{check_change, inbox_bytes_max};
 use crate::node::requests::request::{ReplicaKey, Request};
 use crate::node::{ChangeMembershipError, FoundError, NodeEvent, SetConfigError};
 

@@ -1,5 +1,7 @@
-//! Methods of the handle that need no types of their own, one subject in each file.
+//! Methods of the handle with their options and results, one subject in each file.
 
 mod leader;
 mod members;
+pub(super) mod propose;
+pub(super) mod subscription;
 mod verify;

@@ -17,11 +17,11 @@ use crate::consensus::{Conditions, TransferTarget};
 use crate::entry::Proposal;
 use crate::id::NodeId;
 use crate::membership::Membership;
-use crate::node::check_config::SetConfigError;
 use crate::node::error::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
     SnapshotError, StopReason, TransferLeadershipError,
 };
+use crate::node::requests::check_config::SetConfigError;
 use crate::node::results::{ReadMode, ReadResult};
 use crate::node::status::Status;
 use crate::node::verification::round::VerifyResult;

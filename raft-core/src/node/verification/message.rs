@@ -1,4 +1,4 @@
-//! The messages of a verification. `node/peer_request.rs` encodes them.
+//! The messages of a verification. `node/peer_request/mod.rs` encodes them.
 
 use serde::{Deserialize, Serialize};
 

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::error::{StopReason, SubscriptionError};
-use super::handle::Node;
-use super::requests::request::Request;
-use super::requests::retention::Hold;
-use super::workers::log_reader::LogRead;
-use super::workers::replay_start::{ReplayStart, Started};
 use crate::consensus::{Gathered, Gathering};
 use crate::entry::{Entry, Payload};
 use crate::id::{LogId, LogIndex};
+use crate::node::error::{StopReason, SubscriptionError};
+use crate::node::handle::Node;
+use crate::node::requests::request::Request;
+use crate::node::requests::retention::Hold;
+use crate::node::workers::log_reader::LogRead;
+use crate::node::workers::replay_start::{ReplayStart, Started};
 use crate::restoration::Restoration;
 use crate::state_machine::{BeginReplay, Committed, Replay};
 

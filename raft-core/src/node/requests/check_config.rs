@@ -1,7 +1,7 @@
 //! Checks the settings of a node, at its start and when they change.
 
-use super::error::StopReason;
 use crate::config::{Config, ConfigError, SettingChange};
+use crate::node::error::StopReason;
 use crate::transport::Transport;
 
 /// The reason why the settings of a running node did not change.

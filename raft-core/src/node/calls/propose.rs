@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::error::{Outcome, ProposeError};
-use super::handle::Node;
-use super::program::Admission;
-use super::requests::pending_proposals::Responder;
-use super::requests::request::Request;
-use super::results::{Applied, ProposeResult};
 use crate::consensus::Conditions;
 use crate::entry::Proposal;
 use crate::id::Term;
+use crate::node::error::{Outcome, ProposeError};
+use crate::node::handle::Node;
+use crate::node::program::Admission;
+use crate::node::requests::pending_proposals::Responder;
+use crate::node::requests::request::Request;
+use crate::node::results::{Applied, ProposeResult};
 use crate::time::Timestamp;
 
 /// Options of a proposal. The defaults are those of [`Node::propose`].
