@@ -120,6 +120,7 @@ pub mod typed;
 pub mod units;
 pub mod wire;
 
+mod build_id;
 mod deprecated;
 mod first_release;
 mod former_incarnations;

@@ -9,6 +9,7 @@ use axum::extract::Request;
 use raft_admin::failure::Failure;
 use raft_admin::server::{Access, AdminOptions, Right};
 use raft_core::id::GroupId;
+use raft_core::internal::cluster::BuildId;
 use raft_core::sessions::SessionLimits;
 use raft_core::store::HostStore;
 use raft_core::{Stores, Transport};
@@ -48,6 +49,8 @@ type ReadText = Box<dyn Fn(&Path) -> Result<String, Failure> + Send + Sync>;
 pub(crate) struct Parts {
     pub(crate) name: &'static str,
     pub(crate) version: Option<&'static str>,
+    /// `None` if the executable identifies the build.
+    pub(crate) build: Option<BuildId>,
     pub(crate) stores: Option<Make<Result<Stores, Failure>>>,
     pub(crate) host_store: Option<Make<Result<Box<dyn HostStore>, Failure>>>,
     pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
@@ -161,6 +164,7 @@ impl<A> Service<A> {
         let parts = Parts {
             name,
             version: None,
+            build: None,
             stores: None,
             host_store: None,
             transport: None,
@@ -290,6 +294,16 @@ impl<A> Service<A> {
     /// compare it. With [`HostApp::new`] it learns none at all; declare one only if all groups have the same types.
     pub fn shape(mut self, shape: Shape) -> Self {
         self.parts.shape = Some(shape);
+        self
+    }
+
+    /// Names the build of this program, for example by its Git commit. By default the content of the executable identifies it.
+    ///
+    /// A group whose commands were applied by different builds is verified once all its members run the same one. So set this if
+    /// the nodes run different executables of the same code, as on two CPU architectures, or if `apply` runs code from outside
+    /// the executable. `id` must change whenever `apply` or the type of the state does.
+    pub fn build_id(mut self, id: &str) -> Self {
+        self.parts.build = Some(BuildId::of(id.as_bytes()));
         self
     }
 

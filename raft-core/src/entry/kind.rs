@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::findings::Findings;
 use super::{Entry, Payload};
+use crate::build_id::BuildId;
 use crate::codec;
 use crate::id::LogIndex;
 use crate::membership::Membership;
@@ -36,13 +37,17 @@ pub enum EntryKind<'a> {
 #[non_exhaustive]
 pub enum VerificationEntry {
     /// Every member digests the state that it has at this entry.
-    Digest,
+    Digest {
+        /// If set, members that run a different build give no digest.
+        build: Option<BuildId>,
+    },
     /// The leader has compared the digests.
     Findings(Findings),
 }
 
 const DIGEST: u64 = 1;
 const FINDINGS: u64 = 2;
+const DIGEST_OF_BUILD: u64 = 3;
 
 impl<'a> EntryKind<'a> {
     /// Classifies `entry`.
@@ -68,9 +73,12 @@ impl<'a> EntryKind<'a> {
         };
 
         match *number {
-            DIGEST => Self::Verification(VerificationEntry::Digest),
+            DIGEST => Self::Verification(VerificationEntry::Digest { build: None }),
             FINDINGS => codec::decode("findings", data)
                 .map(VerificationEntry::Findings)
+                .map_or(Self::Unknown, Self::Verification),
+            DIGEST_OF_BUILD => codec::decode("build", data)
+                .map(|build| VerificationEntry::Digest { build: Some(build) })
                 .map_or(Self::Unknown, Self::Verification),
             _ => Self::Unknown,
         }
@@ -80,7 +88,11 @@ impl<'a> EntryKind<'a> {
 impl VerificationEntry {
     pub(crate) fn payload(&self) -> Payload {
         match self {
-            Self::Digest => skippable_payload(DIGEST, Bytes::new()),
+            Self::Digest { build: None } => skippable_payload(DIGEST, Bytes::new()),
+            Self::Digest { build: Some(build) } => {
+                let data = codec::encode("build", build).expect("a number can be encoded");
+                skippable_payload(DIGEST_OF_BUILD, data.into())
+            }
             Self::Findings(findings) => {
                 let data = codec::encode_within("findings", findings, usize::MAX)
                     .expect("numbers can be encoded");
@@ -125,8 +137,8 @@ mod tests {
         for (payload, kind) in [
             (Payload::restoration(&chunk), EntryKind::Restore(&chunk)),
             (
-                VerificationEntry::Digest.payload(),
-                EntryKind::Verification(VerificationEntry::Digest),
+                VerificationEntry::Digest { build: None }.payload(),
+                EntryKind::Verification(VerificationEntry::Digest { build: None }),
             ),
             (
                 skippable_payload(FINDINGS, Bytes::new()),
@@ -144,7 +156,19 @@ mod tests {
     #[test]
     fn the_format_is_pinned() {
         let chunk = |kind: u64| [&[1][..], &[0; 8], &kind.to_le_bytes()].concat();
-        assert_eq!(VerificationEntry::Digest.payload().bytes(), chunk(1));
+        assert_eq!(
+            VerificationEntry::Digest { build: None }.payload().bytes(),
+            chunk(1)
+        );
+
+        let of_build = VerificationEntry::Digest {
+            build: Some(BuildId::of(b"")),
+        };
+        assert_eq!(
+            of_build.payload().bytes(),
+            [chunk(3), 0x2d06_8005_38d3_94c2_u64.to_le_bytes().to_vec()].concat()
+        );
+
         let findings = VerificationEntry::Findings(Findings {
             at: LogIndex::new(9),
             suspects: vec![Suspect {

@@ -16,6 +16,7 @@ use super::shell::start::{Contents, Launch, start, start_in_place};
 use crate::config::Config;
 use crate::id::{ClusterId, NodeId};
 use crate::node::StartError;
+use crate::node::builds::ledger::BuildLedger;
 use crate::node::requests::check_config::check_transport;
 use crate::store::HostStore;
 use crate::transport::{HostIdentity, Transport};
@@ -33,6 +34,7 @@ pub struct HostBuilder<H = Host> {
     limits: HostLimits,
     runtime: Option<Handle>,
     waits_for_slow_replicas: bool,
+    ledger: Option<Arc<BuildLedger>>,
     handle: fn(Host) -> H,
 }
 
@@ -78,6 +80,7 @@ impl<H> HostBuilder<H> {
             limits: HostLimits::default(),
             runtime: None,
             waits_for_slow_replicas: true,
+            ledger: None,
             handle,
         }
     }
@@ -151,6 +154,7 @@ impl<H> HostBuilder<H> {
             machines,
             config,
             limits,
+            ledger,
             ..
         } = self;
         Box::new(move || {
@@ -161,6 +165,7 @@ impl<H> HostBuilder<H> {
                 store,
                 machines: Arc::new(machines),
                 limits,
+                ledger,
             };
             Ok(Launch {
                 identity,
@@ -179,6 +184,15 @@ pub fn with_internal_machines<H>(
     machines: Box<dyn StateMachines>,
 ) -> HostBuilder<H> {
     builder.machines.internal = Some(machines);
+    builder
+}
+
+/// Lets the replicas of the user's groups keep track of builds in `ledger`.
+pub fn host_with_ledger<H>(
+    mut builder: HostBuilder<H>,
+    ledger: Arc<BuildLedger>,
+) -> HostBuilder<H> {
+    builder.ledger = Some(ledger);
     builder
 }
 

@@ -12,6 +12,7 @@ use super::shell::start::{Contents, Launch, start};
 use crate::config::Config;
 use crate::id::{ClusterId, GroupId, NodeId, RecoveryEpoch};
 use crate::membership::Membership;
+use crate::node::builds::ledger::BuildLedger;
 use crate::node::replica::peers::peers_of;
 use crate::node::requests::check_config::check_transport;
 use crate::node::restore::InitialState;
@@ -41,6 +42,7 @@ struct NodeParts {
     initial_state: Option<InitialState<'static>>,
     transport: Arc<dyn Transport>,
     session_meter: Option<SessionMeter>,
+    ledger: Option<Arc<BuildLedger>>,
 }
 
 impl Node {
@@ -91,6 +93,7 @@ impl<H> NodeBuilder<H> {
             initial_state: None,
             transport,
             session_meter: None,
+            ledger: None,
         };
 
         Self {
@@ -211,6 +214,15 @@ impl<H> NodeBuilder<H> {
     }
 }
 
+/// Lets the node keep track of builds in `ledger`.
+pub fn node_with_ledger<H>(
+    mut builder: NodeBuilder<H>,
+    ledger: Arc<BuildLedger>,
+) -> NodeBuilder<H> {
+    builder.parts.ledger = Some(ledger);
+    builder
+}
+
 impl NodeParts {
     /// Prepares the stores and the state machine. Blocks.
     fn recover(self, executor: &Executor) -> Result<Launch, StartError> {
@@ -242,6 +254,7 @@ impl NodeParts {
             self.stores,
             self.machine,
             Process::Lone(initial_state),
+            self.ledger,
         );
         if recovered.is_err() && reception.is_some() {
             let transport = Arc::clone(&self.transport);

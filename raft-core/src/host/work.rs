@@ -13,6 +13,7 @@ use super::snapshot_gate::SnapshotGate;
 use crate::config::Config;
 use crate::consensus::Write;
 use crate::id::{GroupId, Incarnation};
+use crate::node::builds::ledger::BuildLedger;
 use crate::node::requests::request::ReplicaKey;
 use crate::node::startup::state_repair::StateRepair;
 use crate::node::startup::stores::{Process, Recovered, ReplicaSpec, recover};
@@ -85,6 +86,7 @@ pub(super) struct Opened {
     pub(super) spec: ReplicaSpec,
     pub(super) stores: Result<Stores, StartError>,
     pub(super) machine: Box<dyn StateMachine>,
+    pub(super) ledger: Option<Arc<BuildLedger>>,
 }
 
 /// Work is done.
@@ -181,9 +183,11 @@ impl LifecycleJob {
                     spec,
                     stores,
                     machine,
+                    ledger,
                 } = *parts;
                 let recovered = guarded(move || {
-                    let recovered = recover(&spec, config, stores?, machine, Process::Host)?;
+                    let recovered =
+                        recover(&spec, config, stores?, machine, Process::Host, ledger)?;
                     let gate = SnapshotGate::around(Arc::clone(&recovered.snapshots) as _);
                     Ok(Box::new((recovered, gate)))
                 });

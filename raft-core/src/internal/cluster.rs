@@ -1,19 +1,29 @@
 //! Health, repair and the hooks of a host, for the crates that run and administer a cluster.
 
 use crate::id::LogId;
+use crate::node::{Node, Verification};
 
+pub use crate::build_id::BuildId;
 pub use crate::consensus::health::verdict::{
     Evidence, Fault, LAG_MAX, SILENT_MILLIS, SLOW_MACHINE_MILLIS, commits, spare_voters,
 };
 pub use crate::entry::kind::EntryKind;
-pub use crate::host::builder::with_internal_machines;
+pub use crate::host::builder::{host_with_ledger, with_internal_machines};
 pub use crate::host::groups::{Holding, ReplicaView, Survey};
 pub use crate::host::layer::HostLayer;
+pub use crate::host::lone::node_with_ledger;
 pub use crate::host::machines::INTERNAL_LABEL;
 pub use crate::machine_error::corrupt_paths;
+pub use crate::node::builds::ledger::{BuildLedger, UnreadableLedger};
 pub use crate::node::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
 
 /// Whether a log that ends with `last` is at least as up-to-date as one that ends with `other`, as a voter judges it.
 pub fn is_as_recent(last: LogId, other: LogId) -> bool {
     last.covers(other)
+}
+
+/// Runs the verification that [`BuildLedger::next_to_verify`] has named. `None` if it has failed or is needless. The replica
+/// queues it again if necessary.
+pub async fn verify_build(node: &Node) -> Option<Verification> {
+    node.verify_build().await
 }

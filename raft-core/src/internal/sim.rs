@@ -59,7 +59,7 @@ pub fn recover(
     stores: Stores,
     machine: Box<dyn StateMachine>,
 ) -> Result<Recovered, StartError> {
-    stores::recover(spec, config, stores, machine, Process::Lone(None))
+    stores::recover(spec, config, stores, machine, Process::Lone(None), None)
 }
 
 /// As [`recover`]. Empty stores with an initial membership begin with this backup as their state.
@@ -74,7 +74,7 @@ pub fn recover_with_state(
     state: Option<(BackupMeta, bytes::Bytes)>,
 ) -> Result<Recovered, StartError> {
     let state = state.map(|(meta, data)| InitialState::new(meta, Box::new(io::Cursor::new(data))));
-    stores::recover(spec, config, stores, machine, Process::Lone(state))
+    stores::recover(spec, config, stores, machine, Process::Lone(state), None)
 }
 
 /// Whether the view is a [placeholder](SnapshotView::placeholder).

@@ -15,6 +15,7 @@
 //! dropped, all this happens in the background.
 
 mod backup;
+pub(crate) mod builds;
 mod calls;
 pub(crate) mod clock;
 pub(crate) mod error;

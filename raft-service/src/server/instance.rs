@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, reload};
-use raft_core::id::RecoveryEpoch;
+use raft_core::consensus::TransferTarget;
+use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::internal::StateRepair;
 use raft_core::{Config, Node, StopReason};
 
@@ -62,6 +63,22 @@ impl Instance {
                 }
                 Cause::Stop
             }
+        }
+    }
+
+    /// The running replica of a group. A lone node has only one.
+    pub(super) fn node(&self, group: GroupId) -> Option<Node> {
+        match self {
+            Self::Node(node) => Some(node.clone()),
+            Self::Host(replicas, _) => replicas.host().node(group),
+        }
+    }
+
+    /// Transfers the leaderships, as far as other members can take them.
+    pub(super) async fn hand_over(&self) {
+        match self {
+            Self::Node(node) => drop(node.transfer_leadership(TransferTarget::Best).await),
+            Self::Host(replicas, _) => drop(replicas.host().drain().await),
         }
     }
 

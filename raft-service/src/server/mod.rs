@@ -1,6 +1,7 @@
 //! Runs one node of a service, and serves its clients.
 
 mod api;
+mod build_file;
 mod embedded;
 mod errors;
 mod first_start;
@@ -15,6 +16,7 @@ mod run;
 mod start;
 mod startup;
 mod tuning;
+mod upgrades;
 
 pub use embedded::Embedded;
 

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 
+use super::upgrades::{snapshot_before_stop, watch_builds};
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::HttpLimits;
@@ -191,6 +192,7 @@ impl<A: DeserializeOwned> Service<A> {
             instance,
             routes,
             mut exchange,
+            builds,
         } = match Box::pin(start.run(&self.open, settings)).await {
             Err(End::Failed(failure)) => return Err(End::NotStarted(failure)),
             started => started?,
@@ -210,6 +212,7 @@ impl<A: DeserializeOwned> Service<A> {
                 ended = instance.run(exchange.as_mut()) => cause = ended,
                 () = told_to_stop => {}
                 () = Box::pin(reload.at_each(&mut lasting.reloads)) => {} // It never ends.
+                () = Box::pin(watch_builds(&instance, &builds)) => {} // Nor does this.
             }
         };
 
@@ -223,6 +226,12 @@ impl<A: DeserializeOwned> Service<A> {
         if let Some(handles) = &lasting.handles {
             handles.suspend();
         }
+
+        if matches!(cause, Cause::Stop) {
+            let tuning = &config.raft.tuning;
+            Box::pin(snapshot_before_stop(&instance, &builds.ledger, tuning)).await;
+        }
+        builds.save().await;
         if let Some(exchange) = exchange {
             exchange.close().await;
         }

@@ -6,13 +6,14 @@ use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::internal::cluster::{BadState, StateRepair, host_with_ledger, node_with_ledger};
 use raft_core::internal::program::{HookSlot, hooks_of_host, hooks_of_node};
-use raft_core::internal::{BadState, StateRepair};
 use raft_core::node::FoundError;
 use raft_core::store::HostStore;
 use raft_core::{Host, Node, Stores, Transport};
 
 use super::api::Api;
+use super::build_file::{BuildFile, identify};
 use super::first_start::UnusedDirectory;
 use super::instance::Instance;
 use super::known_addresses::difference;
@@ -45,6 +46,7 @@ pub(super) struct Started {
     pub(super) routes: Router,
     /// `None` if nothing is known about the commands.
     pub(super) exchange: Option<Exchange>,
+    pub(super) builds: Arc<BuildFile>,
 }
 
 impl Start<'_> {
@@ -55,6 +57,7 @@ impl Start<'_> {
         let transport = self.parts.bind_transport(config)?;
 
         let unused = UnusedDirectory::at(&config.raft.directory);
+        let is_new = unused.is_some() && self.parts.has_configured_store();
         let started = match open {
             Open::Node(open) => {
                 let stores = self.open_stores()?;
@@ -62,11 +65,12 @@ impl Start<'_> {
                     Some(fault) => Ok(App::stand_in(fault)),
                     None => open(config, settings),
                 };
-                self.node(stores, transport, app).await
+                self.node(stores, transport, app, is_new).await
             }
             Open::Host(open) => {
                 let store = self.open_host_store()?;
-                self.host(store, transport, open(config, settings)).await
+                self.host(store, transport, open(config, settings), is_new)
+                    .await
             }
         };
 
@@ -105,6 +109,7 @@ impl Start<'_> {
         stores: Stores,
         transport: Box<dyn Transport>,
         app: Result<App, Failure>,
+        is_new: bool,
     ) -> Result<Started, End> {
         let config = self.config;
         let app = app.map_err(|failure| match failure.corrupt_paths() {
@@ -130,6 +135,9 @@ impl Start<'_> {
         if let Some(members) = config.membership()? {
             builder = builder.initial_membership(members);
         }
+
+        let builds = BuildFile::open(&config.raft.directory, identify(self.parts), is_new);
+        let builder = node_with_ledger(builder, Arc::clone(&builds.ledger));
         let node = builder.start().await.map_err(|error| {
             let failure = Failure::of(&error);
             let failure = Failure::new(format!("node {} cannot start: {failure}", config.id));
@@ -160,7 +168,7 @@ impl Start<'_> {
         let replica = Replica::with_limits(node.clone(), self.parts.sessions);
         let routes = (app.routes)(replica.clone());
         let routes = self.api.of_node(self.parts, config, &replica, routes);
-        Ok(self.started(Instance::Node(node), routes, exchange))
+        Ok(self.started(Instance::Node(node), routes, exchange, builds))
     }
 
     async fn host(
@@ -168,6 +176,7 @@ impl Start<'_> {
         store: Box<dyn HostStore>,
         transport: Box<dyn Transport>,
         app: Result<HostApp, Failure>,
+        is_new: bool,
     ) -> Result<Started, End> {
         let config = self.config;
         let app = app?;
@@ -183,6 +192,9 @@ impl Start<'_> {
             .config(config.raft.tuning.clone())
             .wait_for_slow_replicas(false)
             .limits(config.raft.host.clone());
+
+        let builds = BuildFile::open(&config.raft.directory, identify(self.parts), is_new);
+        let builder = host_with_ledger(builder, Arc::clone(&builds.ledger));
         let host = directory.install(builder).start().await;
         let host = host.or_fail(|| format!("node {} cannot start", config.id))?;
         install(exchange.as_mut(), hooks_of_host(&host)).await;
@@ -193,7 +205,7 @@ impl Start<'_> {
         let routes = self
             .api
             .of_host(self.parts, config, &replicas, &tuning, routes);
-        Ok(self.started(Instance::Host(replicas, tuning), routes, exchange))
+        Ok(self.started(Instance::Host(replicas, tuning), routes, exchange, builds))
     }
 
     /// Fails if the program would misread the data.
@@ -203,7 +215,13 @@ impl Start<'_> {
             .transpose()
     }
 
-    fn started(&self, instance: Instance, routes: Router, exchange: Option<Exchange>) -> Started {
+    fn started(
+        &self,
+        instance: Instance,
+        routes: Router,
+        exchange: Option<Exchange>,
+        builds: Arc<BuildFile>,
+    ) -> Started {
         let routes = match &exchange {
             Some(exchange) => self.api.add_for_peers(routes, exchange.routes()),
             None => routes,
@@ -212,6 +230,7 @@ impl Start<'_> {
             instance,
             routes,
             exchange,
+            builds,
         }
     }
 }

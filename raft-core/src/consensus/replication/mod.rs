@@ -7,6 +7,7 @@ mod follower;
 mod forward;
 mod idle;
 mod leader;
+mod replay_floor;
 
 use super::effect::{Effect, Effects};
 use super::event::Reader;
@@ -40,12 +41,13 @@ impl Leader {
 
     /// Sends everything that the follower's window has room for.
     pub(super) fn replicate_to(&mut self, to: NodeId, state: &mut NodeState, out: &mut Effects) {
+        let floor = self.replay_floor(state, to).unwrap_or_default();
         let Some(progress) = self.peers.get_mut(&to).filter(|_| !state.is_down(to)) else {
             return;
         };
 
         loop {
-            match next_for(progress, state) {
+            match next_for(progress, floor, state) {
                 Next::Nothing => return,
                 Next::Append(previous, entries) => {
                     send_append(progress, state, to, previous, entries, out);
@@ -63,7 +65,7 @@ impl Leader {
                 }
                 Next::Snapshot => {
                     let through = state.snapshot_end();
-                    progress.become_snapshot(through);
+                    progress.become_snapshot(through.max(floor));
                     self.snapshots.begin(to, through);
                     out.push(Effect::SendSnapshot {
                         to,
@@ -274,8 +276,8 @@ impl Leader {
     }
 }
 
-/// Decides what to send to a follower next.
-fn next_for(progress: &Progress, state: &NodeState) -> Next {
+/// Decides what to send to a follower next. The entries through `floor` count as purged.
+fn next_for(progress: &Progress, floor: LogIndex, state: &NodeState) -> Next {
     let config = &state.config;
     let last = state.log.last().id.index;
 
@@ -299,7 +301,11 @@ fn next_for(progress: &Progress, state: &NodeState) -> Next {
         }
     };
 
-    let Some(previous) = state.log.id_at(progress.next.previous()) else {
+    let Some(previous) = state
+        .log
+        .id_at(progress.next.previous())
+        .filter(|previous| previous.index >= floor)
+    else {
         // A snapshot is sent only to a follower that was heard recently.
         return if state.has_heard(progress) && progress.may_have_snapshot(state.now) {
             Next::Snapshot

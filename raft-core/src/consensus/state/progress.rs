@@ -61,7 +61,7 @@ pub(crate) struct Progress {
     /// reached the end of the log since. Meanwhile the entries that it needs are not purged.
     catches_up: bool,
     /// The number of snapshots for the follower that have failed in a row.
-    snapshot_failures: u32,
+    pub(crate) snapshot_failures: u32,
     /// The largest number of bytes of a snapshot that the follower has confirmed since the last one arrived.
     snapshot_confirmed: u64,
     /// The time from which on the next snapshot may be sent.

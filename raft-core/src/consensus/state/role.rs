@@ -83,6 +83,8 @@ pub(crate) struct Leader {
     pub(crate) delegated: Vec<NodeId>,
     /// The snapshots that the leader is sending.
     pub(crate) snapshots: SnapshotAttempts,
+    /// The last entry that each new replica should get in a snapshot (`replay_floor`).
+    pub(crate) replay_floors: BTreeMap<(NodeId, Incarnation), LogIndex>,
     /// The last round of heartbeats that has begun.
     pub(crate) round: Round,
     /// The reads that wait until a round of heartbeats has confirmed the leadership.

@@ -23,6 +23,7 @@ use crate::host::limits::HostLimits;
 use crate::host::status::HostCounters;
 use crate::id::{GroupId, NodeId};
 use crate::node::StopReason;
+use crate::node::builds::ledger::BuildLedger;
 use crate::node::latency::SharedLatencies;
 use crate::node::program::HookSlot;
 use crate::node::replica::Queues;
@@ -118,6 +119,8 @@ pub struct Settings {
     pub notices_max: usize,
     /// The largest number of slots that one turn visits for a sweep, and for deadlines.
     pub slice: usize,
+    /// Set if the host keeps track of builds.
+    pub(crate) ledger: Option<Arc<BuildLedger>>,
 }
 
 /// The changes since the last survey.
@@ -225,6 +228,7 @@ impl Settings {
             stated_address: None,
             notices_max: 4_096,
             slice: 256,
+            ledger: None,
         }
     }
 }

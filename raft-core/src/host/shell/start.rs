@@ -37,6 +37,7 @@ use crate::host::snapshot_gate::{GateGuard, SnapshotGate};
 use crate::host::work::Report;
 use crate::id::NodeId;
 use crate::membership::Peer;
+use crate::node::builds::ledger::BuildLedger;
 use crate::node::clock::Clock;
 use crate::node::error::panic_message;
 use crate::node::events::Signals;
@@ -104,6 +105,7 @@ pub(in crate::host) enum Contents {
         store: Box<dyn HostStore>,
         machines: Arc<dyn StateMachines>,
         limits: HostLimits,
+        ledger: Option<Arc<BuildLedger>>,
     },
 }
 
@@ -298,6 +300,7 @@ fn assemble(
             store,
             machines,
             limits,
+            ..
         } => (
             HostLog::new(store, limits.log_bytes_max),
             Some(machines),
@@ -400,9 +403,14 @@ fn start_transport(launch: &Launch) -> Result<Reception, StartError> {
 
 fn common(launch: &Launch) -> Arc<Common> {
     let transport = &launch.transport;
-    let (limits, directory) = match &launch.contents {
-        Contents::Lone { .. } => (HostLimits::default(), None),
-        Contents::Host { store, limits, .. } => (limits.clone(), store.directory()),
+    let (limits, directory, ledger) = match &launch.contents {
+        Contents::Lone { .. } => (HostLimits::default(), None, None),
+        Contents::Host {
+            store,
+            limits,
+            ledger,
+            ..
+        } => (limits.clone(), store.directory(), ledger.clone()),
     };
     let hooks = HookSlot::default();
 
@@ -411,6 +419,7 @@ fn common(launch: &Launch) -> Arc<Common> {
             hooks: hooks.clone(),
             address_form: transport.address_form(),
             stated_address: transport.stated_address(),
+            ledger,
             ..Settings::new(launch.identity, launch.config.clone(), limits)
         },
         surroundings: Arc::new(Surroundings {

@@ -30,6 +30,13 @@ impl Node {
             .unwrap_or_else(|reason| Err(ProposeError::Stopped { reason, outcome }))
     }
 
+    /// Runs the verification that this replica has queued in its build ledger. `None` if that is postponed or needless.
+    pub(crate) async fn verify_build(&self) -> Option<Verification> {
+        let (reply, answer) = oneshot::channel();
+        self.send(Request::VerifyBuild(reply));
+        answer.await.ok()?.ok()
+    }
+
     /// Reports that a query has found the state [corrupt](StateMachineError::corrupt), so that the node is repaired. Returns
     /// at once.
     ///

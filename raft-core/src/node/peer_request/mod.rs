@@ -9,7 +9,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use self::restore::Notice;
+use super::builds::message::BuildMessage;
 use super::verification::message::{DigestMessage, RemedyMessage};
+use crate::build_id::BuildId;
 use crate::codec::{self, CodecError};
 use crate::id::LogId;
 
@@ -25,6 +27,8 @@ pub(crate) enum PeerRequest {
     Remedy(RemedyMessage),
     /// One service tells a different one about its [program](super::program).
     Announcement(Vec<u8>),
+    /// With the sender's build.
+    Build(BuildId, BuildMessage),
 }
 
 /// Precedes a whole [`PeerRequest`].

@@ -123,7 +123,11 @@ impl Replica {
 
     fn send_snapshot(&mut self, to: NodeId, term: Term, reaches: LogIndex) {
         let to = self.peers.with(to, Clone::clone);
-        self.deliver(Delivery { to, term, reaches });
+        let delivery = Delivery { to, term, reaches };
+        match self.raft.replay_floor(delivery.to.id) {
+            Some(floor) => self.deliver_through(floor, delivery),
+            None => self.deliver(delivery),
+        }
     }
 
     fn give_to_machine(&mut self, entries: Entries) {

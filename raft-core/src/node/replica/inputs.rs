@@ -106,6 +106,13 @@ impl Replica {
         if let Body::Propose { .. } = message.body {
             self.update_last_versions();
         }
+        if self.builds.is_some()
+            && let Body::Append { previous, .. } = message.body
+            && previous.index > self.raft.last_index()
+        {
+            self.announce_new_log(from);
+        }
+
         if self.history_end.is_none() {
             self.history_end = match message.body {
                 Body::Append { commit, .. } => Some(commit),
@@ -211,6 +218,16 @@ impl Replica {
             // A caller that has its response may read at once.
             (self.applied, self.pending.time) = (through.index, progress.time);
             self.publish_reads();
+        }
+
+        if let Some(tracker) = &mut self.builds
+            && let Some(commands) = progress.commands.take()
+        {
+            tracker.note_applied(
+                commands,
+                self.raft.term_and_commit().0,
+                self.raft.last_index(),
+            );
         }
 
         if progress.open_restore.is_some() || self.restoring.is_some() {

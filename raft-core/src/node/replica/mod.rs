@@ -26,6 +26,7 @@ macro_rules! log {
 
 mod addresses;
 mod bootstrap;
+mod builds;
 mod deferred;
 pub(crate) mod dispatch;
 mod execute;
@@ -63,6 +64,7 @@ use self::published::{DELEGATED, Published, ReadView};
 use self::restore::Restoring;
 use self::silence::Silence;
 use self::stated_addresses::StatedAddresses;
+use super::builds::tracker::BuildTracker;
 use super::error::{FoundError, StopReason};
 use super::events::NodeEvent;
 use super::latency::LatencyMeter;
@@ -107,6 +109,8 @@ pub struct Replica {
     snapshotting: Snapshotting,
     /// `None` until there is a verification, a finding or a doubt about a state.
     verifying: Option<Box<Verifying>>,
+    /// `None` unless the process knows its build.
+    pub(crate) builds: Option<Box<BuildTracker>>,
     /// The number of snapshots that the machine still has to restore.
     restores: usize,
     applied: LogIndex,
@@ -198,6 +202,7 @@ impl Replica {
             removals: 0,
             snapshotting: Snapshotting::new(newest_snapshot),
             verifying: None,
+            builds: None,
             restores: 0,
             applied: status.applied,
             published: Arc::new(Published::new()),
@@ -261,6 +266,7 @@ impl Replica {
             self.raft.deadline(),
             self.callers_deadline(),
             self.addresses_deadline(),
+            self.builds.as_ref().and_then(|tracker| tracker.resend.due),
         ];
         let first = deadlines.into_iter().flatten().min();
         match &self.verifying {
@@ -351,6 +357,11 @@ impl Replica {
         (self.restoring.is_some() && self.advance_restore())
             || self.serve_subscribers()
             || (self.verifying.is_some() && self.continue_verification())
+            || (self
+                .builds
+                .as_ref()
+                .is_some_and(|tracker| !tracker.is_idle())
+                && self.continue_build_checks())
     }
 
     /// Answers the callers whose deadline has passed, and those that wait for the status.
@@ -401,6 +412,9 @@ impl Replica {
         self.snapshotting.fail_all(reason);
         // Its callers get the reason from their handles.
         self.verifying = None;
+        if let Some(tracker) = self.builds.take() {
+            tracker.close(reason);
+        }
     }
 
     fn output(&mut self, output: Output) {

@@ -7,6 +7,7 @@ use crate::codec::CodecError;
 use crate::consensus::Event;
 use crate::id::{Incarnation, LogId, NodeId};
 use crate::message::Message;
+use crate::node::builds::message::BuildMessage;
 use crate::node::peer_request::PeerRequest;
 
 impl Replica {
@@ -41,7 +42,12 @@ impl Replica {
         }
 
         let membership = self.raft.membership_in_force().1;
-        if membership.contains(message.from) && message.founding == membership.founding() {
+        // A new log does not have the group's bootstrap id yet.
+        let is_newcomer = message.founding.is_none()
+            && matches!(request, PeerRequest::Build(_, BuildMessage::NewLog));
+        if membership.contains(message.from)
+            && (is_newcomer || message.founding == membership.founding())
+        {
             self.on_peer_request(message.from, message.incarnation, request);
         }
     }
@@ -59,6 +65,9 @@ impl Replica {
             PeerRequest::Digest(message) => self.on_digest_message(from, incarnation, message),
             PeerRequest::Restore(notice) => self.on_restore_notice(notice),
             PeerRequest::Remedy(message) => self.on_remedy_message(from, message),
+            PeerRequest::Build(build, message) => {
+                self.on_build_message(from, incarnation, build, message);
+            }
         }
     }
 }

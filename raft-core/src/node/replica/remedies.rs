@@ -139,7 +139,8 @@ impl Replica {
 
         self.remedies().asks_at = Some(next);
         if let Some(leader) = self.raft.leadership().leader {
-            self.tell_remedy(leader, RemedyMessage::Needs(need, self.applied));
+            let base = self.applied.max(self.committed_foreign_end());
+            self.tell_remedy(leader, RemedyMessage::Needs(need, base));
         }
         true
     }
@@ -174,11 +175,18 @@ impl Replica {
                 }
             }
             RemedyMessage::Findings(findings) => self.hear_findings(from, findings),
+            RemedyMessage::NoSnapshot => self.rebuild_locally(),
         }
     }
 
-    /// Serves the request of a member whose state machine is at `applied`, with backoff.
+    /// Serves the request of a member that needs a state from `applied` on, with backoff.
     fn help(&mut self, member: NodeId, need: Need, applied: LogIndex) {
+        if need == Need::Snapshot
+            && (self.snapshot_refusal().is_some() || self.remedies().keeps_failing(member))
+        {
+            self.tell_remedy(member, RemedyMessage::NoSnapshot);
+        }
+
         let is_able = match need {
             Need::Check => self.snapshot_refusal().is_none(),
             Need::Snapshot => {
@@ -217,15 +225,7 @@ impl Replica {
             // A snapshot that is too old is no fault of this node. The member declines it, and asks again.
             reaches: LogIndex::ZERO,
         };
-        if self
-            .snapshotting
-            .newest()
-            .is_some_and(|it| it.id().index >= base)
-        {
-            self.deliver(delivery);
-        } else {
-            self.member_needs_state(delivery);
-        }
+        self.deliver_through(base, delivery);
     }
 
     /// The sending of a snapshot has ended, whatever its outcome.
@@ -282,7 +282,7 @@ impl Replica {
         self.tell_peer(to, PeerRequest::Remedy(message));
     }
 
-    fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         self.raft.leadership().role == RoleName::Leader
     }
 

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use super::Replica;
 use super::output::Output;
 use crate::consensus::Event;
-use crate::id::LogId;
+use crate::id::{LogId, LogIndex};
 use crate::node::error::SnapshotError;
 use crate::node::events::NodeEvent;
 use crate::node::requests::pending_snapshots::{SNAPSHOT_TIMEOUT, SnapshotResult};
@@ -78,6 +78,19 @@ impl Replica {
     pub(super) fn member_needs_state(&mut self, delivery: Delivery) {
         if self.snapshotting.member_needs(delivery) {
             self.begin_snapshot(Job::TakeSnapshot);
+        }
+    }
+
+    /// Sends a snapshot that contains the entry `index`, and takes one first if the newest is older.
+    pub(super) fn deliver_through(&mut self, index: LogIndex, delivery: Delivery) {
+        if self
+            .snapshotting
+            .newest()
+            .is_some_and(|newest| newest.id().index >= index)
+        {
+            self.deliver(delivery);
+        } else {
+            self.member_needs_state(delivery);
         }
     }
 
@@ -197,6 +210,9 @@ impl Replica {
         self.retention.snapshot_stored(meta.id().index, meta.size);
         self.retain_snapshots();
         self.keep_findings_after(meta.id().index);
+        if let Some(tracker) = &mut self.builds {
+            tracker.note_snapshot(meta.id().index);
+        }
         self.publish(NodeEvent::SnapshotTaken(meta.clone()));
         self.push_event(Event::SnapshotTaken(meta));
     }

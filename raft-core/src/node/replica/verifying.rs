@@ -20,11 +20,8 @@ use crate::node::results::ProposeResult;
 use crate::node::verification::Verifying;
 use crate::node::verification::digesting::{AppliedEntries, Digested};
 use crate::node::verification::message::{Answer, DigestMessage};
-use crate::node::verification::round::{Action, Round, VerifyResult};
+use crate::node::verification::round::{Action, Round, UNATTENDED_WITHIN, VerifyResult};
 use crate::time::Timestamp;
-
-/// The time that the members have for a scheduled verification.
-const SCHEDULED_WITHIN: Duration = Duration::from_secs(60 * 60);
 
 impl Replica {
     /// Compares the members' states, after the verification that is in progress. They have `within` for their digests.
@@ -37,7 +34,7 @@ impl Replica {
     /// Begins a verification for which no caller waits.
     pub(super) fn verify_unattended(&mut self) {
         let (reply, _result) = oneshot::channel();
-        self.verify(SCHEDULED_WITHIN, reply);
+        self.verify(UNATTENDED_WITHIN, reply);
     }
 
     /// The time of the next scheduled verification.
@@ -95,15 +92,28 @@ impl Replica {
         };
         let mut within = verifying.waiting.iter().map(|(within, _)| *within).max();
         if verifying.scheduled.is_some_and(|due| due <= self.now) {
-            within.get_or_insert(SCHEDULED_WITHIN);
+            within.get_or_insert(UNATTENDED_WITHIN);
         }
         if let Some(within) = within {
             let callers = verifying.waiting.drain(..).map(|(_, reply)| reply);
-            verifying.round = Some(Box::new(Round::new(callers.collect(), self.now + within)));
+            verifying.round = Some(Box::new(Round::new(
+                callers.collect(),
+                self.now + within,
+                None,
+            )));
         }
     }
 
     fn end_round(&mut self, result: &VerifyResult) {
+        if self
+            .verifying()
+            .round
+            .as_ref()
+            .is_some_and(|round| round.build.is_some())
+        {
+            self.end_build_verification(result);
+        }
+
         let next = self.raft.config().verify_interval.map(|it| self.now + it);
         let now = self.now;
         let verifying = self.verifying();

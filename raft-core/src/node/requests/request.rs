@@ -54,6 +54,7 @@ pub(crate) enum Request {
         oneshot::Sender<Result<SnapshotMeta, SnapshotError>>,
     ),
     Verify(Duration, oneshot::Sender<VerifyResult>),
+    VerifyBuild(oneshot::Sender<VerifyResult>),
     ReportCorruption(StateMachineError),
     Change(MembershipChange, oneshot::Sender<ChangeResult>),
     Transfer(TransferTarget, oneshot::Sender<TransferResult>),
@@ -134,6 +135,7 @@ impl Request {
             Self::StatusAfter(..)
             | Self::Hold(_)
             | Self::Verify(..)
+            | Self::VerifyBuild(_)
             | Self::ReportCorruption(_)
             | Self::ReadLog(_)
             | Self::StartReplay(_)

@@ -37,6 +37,8 @@ use crate::id::{
     ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
 };
 use crate::membership::Membership;
+use crate::node::builds::ledger::BuildLedger;
+use crate::node::builds::tracker::BuildTracker;
 use crate::node::error::{StartError, StopReason};
 use crate::node::restore::InitialState;
 use crate::node::workers::applier::{Applier, open};
@@ -93,6 +95,8 @@ pub struct Recovered {
     pub restore_check: Option<RestoreCheck>,
     /// The versions of commands that the machine knows.
     pub command_versions: CommandVersions,
+    /// Set if the process knows its build.
+    pub builds: Option<Box<BuildTracker>>,
 }
 
 impl Recovered {
@@ -138,6 +142,7 @@ pub(crate) fn recover(
     mut stores: Stores,
     mut machine: Box<dyn StateMachine>,
     process: Process<'_>,
+    ledger: Option<Arc<BuildLedger>>,
 ) -> Result<Recovered, StartError> {
     let is_hosted = matches!(process, Process::Host);
     let snapshots = Arc::clone(&stores.snapshots);
@@ -173,8 +178,11 @@ pub(crate) fn recover(
         // The corruption may be in the spool that a placeholder names, which nothing verifies before the restore ends.
         list.retain(|meta| !matches!(snapshots.spooled(meta), Ok(Some(_))));
     }
+    let mut builds =
+        ledger.map(|ledger| BuildTracker::open(ledger, spec.group, stored.last.id.index));
     let base = if lacks_state {
-        base_without_state(machine.as_mut(), &snapshots, list, purged.id)?
+        let tracker = builds.as_deref_mut();
+        base_without_state(machine.as_mut(), &snapshots, list, purged.id, tracker)?
     } else {
         newest_usable(snapshots.as_ref(), list, unreadable, purged.id, kept)?
     };
@@ -208,6 +216,10 @@ pub(crate) fn recover(
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
     begin_with(&mut applier, state, kept.or(ahead))?;
+    if let Some(tracker) = &mut builds {
+        applier.build = Some(tracker.build());
+        tracker.is_on_disk = applier.is_on_disk().map_err(StartError::StateMachine)?;
+    }
 
     if bounds.purged != stored.purged {
         tracing::info!(base = %bounds.purged, "the log continues after the snapshot");
@@ -233,6 +245,7 @@ pub(crate) fn recover(
         applier,
         restore_check,
         command_versions,
+        builds,
     })
 }
 
@@ -478,20 +491,34 @@ fn newest_usable(
 }
 
 /// The base of a node that runs without a state, which needs only its header. A stand-in gives way instead if the stores can
-/// rebuild the state. A checkpoint does not count for that, because it shares its files with the state.
+/// rebuild the state. A checkpoint does not count for that, because it shares its files with the state. If the rebuild would
+/// replay commands of a different build, the node first asks for its leader's snapshot (rule 250).
 fn base_without_state(
     machine: &mut dyn StateMachine,
     snapshots: &NodeSnapshots,
     mut list: Vec<SnapshotMeta>,
     purged: LogId,
+    builds: Option<&mut BuildTracker>,
 ) -> Result<Option<SnapshotMeta>, StartError> {
     list.retain(|meta| meta.id().index >= purged.index);
-    let is_whole = |meta| open(snapshots, meta, true).is_ok();
-    if machine.is_stand_in() && (purged == LogId::ORIGIN || list.iter().any(is_whole)) {
-        machine
-            .apply(&[])
-            .map_err(|error| StartError::StateMachine(StopReason::StateMachine(Arc::new(error))))?;
+    let rebuild_base = || {
+        let whole = list.iter().find(|meta| open(snapshots, meta, true).is_ok());
+        whole
+            .map(SnapshotMeta::id)
+            .or((purged == LogId::ORIGIN).then_some(purged))
+    };
+
+    if machine.is_stand_in()
+        && let Some(base) = rebuild_base()
+        && let Err(gives_way) = machine.apply(&[])
+    {
+        let reason = StopReason::StateMachine(Arc::new(gives_way));
+        match builds.filter(|tracker| base.index < tracker.foreign_through()) {
+            Some(tracker) => tracker.local_rebuild = Some(Box::new(reason)),
+            None => return Err(StartError::StateMachine(reason)),
+        }
     }
+
     Ok(list.into_iter().next())
 }
 

@@ -17,7 +17,7 @@ pub(crate) enum DigestMessage {
 /// A message between a leader and a member whose state is in doubt. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RemedyMessage {
-    /// A member repeats this in each election timeout, with its applied index.
+    /// A member repeats this in each election timeout, with the index that a snapshot for it must reach.
     Needs(Need, LogIndex),
     /// The leader's state has passed the checks of a snapshot at this index.
     CheckPassed(LogIndex),
@@ -25,6 +25,8 @@ pub(crate) enum RemedyMessage {
     Compared { agrees: bool },
     /// The sender's findings, which the receiver may have purged.
     Findings(Findings),
+    /// The leader cannot send its state at present.
+    NoSnapshot,
 }
 
 /// The help that a member needs from its leader. Add variants only at the end.

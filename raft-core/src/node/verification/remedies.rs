@@ -32,6 +32,7 @@ pub(crate) struct HelpRequest {
     pub(crate) work: Option<Work>,
     retry_at: Timestamp,
     pause: Duration,
+    attempts: u32,
 }
 
 /// An attempt of the leader that is in progress.
@@ -43,6 +44,8 @@ pub(crate) enum Work {
 
 /// A request lasts for this many election timeouts.
 const REQUEST_TIMEOUTS: u32 = 4;
+/// After this many attempts, a member is told to help itself if it can.
+const ATTEMPTS_BEFORE_FALLBACK: u32 = 4;
 /// Each attempt reads a whole state, so the pause between two doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
@@ -71,9 +74,17 @@ impl Remedies {
             work: None,
             retry_at: now,
             pause: election_timeout,
+            attempts: 0,
         });
         request.expires = now + REQUEST_TIMEOUTS * election_timeout;
         request
+    }
+
+    /// Whether several attempts for this member have ended, and it still needs help.
+    pub(crate) fn keeps_failing(&self, member: NodeId) -> bool {
+        self.requests.get(&member).is_some_and(|request| {
+            request.work.is_none() && request.attempts >= ATTEMPTS_BEFORE_FALLBACK
+        })
     }
 
     /// Ends one check that has a result. Returns the member that waits for it.
@@ -98,6 +109,7 @@ impl HelpRequest {
 
         self.pause = (2 * self.pause).min(PAUSE_MAX);
         self.retry_at = now + self.pause;
+        self.attempts = self.attempts.saturating_add(1);
         true
     }
 }

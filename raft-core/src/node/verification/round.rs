@@ -1,12 +1,14 @@
 //! The leader's part in one verification.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use super::compare::{Answers, compare, findings};
 use super::message::DigestMessage;
 use super::report::Verification;
+use crate::build_id::BuildId;
 use crate::consensus::{Raft, RoleName};
 use crate::entry::kind::VerificationEntry;
 use crate::id::{Incarnation, LogId, NodeId};
@@ -21,6 +23,8 @@ pub type VerifyResult = Result<Verification, ProposeError>;
 #[derive(Debug)]
 pub(crate) struct Round {
     pub(crate) callers: Vec<oneshot::Sender<VerifyResult>>,
+    /// Set if only the members that run this build are compared.
+    pub(crate) build: Option<BuildId>,
     /// The time after which no answer is awaited.
     deadline: Timestamp,
     /// The time of the next proposal or question.
@@ -52,18 +56,26 @@ pub(crate) enum Action {
     End(VerifyResult),
 }
 
+/// The time that the members have for a verification for which no caller has set one.
+pub(crate) const UNATTENDED_WITHIN: Duration = Duration::from_secs(60 * 60);
+
 /// A member that ignores this many questions in a row is down, or does not know them.
 const QUESTIONS_MAX: u32 = 10;
 
 impl Round {
-    pub(crate) fn new(callers: Vec<oneshot::Sender<VerifyResult>>, deadline: Timestamp) -> Self {
+    pub(crate) fn new(
+        callers: Vec<oneshot::Sender<VerifyResult>>,
+        deadline: Timestamp,
+        build: Option<BuildId>,
+    ) -> Self {
         let stage = Stage::Appending {
-            entry: VerificationEntry::Digest,
+            entry: VerificationEntry::Digest { build },
             outcome: None,
             result: None,
         };
         Self {
             callers,
+            build,
             deadline,
             due: Timestamp::ZERO,
             stage,

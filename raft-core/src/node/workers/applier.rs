@@ -11,6 +11,7 @@ use super::jobs::{Frozen, Job, OpenRestore, Progress, Replaced};
 use super::replacing::make_snapshot;
 use super::spooling::Spooling;
 use super::trial::{SharedLog, Staged, Trial, TrialRequest};
+use crate::build_id::BuildId;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::checkpoint::stub::{Spooled, store_error};
 use crate::consensus::{Backup, Fault, Gathered, Gathering};
@@ -59,6 +60,8 @@ pub struct Applier {
     kept: Option<LogId>,
     /// The latest version of commands that the machine knows.
     pub(crate) command_version: u16,
+    /// The build of this process, if it is known.
+    pub(crate) build: Option<BuildId>,
 }
 
 /// The position of the state machine's state. The header of its next snapshot says the same.
@@ -131,6 +134,7 @@ impl Applier {
             is_overtaken: false,
             batch: Vec::new(),
             kept: None,
+            build: None,
             command_version: 0,
         }
     }
@@ -223,7 +227,7 @@ impl Applier {
     }
 
     #[cold]
-    fn is_on_disk(&mut self) -> Result<bool, StopReason> {
+    pub(crate) fn is_on_disk(&mut self) -> Result<bool, StopReason> {
         Ok(self.has_directory
             || self
                 .restore_check()?
@@ -495,10 +499,16 @@ impl Applier {
 
     /// Applies the collected commands.
     pub(super) fn flush(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
-        let Some(last) = self.batch.last() else {
+        let (Some(first), Some(last)) = (self.batch.first(), self.batch.last()) else {
             return Ok(());
         };
         self.changed_at = last.id.index;
+        let first = progress
+            .commands
+            .as_ref()
+            .map_or(first.id.index, |earlier| *earlier.start());
+        progress.commands = Some(first..=last.id.index);
+
         let mut batch = std::mem::take(&mut self.batch);
         let responses = self.call(|machine| machine.apply(&batch))?;
         if responses.len() != batch.len() {

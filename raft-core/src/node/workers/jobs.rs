@@ -1,5 +1,7 @@
 //! The jobs of the applier, and its reports.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 
 use super::trial::{Trial, TrialRequest};
@@ -40,6 +42,8 @@ pub struct Progress {
     pub through: Option<LogId>,
     /// The time of that entry.
     pub time: ClusterTime,
+    /// The first and the last command that the machine has applied; `None` if there was none.
+    pub commands: Option<RangeInclusive<LogIndex>>,
     /// The number of times that a snapshot has replaced the machine's state.
     pub restored: usize,
     /// The machine's responses, in the order of their indexes.

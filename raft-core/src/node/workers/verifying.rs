@@ -18,7 +18,9 @@ impl Applier {
         progress: &mut Progress,
     ) -> Result<(), StopReason> {
         match step {
-            VerificationEntry::Digest if !self.is_ahead() && !is_over(entry, batch) => {
+            // Two builds may have different digests of equal states (rule 252).
+            VerificationEntry::Digest { build: Some(build) } if self.build != Some(build) => {}
+            VerificationEntry::Digest { .. } if !self.is_ahead() && !is_over(entry, batch) => {
                 let job = DigestJob {
                     at: entry.id(),
                     command_version: self.command_version,
@@ -31,7 +33,7 @@ impl Applier {
                 findings.update(&mut applied.findings);
                 applied.recorded = entry.index();
             }
-            VerificationEntry::Digest => {} // Nobody can use this digest.
+            VerificationEntry::Digest { .. } => {} // Nobody can use this digest.
         }
         Ok(())
     }
@@ -47,7 +49,7 @@ fn is_over(entry: &Entry, batch: &[Entry]) -> bool {
             EntryKind::Verification(VerificationEntry::Findings(findings)) => {
                 findings.at >= entry.index()
             }
-            EntryKind::Verification(VerificationEntry::Digest) => true,
+            EntryKind::Verification(VerificationEntry::Digest { .. }) => true,
             _ => later.term() > entry.term(),
         })
 }

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod backups;
+mod builds;
 mod checked_backups;
 mod cluster;
 mod corrupt_snapshots;

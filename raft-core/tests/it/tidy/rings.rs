@@ -8,6 +8,7 @@ type Ring = &'static [&'static str];
 /// The words of the protocol. They know only each other.
 const WORDS: Ring = &[
     "address",
+    "build_id",
     "change",
     "codec",
     "shape",

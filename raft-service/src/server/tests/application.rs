@@ -20,7 +20,15 @@ use crate::{Embedded, EntryMeta, OnDisk, Opening, Replicated, Service};
 
 pub(super) struct Application {
     pub(super) service: Embedded,
-    _http: JoinSet<()>,
+    http: JoinSet<()>,
+}
+
+impl Application {
+    /// Stops the service, and frees its port.
+    pub(super) async fn stop(mut self) {
+        self.service.shutdown().await.unwrap();
+        self.http.shutdown().await;
+    }
 }
 
 impl Cluster {
@@ -46,10 +54,7 @@ impl Cluster {
         let own = Router::new().route("/own", get("mine"));
         let mut http = JoinSet::new();
         http.spawn(server.serve(own.merge(service.router()), pending()));
-        Application {
-            service,
-            _http: http,
-        }
+        Application { service, http }
     }
 }
 

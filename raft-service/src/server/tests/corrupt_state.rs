@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use axum::Router;
+use raft_core::id::NodeId;
 use raft_core::{Identity, StateMachineError};
 
 use super::application::{Application, CounterFile, Filed};
@@ -87,6 +88,14 @@ impl Purged {
                 .unwrap();
             this.identities.push(node.identity());
         }
+
+        // The leader stops last. A successor would take a whole snapshot for the member that has left.
+        let node = this.handle(&running[0]).node().await.unwrap();
+        let leader = node.watch().borrow().leader;
+        running.sort_by_key(|member| {
+            Some(NodeId::new(member.application.service.config().id)) == leader
+        });
+        drop(node);
         for member in running {
             member.application.service.shutdown().await.unwrap();
         }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use raft_core::config::Config;
 use raft_core::host::{GroupError, GroupInfo, Host, HostBuilder, HostLimits, StateMachines};
 use raft_core::id::{ClusterId, RecoveryEpoch};
+use raft_core::internal::cluster::{BuildLedger, host_with_ledger, node_with_ledger};
 use raft_core::membership::Membership;
 use raft_core::node::{BackupMeta, Node, NodeBuilder, StartError};
 use raft_core::state_machine::{StateMachine, StateMachineError};
@@ -39,6 +40,7 @@ pub(super) struct Launch {
     pub(super) initial_membership: Option<Membership>,
     pub(super) initial_state: Option<(BackupMeta, Box<dyn Read + Send>)>,
     pub(super) epoch: RecoveryEpoch,
+    pub(super) ledger: Option<Arc<BuildLedger>>,
     pub(super) hosts: RunningHosts,
 }
 
@@ -76,6 +78,12 @@ impl ReplicaBuilder {
     /// A host ignores it, because the invitation has the epoch.
     pub fn recovery_epoch(mut self, epoch: RecoveryEpoch) -> Self {
         self.launch.epoch = epoch;
+        self
+    }
+
+    /// Lets the replica keep track of builds, as under a service.
+    pub fn ledger(mut self, ledger: &Arc<BuildLedger>) -> Self {
+        self.launch.ledger = Some(Arc::clone(ledger));
         self
     }
 
@@ -170,6 +178,9 @@ impl Launch {
         if let Some((meta, data)) = self.initial_state {
             builder = builder.initial_state(meta, data);
         }
+        if let Some(ledger) = self.ledger {
+            builder = node_with_ledger(builder, ledger);
+        }
         match is_paused() {
             true => builder.runtime(Handle::current()),
             false => builder,
@@ -177,10 +188,13 @@ impl Launch {
     }
 
     pub(super) fn for_host<H>(&self, builder: HostBuilder<H>) -> HostBuilder<H> {
-        let builder = builder
+        let mut builder = builder
             .cluster(self.cluster)
             .config(self.config.clone())
             .limits(self.limits.clone());
+        if let Some(ledger) = &self.ledger {
+            builder = host_with_ledger(builder, Arc::clone(ledger));
+        }
         match is_paused() {
             true => builder.runtime(Handle::current()),
             false => builder,

@@ -277,6 +277,7 @@ impl Cluster {
             hook: Arc::new(|stores| stores),
             initial_membership: None,
             initial_state: None,
+            ledger: None,
             epoch: RecoveryEpoch::default(),
             hosts: self.hosts.clone(),
         }

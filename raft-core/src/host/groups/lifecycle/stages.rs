@@ -162,10 +162,16 @@ impl<D: Driver> Groups<D> {
         self.note_start_step();
         // After an error too, because dropping the machine may block or panic.
         if let Some((spec, machine)) = self.spec(key).zip(machine) {
+            // The commands of an internal group have the same results in every build.
+            let is_of_user = self
+                .slots
+                .get(key)
+                .is_some_and(|slot| !slot.info.is_internal());
             let kind = LifecycleStep::Recover(Box::new(Opened {
                 spec,
                 stores: opened,
                 machine,
+                ledger: self.settings.ledger.clone().filter(|_| is_of_user),
             }));
             self.driver.run(LifecycleJob { key, kind });
         }
@@ -221,6 +227,7 @@ impl<D: Driver> Groups<D> {
             recovered.snapshots.note_state_on_disk();
         }
         replica.set_hooks(self.settings.hooks.clone(), is_internal);
+        replica.builds = recovered.builds;
         replica.set_addressing(
             self.settings.address_form,
             self.settings.stated_address.clone(),

@@ -1,0 +1,14 @@
+//! The identity of a program's code.
+
+use serde::{Deserialize, Serialize};
+
+/// Identifies a build of a program. Two processes with the same one give every command the same result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BuildId(u64);
+
+impl BuildId {
+    /// The build that these bytes name or summarize.
+    pub fn of(bytes: &[u8]) -> Self {
+        Self(xxhash_rust::xxh3::xxh3_64(bytes))
+    }
+}

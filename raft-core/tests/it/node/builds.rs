@@ -1,0 +1,387 @@
+//! A new build of the program gives old commands no new result unnoticed.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::consensus::TransferTarget;
+use raft_core::internal::cluster::{BuildId, BuildLedger, StateRepair, verify_build};
+use raft_core::node::{Agreement, Verification};
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::DigestView;
+use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
+use raft_test_support::{Book, Cluster, Disk, cluster_test, id, lines, soon, succeeds};
+use tokio::time::timeout;
+
+/// Ten election timeouts, in which the members repeat their messages about builds several times. Time is paused.
+const QUIET: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Build {
+    First,
+    /// Writes each line in capitals.
+    Shouting,
+    /// Has a different digest of the same lines.
+    WithNewField,
+    WithoutSnapshots,
+    WithoutDigest,
+    /// Keeps no ledger, like release 0.1.3.
+    Untracked,
+}
+
+struct Program {
+    book: Book,
+    build: Build,
+}
+
+impl StateMachine for Program {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        let mut batch = batch.to_vec();
+        if self.build == Build::Shouting {
+            for committed in &mut batch {
+                committed.command = committed.command.to_ascii_uppercase().into();
+            }
+        }
+        self.book.apply(&batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        if self.build == Build::WithoutSnapshots {
+            return Ok(SnapshotView::declined("told to decline"));
+        }
+        self.book.snapshot()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.book.restore(meta, from)
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let view = self.book.digest_view()?.unwrap();
+        Ok(match self.build {
+            Build::WithNewField => Some(view.and(|hasher| hasher.add(&[b"new field"]))),
+            Build::WithoutDigest => None,
+            _ => Some(view),
+        })
+    }
+}
+
+/// Three nodes, for which the test does the part of the service.
+struct Rollout {
+    cluster: Cluster,
+    ledgers: BTreeMap<u64, Arc<BuildLedger>>,
+}
+
+impl Rollout {
+    /// All nodes have applied three lines with this build, and node 1 leads.
+    async fn of(build: Build) -> Self {
+        let mut rollout = Self {
+            cluster: Cluster::unstarted(3),
+            ledgers: BTreeMap::new(),
+        };
+        for node in 1..=3 {
+            rollout.start(node, build).await;
+        }
+
+        rollout.cluster.bootstrapped().await;
+        rollout.lead(1).await;
+        rollout.write(0..3).await;
+        rollout
+    }
+
+    fn open_ledger(&mut self, node: u64, build: Build) -> Arc<BuildLedger> {
+        let build = BuildId::of(&[build as u8]);
+        let ledger = Arc::new(match self.ledgers.get(&node) {
+            Some(former) => BuildLedger::decode(build, &former.encode()).unwrap(),
+            None => BuildLedger::for_new_directory(build),
+        });
+        self.ledgers.insert(node, Arc::clone(&ledger));
+        ledger
+    }
+
+    async fn start(&mut self, node: u64, build: Build) {
+        let ledger = self.open_ledger(node, build);
+        let builder = |cluster: &Cluster, book| {
+            let builder = cluster.builder(node, Program { book, build });
+            if build == Build::Untracked {
+                builder
+            } else {
+                builder.ledger(&ledger)
+            }
+        };
+        self.cluster.start_by(node, builder).await;
+    }
+
+    /// Restarts a node without a snapshot.
+    async fn replay(&mut self, node: u64, build: Build) {
+        let applied = self.cluster.stop_node(node).await.len();
+        self.start(node, build).await;
+        self.cluster.book(node).has(applied).await;
+        self.cluster.leader().await;
+    }
+
+    /// Restarts these nodes in turn, each after an orderly stop.
+    async fn upgrade(&mut self, nodes: &[u64], build: Build) {
+        for node in nodes {
+            succeeds(self.cluster.node(*node).snapshot()).await;
+            assert_eq!(self.ledgers[node].groups_to_snapshot(), []);
+            self.replay(*node, build).await;
+        }
+    }
+
+    async fn replace_disk(&mut self, node: u64, build: Build) {
+        self.cluster.stop_node(node).await;
+        self.cluster.disks.insert(node, Disk::default());
+        self.ledgers.remove(&node);
+        self.start(node, build).await;
+    }
+
+    /// Takes the steps that follow the corruption of a state.
+    async fn repair_state(&mut self, node: u64, build: Build) {
+        self.cluster.stop_node(node).await;
+        let ledger = self.open_ledger(node, build);
+        let stand_in = StateRepair::of_files("page 7 is empty", &[])
+            .fault
+            .stand_in();
+        let waiting = succeeds(self.cluster.builder(node, stand_in).ledger(&ledger).start()).await;
+
+        let reason = soon(waiting.stopped()).await;
+        assert!(StateRepair::after_stop(&reason).unwrap().has_replacement);
+        drop(waiting);
+        self.start(node, build).await;
+    }
+
+    async fn write(&self, numbers: Range<usize>) {
+        self.cluster.write_at_leader(numbers.clone()).await;
+        self.cluster.all_have(numbers.end).await;
+        self.cluster.become_idle().await;
+    }
+
+    async fn lead(&self, node: u64) {
+        soon(async {
+            while let leader = self.cluster.leader().await
+                && leader != node
+            {
+                let target = TransferTarget::Node(id(node));
+                drop(self.cluster.node(leader).transfer_leadership(target).await);
+            }
+        })
+        .await;
+    }
+
+    /// The next node that queues a verification.
+    async fn next_verifier(&self) -> u64 {
+        tokio::select! {
+            biased;
+            _ = self.ledgers[&1].next_to_verify() => 1,
+            _ = self.ledgers[&2].next_to_verify() => 2,
+            _ = self.ledgers[&3].next_to_verify() => 3,
+        }
+    }
+
+    async fn verifies_nothing(&self) -> bool {
+        timeout(QUIET, self.next_verifier()).await.is_err()
+    }
+
+    /// Runs the verification that is due, and asserts that no other follows.
+    async fn only_verification(&self) -> Verification {
+        loop {
+            let node = soon(self.next_verifier()).await;
+            if let Some(verification) = verify_build(self.cluster.node(node)).await {
+                assert!(self.verifies_nothing().await, "after {verification}");
+                return verification;
+            }
+        }
+    }
+}
+
+fn members_with(agreement: Agreement, verification: &Verification) -> Vec<u64> {
+    verification
+        .members
+        .iter()
+        .filter(|member| member.agreement == agreement)
+        .map(|member| member.id.get())
+        .collect()
+}
+
+#[cluster_test(start_paused = true)]
+async fn the_same_build_needs_no_snapshot_and_no_verification() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.replay(2, Build::First).await;
+    rollout.replace_disk(3, Build::First).await;
+    rollout.write(3..5).await;
+
+    assert!(rollout.verifies_nothing().await);
+    assert_eq!(
+        succeeds(rollout.cluster.node(3).status())
+            .await
+            .raft
+            .snapshot,
+        None
+    );
+    assert!(rollout.ledgers[&2].is_saved());
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_group_that_is_idle_during_an_orderly_upgrade_is_not_verified() {
+    let mut rollout = Rollout::of(Build::First).await;
+    assert_eq!(rollout.ledgers[&1].groups_to_snapshot().len(), 1);
+
+    rollout.upgrade(&[1, 2, 3], Build::Shouting).await;
+    rollout.cluster.all_reach(&lines(0..3)).await;
+    assert_eq!(rollout.ledgers[&1].groups_to_snapshot(), []);
+
+    rollout.write(3..5).await;
+    assert!(rollout.verifies_nothing().await);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_new_replica_gets_a_snapshot_in_place_of_the_commands_of_an_earlier_build() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.upgrade(&[1, 2, 3], Build::Shouting).await;
+
+    rollout.replace_disk(3, Build::Shouting).await;
+    rollout.cluster.all_reach(&lines(0..3)).await;
+    assert!(rollout.verifies_nothing().await);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_new_replica_of_a_different_build_gets_a_current_snapshot() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.cluster.snapshot_all().await;
+    rollout.write(3..5).await;
+
+    rollout.replace_disk(3, Build::Shouting).await;
+    rollout.cluster.all_reach(&lines(0..5)).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_new_replica_gets_the_log_if_the_leader_takes_no_snapshot() {
+    let mut rollout = Rollout::of(Build::WithoutSnapshots).await;
+
+    rollout.replace_disk(3, Build::First).await;
+    rollout.cluster.all_reach(&lines(0..3)).await;
+
+    rollout.replay(3, Build::WithoutSnapshots).await;
+    assert!(rollout.only_verification().await.is_unanimous());
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_state_is_not_rebuilt_from_the_commands_of_an_earlier_build() {
+    let mut rollout = Rollout::of(Build::First).await;
+    succeeds(rollout.cluster.node(1).snapshot()).await;
+    rollout.write(3..5).await;
+
+    rollout.repair_state(3, Build::Shouting).await;
+    rollout.cluster.all_reach(&lines(0..5)).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_state_is_rebuilt_from_the_log_if_the_leader_takes_no_snapshot() {
+    let mut rollout = Rollout::of(Build::WithoutSnapshots).await;
+
+    rollout.repair_state(3, Build::First).await;
+    rollout.cluster.all_reach(&lines(0..3)).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_replay_under_a_different_build_is_verified() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.upgrade(&[1, 2], Build::Shouting).await;
+    rollout.replay(3, Build::Shouting).await;
+
+    let verification = rollout.only_verification().await;
+    assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_replay_is_verified_once_when_all_members_run_the_same_build() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.replay(3, Build::WithNewField).await;
+    assert!(rollout.verifies_nothing().await);
+
+    rollout.upgrade(&[1, 2], Build::WithNewField).await;
+    assert!(rollout.only_verification().await.is_unanimous());
+
+    rollout.replay(3, Build::WithNewField).await;
+    assert!(rollout.verifies_nothing().await);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_write_among_mixed_builds_is_verified_after_the_upgrade_or_the_rollback() {
+    for last_build in [Build::Shouting, Build::First] {
+        let mut rollout = Rollout::of(Build::First).await;
+        rollout.upgrade(&[3], Build::Shouting).await;
+        rollout.write(3..4).await;
+        assert!(rollout.verifies_nothing().await);
+
+        // Only the ledgers remember the write.
+        rollout.cluster.snapshot_all().await;
+        rollout.cluster.stop_all().await;
+        for node in 1..=3 {
+            rollout.start(node, last_build).await;
+        }
+
+        let verification = rollout.only_verification().await;
+        assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_member_that_catches_up_with_the_commands_of_an_earlier_build_is_verified() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.cluster.snapshot_all().await;
+    rollout.cluster.stop_node(3).await;
+    rollout.write(3..4).await;
+    rollout.upgrade(&[1, 2], Build::Shouting).await;
+
+    rollout.start(3, Build::Shouting).await;
+    let verification = rollout.only_verification().await;
+    assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_write_beside_a_release_without_builds_is_verified_after_its_upgrade() {
+    let mut rollout = Rollout::of(Build::Untracked).await;
+    rollout.upgrade(&[1, 2], Build::Shouting).await;
+    rollout.lead(1).await;
+    rollout.write(3..4).await;
+    assert!(rollout.verifies_nothing().await);
+
+    rollout.upgrade(&[3], Build::Shouting).await;
+    let verification = rollout.only_verification().await;
+    assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_member_that_changes_its_build_before_the_verification_is_not_blamed() {
+    let mut rollout = Rollout::of(Build::First).await;
+    rollout.replay(3, Build::WithNewField).await;
+    rollout.upgrade(&[3], Build::First).await;
+    assert_eq!(soon(rollout.next_verifier()).await, 1);
+
+    rollout.upgrade(&[2], Build::WithNewField).await;
+    let verification = verify_build(rollout.cluster.node(1)).await.unwrap();
+    assert_eq!(members_with(Agreement::Unknown, &verification), [2]);
+
+    rollout.upgrade(&[2], Build::First).await;
+    assert!(rollout.only_verification().await.is_unanimous());
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_machine_without_a_digest_is_tried_only_once() {
+    let mut rollout = Rollout::of(Build::First).await;
+    for node in 1..=3 {
+        rollout.replay(node, Build::WithoutDigest).await;
+    }
+
+    let verification = rollout.only_verification().await;
+    assert_eq!(members_with(Agreement::Unknown, &verification), [1, 2, 3]);
+}

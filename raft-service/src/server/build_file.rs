@@ -1,0 +1,184 @@
+//! Identifies the build of this program, and keeps its ledger in the data directory.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::Duration;
+
+use crc32c::Crc32cWriter;
+use raft_core::internal::cluster::{BuildId, BuildLedger};
+use raft_core::store::publish;
+
+use crate::service::Parts;
+
+/// A ledger with its file. No failure of the file stops a node: without it, all stored commands count as those of a
+/// different build.
+pub(super) struct BuildFile {
+    pub(super) ledger: Arc<BuildLedger>,
+    directory: PathBuf,
+    /// Whether the last write has failed. It is locked during a write.
+    is_stale: Mutex<bool>,
+}
+
+const NAME: &str = "build";
+const ASIDE: &str = "build.new";
+/// The changes within this time share one write.
+const SAVE_PAUSE: Duration = Duration::from_secs(1);
+
+impl BuildFile {
+    /// Reads the ledger, and records `build` before that applies any command. `is_new` says that the node has no data yet. The
+    /// caller holds the lock of the directory. Blocks.
+    pub(super) fn open(directory: &Path, build: BuildId, is_new: bool) -> Arc<Self> {
+        let path = directory.join(NAME);
+        let stored = fs::read(&path)
+            .and_then(|bytes| BuildLedger::decode(build, &bytes).map_err(io::Error::other));
+        let ledger = match stored {
+            Ok(ledger) => ledger,
+            Err(_) if is_new => BuildLedger::for_new_directory(build),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                BuildLedger::after_unknown_build(build)
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot read {}: replacing it, and treating this start as an upgrade", path.display());
+                BuildLedger::after_unknown_build(build)
+            }
+        };
+
+        let file = Self {
+            ledger: Arc::new(ledger),
+            directory: directory.to_owned(),
+            is_stale: Mutex::new(false),
+        };
+        if !file.save_now() {
+            // After a rollback, the old file would hide that this build has run. A removal works on a full disk too.
+            let _ = fs::remove_file(&path);
+        }
+        Arc::new(file)
+    }
+
+    /// Saves the ledger after each change. Never ends.
+    pub(super) async fn keep_saved(self: &Arc<Self>) {
+        loop {
+            let is_saved = self.save().await;
+            tokio::time::sleep(SAVE_PAUSE).await;
+            if is_saved {
+                self.ledger.changed().await;
+            }
+        }
+    }
+
+    /// Writes the ledger durably, if it has changed. Returns whether the file is current.
+    pub(super) async fn save(self: &Arc<Self>) -> bool {
+        let file = Arc::clone(self);
+        tokio::task::spawn_blocking(move || file.save_now())
+            .await
+            .unwrap_or(false)
+    }
+
+    fn save_now(&self) -> bool {
+        let mut is_stale = self.is_stale.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.ledger.is_saved() && !*is_stale {
+            return true;
+        }
+
+        let written = self.write();
+        if let Err(error) = &written
+            && !*is_stale
+        {
+            tracing::warn!(
+                %error,
+                "cannot write {}: retrying; if the node stops before that succeeds, run `raftctl verify` after the upgrade",
+                self.directory.join(NAME).display()
+            );
+        }
+        *is_stale = written.is_err();
+        written.is_ok()
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let aside = self.directory.join(ASIDE);
+        match fs::write(&aside, self.ledger.encode()) {
+            Ok(()) => publish(&aside, &self.directory.join(NAME)).map_err(io::Error::other),
+            // Stores in memory create no directory.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The build that the service has named, or else that of the executable. Blocks.
+pub(super) fn identify(parts: &Parts) -> BuildId {
+    static OF_EXECUTABLE: LazyLock<io::Result<BuildId>> = LazyLock::new(|| {
+        // The link names the running file, even if a deployment has already replaced that.
+        let executable =
+            File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
+        build_of(executable)
+    });
+
+    parts.build.unwrap_or_else(|| match &*OF_EXECUTABLE {
+        Ok(build) => *build,
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the executable, so only its version identifies the build: set Service::build_id");
+            BuildId::of(parts.version.unwrap_or_default().as_bytes())
+        }
+    })
+}
+
+/// Uses the length and the CRC, which is fast enough for the large executable of a debug build.
+fn build_of(executable: impl io::Read) -> io::Result<BuildId> {
+    let mut checksum = Crc32cWriter::new(io::sink());
+    let length = io::copy(
+        &mut BufReader::with_capacity(64 << 10, executable),
+        &mut checksum,
+    )?;
+    Ok(BuildId::of(
+        format!("{length} {}", checksum.crc32c()).as_bytes(),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(directory: &Path, build: BuildId) -> bool {
+        let bytes = fs::read(directory.join(NAME)).unwrap();
+        BuildLedger::decode(build, &bytes).unwrap().is_saved()
+    }
+
+    #[test]
+    fn the_content_of_an_executable_identifies_its_build() {
+        let build = |code: &str| build_of(code.as_bytes()).unwrap();
+        assert_eq!(build("x + 1"), build("x + 1"));
+        assert_ne!(build("x + 1"), build("x + 2"));
+    }
+
+    #[test]
+    fn a_corrupt_file_is_replaced() {
+        let place = tempfile::tempdir().unwrap();
+        let build = BuildId::of(b"any");
+        fs::write(place.path().join(NAME), "garbage").unwrap();
+
+        BuildFile::open(place.path(), build, false);
+        assert!(names(place.path(), build));
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_written_does_not_keep_naming_the_earlier_build() {
+        let place = tempfile::tempdir().unwrap();
+        let directory = place.path();
+        let [old, new] = [b"old", b"new"].map(|name| BuildId::of(name));
+        BuildFile::open(directory, old, true);
+        fs::create_dir(directory.join(ASIDE)).unwrap();
+
+        BuildFile::open(directory, old, false);
+        assert!(names(directory, old), "the same build needs no write");
+
+        let file = BuildFile::open(directory, new, false);
+        assert!(!directory.join(NAME).exists());
+
+        fs::remove_dir(directory.join(ASIDE)).unwrap();
+        assert!(file.save_now());
+        assert!(names(directory, new));
+    }
+}

@@ -1,0 +1,132 @@
+//! A service whose next build applies a command differently.
+
+use axum::Router;
+use raft_core::id::NodeId;
+
+use super::application::{Application, CounterFile};
+use super::{Cluster, DEADLINE, until};
+use crate::{EntryMeta, Group, Groups, Replicated, Service};
+
+/// Each command adds `STEP`.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Steps<const STEP: u64>(u64);
+
+impl<const STEP: u64> Replicated for Steps<STEP> {
+    type Command = ();
+    type Response = ();
+
+    fn apply(&mut self, _: EntryMeta, (): ()) {
+        self.0 += STEP;
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Mode {
+    Lone,
+    Hosted,
+}
+
+struct Running<const STEP: u64> {
+    application: Application,
+    group: Group<Steps<STEP>>,
+}
+
+impl<const STEP: u64> Running<STEP> {
+    async fn start(cluster: &Cluster, mode: Mode, id: usize) -> Self {
+        let embed =
+            |service: Service| Box::pin(cluster.embed(id, service.build_id(&STEP.to_string())));
+
+        match mode {
+            Mode::Lone => {
+                let group = Group::in_memory(Steps::default).with_timeout(DEADLINE);
+                let application = embed(Service::one_group(
+                    "test-steps",
+                    group.clone(),
+                    Router::new(),
+                ))
+                .await;
+                Self { application, group }
+            }
+            Mode::Hosted => {
+                let groups = Groups::in_memory(|_| Steps::default()).with_timeout(DEADLINE);
+                let application = embed(Service::many_groups(
+                    "test-steps",
+                    groups.clone(),
+                    Router::new(),
+                ))
+                .await;
+                let group = groups.get_or_create("orders").await.unwrap();
+                Self { application, group }
+            }
+        }
+    }
+
+    async fn sum(&self) -> u64 {
+        until(async || self.group.read(|_| ()).await.is_ok()).await;
+        self.group.read(|steps| steps.0).await.unwrap()
+    }
+}
+
+async fn upgrade(cluster: &Cluster, mode: Mode, id: usize, old: Running<1>) -> Running<10> {
+    // The read makes it apply all commands.
+    old.sum().await;
+    old.application.stop().await;
+    Running::start(cluster, mode, id).await
+}
+
+async fn keeps_old_results_and_reports_a_write_among_mixed_builds(mode: Mode) {
+    let cluster = Cluster::with_elections(3, "");
+    let start = |id| Running::<1>::start(&cluster, mode, id);
+    let (one, two, three) = tokio::join!(start(1), start(2), start(3));
+    one.group.execute(()).await.unwrap();
+
+    let three = upgrade(&cluster, mode, 3, three).await;
+    assert_eq!(three.sum().await, 1, "the new build has replayed nothing");
+
+    one.group.execute(()).await.unwrap();
+    assert_eq!(three.sum().await, 11);
+
+    let _two = upgrade(&cluster, mode, 2, two).await;
+    let one = upgrade(&cluster, mode, 1, one).await;
+    assert_eq!(one.sum().await, 2);
+
+    let node = one.group.node().await.unwrap();
+    until(async || node.status().await.unwrap().diverged == [NodeId::new(3)]).await;
+}
+
+#[tokio::test]
+async fn lone_nodes_keep_old_results_and_report_a_write_among_mixed_builds() {
+    Box::pin(keeps_old_results_and_reports_a_write_among_mixed_builds(
+        Mode::Lone,
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn hosts_keep_old_results_and_report_a_write_among_mixed_builds() {
+    Box::pin(keeps_old_results_and_reports_a_write_among_mixed_builds(
+        Mode::Hosted,
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn a_stop_takes_no_snapshot_of_a_state_on_disk() {
+    let cluster = Cluster::with_elections(2, "");
+    let groups = [(); 2].map(|()| Group::on_disk(CounterFile::open).with_timeout(DEADLINE));
+    let start = |id: usize| {
+        cluster.embed(
+            id,
+            Service::one_group("test-counter", groups[id - 1].clone(), Router::new()),
+        )
+    };
+    let (one, _two) = tokio::join!(start(1), start(2));
+    groups[0].execute(7).await.unwrap();
+    assert_eq!(groups[0].read(|path| CounterFile::count(path)).await, Ok(7));
+
+    one.stop().await;
+    let _one = start(1).await;
+
+    let node = groups[0].node().await.unwrap();
+    assert_eq!(node.status().await.unwrap().raft.snapshot, None);
+}

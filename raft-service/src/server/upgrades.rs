@@ -1,0 +1,85 @@
+//! Paces the work that keeps a new build from changing the results of old commands unnoticed. The replicas decide which
+//! groups need it: see `raft-core/src/node/builds/mod.rs`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::Config;
+use raft_core::internal::cluster::{BuildLedger, verify_build};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::build_file::BuildFile;
+use super::instance::Instance;
+
+/// A verification that takes longer continues, but no longer holds up those of other groups.
+const VERIFICATION_TURN: Duration = Duration::from_secs(60);
+/// The time for the snapshots at a stop. Docker kills a process 10 s after it has told it to stop.
+const STOP_WITHIN: Duration = Duration::from_secs(5);
+/// A cluster that is configured for slow machines gets this many election timeouts instead.
+const STOP_TIMEOUTS: u32 = 5;
+const CONCURRENT_SNAPSHOTS_MAX: usize = 16;
+
+/// Saves the ledger, and runs the verifications that it names. Never ends.
+pub(super) async fn watch_builds(instance: &Instance, file: &Arc<BuildFile>) {
+    tokio::join!(file.keep_saved(), verify_in_turn(instance, &file.ledger));
+}
+
+/// Verifies one group at a time, during at most half of the time.
+async fn verify_in_turn(instance: &Instance, ledger: &BuildLedger) {
+    loop {
+        let Some(node) = instance.node(ledger.next_to_verify().await) else {
+            continue;
+        };
+
+        let began = Instant::now();
+        // The replica reports the result, and queues the group again after a failure.
+        let _ = timeout(VERIFICATION_TURN, verify_build(&node)).await;
+        sleep(began.elapsed()).await;
+    }
+}
+
+/// Takes a snapshot of each state in memory that has changed, so that the next build need not replay its commands.
+pub(super) async fn snapshot_before_stop(
+    instance: &Instance,
+    ledger: &BuildLedger,
+    config: &Config,
+) {
+    if ledger.groups_to_snapshot().is_empty() {
+        return;
+    }
+
+    let within = STOP_WITHIN.max(STOP_TIMEOUTS * config.election_timeout);
+    let began = Instant::now();
+    // Clients would wait for a leader's snapshot. The shutdown makes the transfers that are left.
+    let _ = timeout(within / 2, instance.hand_over()).await;
+
+    let left = within.saturating_sub(began.elapsed());
+    if timeout(left, snapshot_changed(instance, ledger))
+        .await
+        .is_err()
+    {
+        let groups = ledger.groups_to_snapshot().len();
+        tracing::info!(
+            groups,
+            "no time is left for snapshots: the next start replays the logs of the remaining groups"
+        );
+    }
+}
+
+/// A replica reports a failed snapshot itself, and keeps its log.
+async fn snapshot_changed(instance: &Instance, ledger: &BuildLedger) {
+    let nodes = ledger
+        .groups_to_snapshot()
+        .into_iter()
+        .filter_map(|group| instance.node(group));
+
+    let mut snapshots = JoinSet::new();
+    for node in nodes {
+        if snapshots.len() == CONCURRENT_SNAPSHOTS_MAX {
+            snapshots.join_next().await;
+        }
+        snapshots.spawn(async move { node.snapshot().await });
+    }
+    while snapshots.join_next().await.is_some() {}
+}
