@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::node::TypedCommands;
+use super::panic::naming_command;
 use super::records::{Records, StoredKeys};
 use super::{EntryMeta, command_versions, decode_committed, encode_response};
 use crate::checkpoint::StateDirectory;
@@ -177,6 +178,8 @@ pub type DurableError = Box<dyn std::error::Error + Send + Sync>;
 /// The commands of one transaction, in log order. Retries of commands that were applied before are not among them.
 pub struct Batch<'a, M: DurableStateMachine> {
     commands: Vec<(EntryMeta, M::Command)>,
+    /// The same commands, still encoded.
+    entries: &'a [Committed],
     finish: &'a mut dyn FnMut(Vec<Bytes>) -> Result<Records, StateMachineError>,
 }
 
@@ -199,8 +202,9 @@ impl<M: DurableStateMachine> Batch<'_, M> {
         mut apply: impl FnMut(EntryMeta, M::Command) -> Result<M::Response, DurableError>,
     ) -> Result<Records, DurableError> {
         let mut responses = Vec::with_capacity(self.commands.len());
-        for (at, command) in self.commands {
-            responses.push(encode_response(&apply(at, command)?)?);
+        for ((at, command), entry) in self.commands.into_iter().zip(self.entries) {
+            let response = naming_command::<M::Command, _>(entry, || apply(at, command))?;
+            responses.push(encode_response(&response)?);
         }
         Ok((self.finish)(responses)?)
     }
@@ -241,6 +245,7 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         let mut responses = None;
         let batch = Batch {
             commands: commands.collect::<Result<_, _>>()?,
+            entries: batch,
             finish: &mut |encoded| {
                 let records = self.stored.change(through, sessions(&encoded)?);
                 responses = Some(encoded);

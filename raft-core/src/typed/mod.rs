@@ -72,6 +72,7 @@
 mod durable;
 mod host;
 mod node;
+mod panic;
 mod records;
 mod session;
 
@@ -88,6 +89,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::panic::naming_command;
 use crate::codec::{self, CONTROL_BYTES_MAX};
 use crate::id::LogId;
 use crate::membership::Membership;
@@ -200,7 +202,8 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
         let mut responses = Vec::with_capacity(batch.len());
         for committed in batch {
             let (at, command) = decode_committed(committed)?;
-            responses.push(encode_response(&self.0.apply(at, command))?);
+            let response = naming_command::<M::Command, _>(committed, || self.0.apply(at, command));
+            responses.push(encode_response(&response)?);
         }
         Ok(responses)
     }
