@@ -52,6 +52,21 @@ impl Listed {
         Some(StopEffect::of(id, &[voters.collect()], is_changing, is_reliable).is_safe())
     }
 
+    /// Whether the host `id` is of no use to the group at present, because the replicas on the hosts `stopped` do not run:
+    /// its own is among them, or they leave no quorum. Such a group must not hold up the program that fixes it (rule 265).
+    pub fn loses_nothing_without(&self, id: u64, stopped: &[u64]) -> bool {
+        let (lost, left): (Vec<_>, Vec<_>) = self
+            .report
+            .members
+            .iter()
+            .filter(|member| member.voter)
+            .partition(|voter| stopped.contains(&voter.id));
+
+        // During a change the report does not tell the sets of voters apart.
+        let lacks_quorum = self.report.changing_to.is_none() && left.len() <= lost.len();
+        stopped.contains(&id) || lacks_quorum
+    }
+
     fn new(host: u64, report: GroupReport) -> Self {
         Self {
             hosts: vec![host],
@@ -77,4 +92,26 @@ fn with_ready(ready: Option<Vec<u64>>, host: u64, report: &GroupReport) -> Optio
     let is_ready = !report.verdict.as_ref()?.has(Finding::Unready) && report.leader.is_some();
     ready.extend(is_ready.then_some(host));
     Some(ready)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::samples::follower;
+
+    #[test]
+    fn a_running_replica_is_needed_unless_the_stopped_ones_leave_no_quorum() {
+        let report = GroupReport {
+            members: follower(1).members,
+            ..GroupReport::default()
+        };
+        let mut group = Listed::new(1, report);
+
+        assert!(group.loses_nothing_without(3, &[3]));
+        assert!(!group.loses_nothing_without(1, &[3]));
+        assert!(group.loses_nothing_without(1, &[2, 3]));
+
+        group.report.changing_to = Some("voters 1".into());
+        assert!(!group.loses_nothing_without(1, &[2, 3]));
+    }
 }

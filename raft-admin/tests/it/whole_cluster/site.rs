@@ -27,6 +27,8 @@ pub(super) struct Site {
     pub(super) config: Config,
     /// The size that each state machine is said to have on disk.
     pub(super) state_bytes: u64,
+    /// The command at which the state machines panic.
+    pub(super) panics_at: Option<&'static str>,
     network: Network,
     running: BTreeMap<u64, Running>,
 }
@@ -46,6 +48,7 @@ impl Site {
             backups: BackupConfig::default(),
             config: unhurried(),
             state_bytes: 0,
+            panics_at: None,
             network: Network::new(),
             running: BTreeMap::new(),
         }
@@ -76,7 +79,8 @@ impl Site {
             let directory = DirectoryOptions::new(address(id)).placement(placement);
 
             let store = self.place.store(id).open_host().unwrap();
-            let machines = Box::new(|_: &GroupInfo| Ok(Last::default()));
+            let panics_at = self.panics_at;
+            let machines = Box::new(move |_: &GroupInfo| Ok(Last::panicking_at(panics_at)));
             let builder =
                 Host::builder_boxed(id, store, Box::new(self.network.transport(id)), machines);
             let builder = builder

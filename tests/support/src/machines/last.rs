@@ -14,6 +14,7 @@ use raft_core::state_machine::{
 pub struct Last {
     kind: &'static str,
     state: Arc<Mutex<Vec<u8>>>,
+    panics_at: Option<&'static str>,
 }
 
 impl Last {
@@ -22,7 +23,19 @@ impl Last {
         let mut state = Vec::from_iter(0..251).repeat(bytes.div_ceil(251));
         state.truncate(bytes);
         let state = Arc::new(Mutex::new(state));
-        Self { kind, state }
+        Self {
+            kind,
+            state,
+            panics_at: None,
+        }
+    }
+
+    /// An empty machine that panics when it gets this command, if one is given.
+    pub fn panicking_at(command: Option<&'static str>) -> Self {
+        Self {
+            panics_at: command,
+            ..Self::default()
+        }
     }
 
     /// Changes the state without a command.
@@ -37,6 +50,10 @@ impl Last {
 
 impl StateMachine for Last {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        if let Some(fatal) = self.panics_at {
+            assert!(batch.iter().all(|entry| entry.command != fatal), "{fatal}");
+        }
+
         if let Some(last) = batch.last() {
             *self.state.lock().unwrap() = last.command.to_vec();
         }

@@ -94,7 +94,16 @@ async fn groups_at_risk(
     if fleet.0.iter().all(|host| host.id != id) {
         fleet.host(id)?;
     }
-    let groups = fleet.list(session, &format!("member={id}")).await?;
+
+    let mut groups = fleet.list(session, &format!("member={id}")).await?;
+    // A stopped replica knows no members, so the first list lacks it.
+    let stopped = fleet.list(session, "state=stopped").await?;
+    groups.retain(|group, listed| {
+        stopped
+            .get(group)
+            .is_none_or(|stopped| !listed.loses_nothing_without(id, &stopped.hosts))
+    });
+
     let each = stream::iter(groups).map(async |(group, listed)| {
         let is_safe = match listed.can_stop(id) {
             Some(is_safe) => is_safe,
