@@ -1,6 +1,7 @@
 //! The error of a state machine, which may report that its state is corrupt.
 
 use std::error::Error;
+use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
@@ -16,6 +17,19 @@ struct Corruption {
     cause: Box<dyn Error + Send + Sync>,
     paths: Vec<PathBuf>,
 }
+
+/// Marks the error of a snapshot that the machine could not read back.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the state does not load from its own snapshot ({cause}), so the log is kept and backups fail: start a program \
+     that can read what it writes"
+)]
+struct Unloadable {
+    cause: String,
+}
+
+/// A cause may quote a value of any size, and is repeated in every report of the node.
+const CAUSE_CHARS_MAX: usize = 1_000;
 
 impl StateMachineError {
     /// Wraps a cause.
@@ -39,6 +53,21 @@ impl StateMachineError {
             cause: cause.into(),
             paths: paths.into_iter().map(Into::into).collect(),
         })
+    }
+
+    /// Reports that the machine cannot read the snapshot that it writes. Return it from the
+    /// [`SnapshotView`](crate::SnapshotView) without wrapping it. The first 1,000 characters of `cause` are kept.
+    ///
+    /// As after any error of a view, the node discards the snapshot, keeps its log and continues. This one is a bug of the
+    /// program, so it also stays in [`Status::unloadable_snapshot`](crate::node::Status::unloadable_snapshot) and in the
+    /// health verdict until a snapshot succeeds.
+    pub fn unloadable(cause: impl fmt::Display) -> Self {
+        let cause = cause.to_string().chars().take(CAUSE_CHARS_MAX).collect();
+        Self::new(Unloadable { cause })
+    }
+
+    pub(crate) fn is_unloadable(&self) -> bool {
+        self.0.is::<Unloadable>()
     }
 
     /// Whether this error, or one of its causes, was made by [`StateMachineError::corrupt`].

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::replica::Api;
 use super::urls::Location;
-use crate::api::NodeView;
-use crate::health::{ClusterReport, mark_foreign_disks};
+use crate::api::{EventReport, NodeView, now};
+use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, mark_foreign_disks};
 
 /// The time that each node has to answer.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -18,14 +18,19 @@ const RECENT: Duration = Duration::from_secs(30);
 
 pub(super) async fn own_view(api: &Api) -> NodeView {
     let id = api.node.id().get();
-    let (report, error) = match api.report().await {
-        Ok(report) => (Some(report), None),
+    let status = api.node.status().await;
+    let (report, error) = match &status {
+        Ok(status) => (Some(api.report_of(status)), None),
         Err(reason) => (None, Some(format!("the node has stopped: {reason}"))),
     };
     let mut events = api.lone().map(|it| it.recent.all()).unwrap_or_default();
-    if let Some(rejection) = api.tls_rejection() {
-        let earlier = events.partition_point(|event| event.at <= rejection.at);
-        events.insert(earlier, rejection);
+    let unloadable = status
+        .ok()
+        .and_then(|status| status.unloadable_snapshot)
+        .map(|reason| unloadable_snapshot(id, reason, &events));
+    for lasting in api.tls_rejection().into_iter().chain(unloadable) {
+        let earlier = events.partition_point(|event| event.at <= lasting.at);
+        events.insert(earlier, lasting);
     }
     NodeView {
         id,
@@ -34,6 +39,19 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
         report,
         error,
         events,
+    }
+}
+
+/// Takes the time of the last failed snapshot, so that those who follow the events do not see a new one with each view.
+fn unloadable_snapshot(node: u64, reason: String, recent: &[EventReport]) -> EventReport {
+    let failure = recent.iter().rfind(|event| event.kind == "snapshot_failed");
+    EventReport {
+        at: failure
+            .or(recent.first())
+            .map_or_else(now, |event| event.at),
+        node,
+        kind: SNAPSHOT_UNLOADABLE.into(),
+        text: reason,
     }
 }
 

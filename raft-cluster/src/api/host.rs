@@ -103,7 +103,7 @@ pub struct GroupReport {
     pub label: String,
     /// The state of the replica: `starting`, `leader`, `follower`, `leaderless`, `stopped` or `deleting`.
     pub state: String,
-    /// The reason why it is stopped, or why it ignores a member while it has no leader.
+    /// The reason why it is stopped, why it ignores a member while it has no leader, or why its snapshot does not load.
     pub problem: Option<String>,
     /// The leader, if the replica knows one.
     pub leader: Option<u64>,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::foreign::foreign_disk;
 use super::verdict::{Fault, Verdict, can_lose};
 use crate::api::{MemberReport, NodeReport, NodeView, now};
+use crate::printable;
 
 /// The health of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +45,9 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 /// The kind of an event that a node's view has exactly as long as the node rejects its TLS files. The released report types
 /// have no room for a field.
 pub const TLS_REJECTED: &str = "tls_reload_failed";
+
+/// As [`TLS_REJECTED`], for as long as the node's state does not load from its own snapshot.
+pub const SNAPSHOT_UNLOADABLE: &str = "snapshot_unloadable";
 
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
 ///
@@ -250,6 +254,7 @@ impl Health {
             .collect();
         troubles.extend(reports.iter().copied().flat_map(troubles_within));
         troubles.extend(nodes.iter().filter_map(tls_trouble));
+        troubles.extend(nodes.iter().filter_map(snapshot_trouble));
         let removed = nodes.iter().filter_map(|node| removed(node, leader));
         troubles.extend(removed);
         let given_up = nodes.iter().filter_map(|node| given_up(node, leader));
@@ -312,6 +317,18 @@ pub fn days_of_old_certificate(validity: Option<(u64, u64)>) -> Option<u64> {
     let left = end.saturating_sub(now() / 1000);
     let limit = (CERTIFICATE_DAYS_MIN * DAY_SECONDS).min(end.saturating_sub(begin) / 3);
     (left < limit).then_some(left / DAY_SECONDS)
+}
+
+fn snapshot_trouble(node: &NodeView) -> Option<String> {
+    let event = node
+        .events
+        .iter()
+        .find(|it| it.kind == SNAPSHOT_UNLOADABLE)?;
+    Some(format!(
+        "node {}: {}",
+        node.id,
+        printable::line(&event.text)
+    ))
 }
 
 fn tls_trouble(node: &NodeView) -> Option<String> {

@@ -177,6 +177,9 @@ fn of_findings(
                 "has {groups} whose id a member uses for a different group, as on the disk of an earlier cluster: keep \
                  clients away, and use `discard-group` on the wrong replicas"
             ),
+            Finding::UnloadableSnapshot => format!(
+                "cannot load its own snapshots in {groups}, so logs grow and backups fail: fix the state's serialization"
+            ),
             // The summary, the members' faults and the replicas' states tell these.
             _ => return None,
         };

@@ -36,6 +36,8 @@ pub enum Finding {
     SlowMachine,
     /// A member's replica has a different label or bootstrap id, so two groups have this id.
     Conflict,
+    /// Its state does not load from its own snapshot, so it keeps its log and gives no backups.
+    UnloadableSnapshot,
 }
 
 /// The health verdict of one replica. It is empty unless the replica runs.
@@ -104,5 +106,6 @@ impl Finding {
         Self::QuorumLost,
         Self::SlowMachine,
         Self::Conflict,
+        Self::UnloadableSnapshot,
     ];
 }

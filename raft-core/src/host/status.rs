@@ -170,7 +170,7 @@ pub struct GroupSummary {
     pub info: GroupInfo,
     /// The state of the replica.
     pub state: GroupState,
-    /// The reason why it is stopped, or why it ignores a member. For people.
+    /// The reason why it is stopped, why it ignores a member, or why its snapshot does not load. For people.
     pub problem: Option<String>,
     /// Role, term and leader. `None` unless it runs.
     pub leadership: Option<Leadership>,

@@ -40,6 +40,9 @@ pub struct Status {
     pub disputed: Vec<NodeId>,
     /// The members whose state has failed a check or is being replaced. Only a leader knows that of other members.
     pub corrupt: Vec<NodeId>,
+    /// The reason why the state [does not load](crate::StateMachineError::unloadable) from its own snapshot, for people.
+    /// `None` if that has not happened since the node started or last stored a snapshot.
+    pub unloadable_snapshot: Option<String>,
     /// The [restore](super::Node::restore_backup) in which this node takes part. `None` if there is none.
     pub restore: Option<RestoreStatus>,
 }

@@ -113,6 +113,13 @@ fn troubles() -> Vec<String> {
         kind: "tls_reload_failed".into(),
         text: "revoked.pem is invalid".into(),
     });
+    let mut unloadable = leader();
+    unloadable.events.push(raft_admin::server::EventReport {
+        at: 0,
+        node: 1,
+        kind: "snapshot_unloadable".into(),
+        text: raft_core::StateMachineError::unloadable("missing field `paused`").to_string(),
+    });
     let unheard = node(1, |it| progress(it, 2).last_contact = 9_000);
     let foreign = node(2, |it| {
         it.obstacle = Some("its disk is of a different cluster than that of node 1".into());
@@ -121,6 +128,7 @@ fn troubles() -> Vec<String> {
     let groups = [
         vec![unheard, foreign],
         vec![rejects_files],
+        vec![unloadable],
         vec![sick],
         vec![ahead],
         vec![differing],

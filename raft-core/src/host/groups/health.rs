@@ -42,6 +42,10 @@ impl<D: Driver> Groups<D> {
         let lags = (is_slow || raft.has_backlog()) && leader != Some(self.id());
         hosted.replica.published.set_slow(lags && is_slow);
         judged.note(Finding::Conflict, hosted.namesake().is_some());
+        judged.note(
+            Finding::UnloadableSnapshot,
+            hosted.replica.unloadable_snapshot().is_some(),
+        );
 
         let Some(leader) = leader else {
             let is_empty = raft.membership_in_force().1.members().is_empty();

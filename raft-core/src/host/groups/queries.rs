@@ -175,7 +175,10 @@ fn summary<W>(slot: &Slot<W>, verdicts: &Verdicts) -> GroupSummary {
         problem: match &slot.stage {
             Stage::Closing(reason, _) => Some(reason.to_string()),
             Stage::Stopped(stopped) => Some(stopped.0.clone()),
-            _ => slot.hosted().and_then(conflict),
+            _ => slot
+                .hosted()
+                .and_then(conflict)
+                .or_else(|| replica?.unloadable_snapshot().map(str::to_owned)),
         },
         leadership: raft.map(Raft::leadership),
         membership: raft.map(Raft::membership),

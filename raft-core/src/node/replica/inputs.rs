@@ -157,6 +157,7 @@ impl Replica {
                 self.on_snapshot_ended(&result.map_err(SnapshotError::Failed));
             }
             Completion::SnapshotTooLarge(detail) => self.on_snapshot_too_large(detail),
+            Completion::SnapshotUnloadable(detail) => self.on_snapshot_unloadable(detail),
             Completion::StateNotSent(delivery, detail) => {
                 self.fail_delivery(&delivery, &SnapshotError::Failed(detail));
             }

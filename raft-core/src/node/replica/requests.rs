@@ -168,6 +168,7 @@ impl Replica {
             diverged: self.suspects(true),
             disputed: self.suspects(false),
             corrupt,
+            unloadable_snapshot: self.unloadable_snapshot().map(str::to_owned),
             disk_free: None,
             restore: self.restore_status(),
         }

@@ -110,6 +110,16 @@ impl Replica {
         self.on_snapshot_ended(&Err(SnapshotError::Failed(detail)));
     }
 
+    pub(super) fn on_snapshot_unloadable(&mut self, detail: String) {
+        self.snapshotting.unloadable = Some(detail.as_str().into());
+        self.on_snapshot_ended(&Err(SnapshotError::Failed(detail)));
+    }
+
+    /// The reason why a snapshot has not loaded. `None` if one was stored since.
+    pub(crate) fn unloadable_snapshot(&self) -> Option<&str> {
+        self.snapshotting.unloadable.as_deref()
+    }
+
     /// As [`Self::deliver`], for a state that is in no snapshot.
     pub(super) fn deliver_unstored(&mut self, state: UnstoredState) {
         match self.snapshot_refusal() {

@@ -39,6 +39,8 @@ pub(crate) struct Snapshotting {
     deliveries: Vec<Delivery>,
     /// Whether the present snapshot may be a placeholder, because only the core has asked for it.
     is_for_purge: bool,
+    /// The reason why the state machine could not read its own snapshot, until one is stored.
+    pub(crate) unloadable: Option<Box<str>>,
 }
 
 /// The consequences of a snapshot's end.
@@ -81,6 +83,7 @@ impl Snapshotting {
         let replaces = |newest: &SnapshotMeta| newest.id().index <= meta.id().index;
         if self.newest.as_ref().is_none_or(replaces) {
             self.newest = Some(meta.clone());
+            self.unloadable = None;
         }
     }
 

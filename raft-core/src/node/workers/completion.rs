@@ -32,6 +32,8 @@ pub enum Completion {
     SnapshotWritten(Result<SnapshotMeta, String>),
     /// The disk has no room for this node's own snapshot. With the reason, for people.
     SnapshotTooLarge(String),
+    /// The state machine cannot read this node's own snapshot. With the reason, for people.
+    SnapshotUnloadable(String),
     /// A state that is in no snapshot could not be given to the transport. With the reason, for people.
     StateNotSent(Delivery, String),
     /// This node's own snapshot was not written, because the state has failed a check.
@@ -74,6 +76,7 @@ impl Completion {
     pub fn of_snapshot(taken: Result<SnapshotMeta, StateMachineError>) -> Self {
         match taken {
             Err(error) if error.is_corruption() => Self::CheckFailed(error),
+            Err(error) if error.is_unloadable() => Self::SnapshotUnloadable(error.to_string()),
             taken => Self::SnapshotWritten(taken.map_err(|error| error.to_string())),
         }
     }

@@ -82,11 +82,13 @@ impl<'a> SnapshotKeeper<'a> {
             Err(detail) => corrupt(detail),
         }
         let last = frozen.0.last.id;
-        self.write(frozen)
-            .map_err(|error| match error.is_corruption() {
-                true => error,
-                false => StateMachineError::new(format!("snapshot {last}: {error}")),
-            })
+        self.write(frozen).map_err(|error| {
+            if error.is_corruption() || error.is_unloadable() {
+                error
+            } else {
+                StateMachineError::new(format!("snapshot {last}: {error}"))
+            }
+        })
     }
 
     /// Reads the snapshot of the entry `last` to its end. `None` if there is none, if it is a placeholder and
