@@ -85,7 +85,6 @@ mod cli;
 pub mod config;
 mod deprecated;
 mod dev;
-mod digest;
 mod gather;
 mod group;
 mod host_app;

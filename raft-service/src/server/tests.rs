@@ -5,6 +5,7 @@ mod application;
 mod changed_commands;
 mod corrupt_state;
 mod embedded;
+mod faulty_programs;
 mod like_a_lone_service;
 mod new_build;
 mod one_handle;

@@ -114,7 +114,7 @@ impl DurableStateMachine for CounterFile {
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
         let records = batch.run(|_, amount| {
-            self.content.count += amount;
+            self.content.count = self.content.count.checked_add(amount).unwrap();
             Ok(self.content.count)
         })?;
         self.commit(records)

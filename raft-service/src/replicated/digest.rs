@@ -1,19 +1,20 @@
-//! The digest of a value, by way of its `Serialize`. Members of different releases must compute the same.
+//! The digest of a value, by way of its `Serialize`. Any change of the result needs a new [`digest_version`].
 //!
 //! | these have one digest | because |
 //! |---|---|
-//! | maps, and sequences other than `Vec`, `VecDeque` and slices, in any order | a `HashSet` is serialized as a sequence |
+//! | maps, and sequences that are not [known to be lists](super::order), in any order | a `HashSet` is serialized as a sequence |
 //! | a struct with and without a field that is zero, empty or `None` | a new program adds such fields |
 //! | `None`, `Some(None)` and `Some(())` | a snapshot does not tell them apart |
 //! | a number in any width, both zeros, and every NaN | platforms differ in them |
-
-use std::any::type_name;
-use std::collections::VecDeque;
 
 use serde::de::value::Error;
 use serde::ser::{self, Serialize};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use super::order::ValueType;
+
+/// Marks the versions of digests that respect the order in wrapped lists, which release 0.1.3 ignores.
+const ORDERS_WRAPPED_LISTS: u32 = 1 << 31;
 /// The digest of `None` and `()`.
 const NOTHING: u128 = 0;
 /// The digest of zero, `false`, and whatever has no parts.
@@ -30,20 +31,28 @@ enum Kind {
     Some = 6,
 }
 
+/// The version under which members compare the digests of a state that declares the version `of_state`.
+pub(super) fn digest_version(of_state: u32, ignores_order: bool) -> u32 {
+    if ignores_order {
+        of_state
+    } else {
+        of_state ^ ORDERS_WRAPPED_LISTS
+    }
+}
+
 /// The digest of `value`. With `ignores_order`, not even the order in a `Vec` counts.
-pub(crate) fn digest_of<T: Serialize + ?Sized>(
+pub(super) fn digest_of<T: Serialize + ?Sized>(
     value: &T,
     ignores_order: bool,
 ) -> Result<u128, Error> {
     value.serialize(Digester {
-        type_name: type_name::<T>(),
+        value_type: ValueType::of(value),
         ignores_order,
     })
 }
 
 struct Digester {
-    /// Serde has no other way to tell a list from a set.
-    type_name: &'static str,
+    value_type: ValueType,
     ignores_order: bool,
 }
 
@@ -79,14 +88,11 @@ fn pair(key: u128, value: u128) -> u128 {
 }
 
 impl Digester {
-    /// Compares with the names that this compiler gives, because they are not stable.
-    fn is_list(&self) -> bool {
-        let own = self.type_name.trim_start_matches('&');
-        let lists = [type_name::<Vec<()>>(), type_name::<VecDeque<()>>()];
-        own.starts_with('[')
-            || lists
-                .iter()
-                .any(|list| list.split('<').next() == own.split('<').next())
+    fn sequence(self, is_list: bool) -> Parts {
+        Parts {
+            is_ordered: is_list && !self.ignores_order,
+            ..self.parts(EMPTY)
+        }
     }
 
     fn parts(self, sum: u128) -> Parts {
@@ -215,10 +221,21 @@ impl ser::Serializer for Digester {
     }
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Parts, Error> {
-        Ok(Parts {
-            is_ordered: !self.ignores_order && self.is_list(),
-            ..self.parts(EMPTY)
-        })
+        let is_list = self.value_type.is_list();
+        Ok(self.sequence(is_list))
+    }
+
+    fn collect_seq<I>(self, elements: I) -> Result<u128, Error>
+    where
+        I: IntoIterator<Item: Serialize>,
+    {
+        let is_list = self.value_type.is_list() || self.value_type.wraps_list::<I>();
+
+        let mut parts = self.sequence(is_list);
+        for element in elements {
+            parts.add_element(&element)?;
+        }
+        Ok(parts.sum)
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Parts, Error> {
@@ -303,7 +320,9 @@ impl ser::SerializeMap for Parts {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BinaryHeap};
+    use std::borrow::Cow;
+    use std::collections::{BTreeMap, BinaryHeap, LinkedList, VecDeque};
+    use std::sync::{Arc, Mutex, RwLock};
 
     use super::*;
 
@@ -367,6 +386,70 @@ mod tests {
         );
         assert_ne!(digest(Ok::<u8, u8>(1)), digest(Err::<u8, u8>(1)));
         assert_ne!(digest(-1), digest(1));
+    }
+
+    #[derive(serde::Serialize)]
+    #[serde(transparent)]
+    struct Transparent<T>(T);
+
+    #[derive(serde::Serialize)]
+    struct Newtype<T>(T);
+
+    #[track_caller]
+    fn assert_order_counts<T: Serialize>(wrap: impl Fn(Vec<u8>) -> T) {
+        assert_ne!(digest(wrap(vec![1, 2])), digest(wrap(vec![2, 1])));
+    }
+
+    #[test]
+    fn the_order_counts_in_a_wrapped_list() {
+        assert_order_counts(Transparent);
+        assert_order_counts(|list| Some(Transparent(Transparent(VecDeque::from(list)))));
+        assert_order_counts(|list| BTreeMap::from([(1, Newtype(list))]));
+        assert_order_counts(|list| BTreeMap::from([(1, Arc::new(list))]));
+        assert_order_counts(|list| Arc::new(RwLock::new(list)));
+        assert_order_counts(Mutex::new);
+        assert_order_counts(Vec::into_boxed_slice);
+        assert_order_counts(Arc::<[u8]>::from);
+        assert_order_counts(Cow::<[u8]>::Owned);
+        assert_order_counts(LinkedList::from_iter);
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_types, reason = "their order is what is tested")]
+    fn the_order_does_not_count_in_a_set_that_is_wrapped_or_serialized_as_a_list() {
+        type Set = std::collections::HashSet<u8>;
+
+        #[derive(Clone, serde::Serialize)]
+        #[serde(into = "Vec<u8>")]
+        struct Converted(Set);
+
+        impl From<Converted> for Vec<u8> {
+            fn from(set: Converted) -> Self {
+                Self::from_iter(set.0)
+            }
+        }
+
+        /// Has the size of a `Vec`.
+        struct Sharded(Vec<Set>);
+
+        impl Serialize for Sharded {
+            fn serialize<S: ser::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                Vec::from_iter(self.0.iter().flatten()).serialize(serializer)
+            }
+        }
+
+        let set = || (0..50).collect::<Set>();
+        let state = || {
+            (
+                Transparent(set()),
+                Arc::new(set()),
+                Converted(set()),
+                vec![Converted(set())],
+                Box::new(Converted(set())),
+                Sharded(vec![set()]),
+            )
+        };
+        assert_eq!(digest(state()), digest(state()));
     }
 
     #[test]

@@ -1,7 +1,11 @@
 //! A state in memory, for which an application writes only `apply`.
 
+mod digest;
+mod order;
+mod snapshot;
+
 use std::any::Any;
-use std::io::{BufRead as _, BufReader, Read};
+use std::io::Read;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
@@ -10,13 +14,17 @@ use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::digest::digest_of;
+use self::digest::{digest_of, digest_version};
+use self::snapshot::{Encoding, decode, encoded_view, streamed_view};
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
 ///
 /// Snapshots and backups hold the state as MessagePack with the names of fields, so a field that you add later needs
-/// `#[serde(default)]`. The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types. Commands
-/// wait while a snapshot is encoded, and while the state is hashed for a [verification](raft_core::Node::verify).
+/// `#[serde(default)]`. The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types.
+///
+/// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load, the node
+/// keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
+/// hashed for a [verification](raft_core::Node::verify), unless the state offers a [frozen copy](Replicated::frozen_copy).
 ///
 /// To write the snapshots yourself, use [`Group::of_machine`](crate::Group::of_machine). For a state in a database, use
 /// [`Group::on_disk`](crate::Group::on_disk).
@@ -60,6 +68,18 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Applies one command. The result may depend only on the state and the arguments: use `at.time` instead of a
     /// clock, and do not iterate over a `HashMap`. If the command makes no sense, say so in the response.
     fn apply(&mut self, at: EntryMeta, command: Self::Command) -> Self::Response;
+
+    /// A copy that later commands do not change. Snapshots and digests are then made from it on a different thread, and
+    /// commands wait only for this call. By default there is none.
+    ///
+    /// Return `Some(self.clone())` if that is cheap, because the state consists of persistent collections or keeps its large
+    /// values in an `Arc`. A deep copy can take longer than the encoding that it avoids.
+    ///
+    /// The copy must serialize as the state does now. So it must not share anything that `apply` changes in place, such as
+    /// an `Arc<Mutex<_>>`: its snapshot would contain later commands, and a restart would apply them twice.
+    fn frozen_copy(&self) -> Option<Self> {
+        None
+    }
 
     /// The version in which `command` was added.
     fn version_of(command: &Self::Command) -> u16 {
@@ -145,34 +165,40 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        let (state, mut bytes) = (self.read(), Vec::new());
-        if S::JSON_SNAPSHOTS {
-            serde_json::to_writer(&mut bytes, &*state).map_err(StateMachineError::new)?;
+        let encoding = if S::JSON_SNAPSHOTS {
+            Encoding::Json
         } else {
-            bytes.extend([MARK, FORMAT]);
-            rmp_serde::encode::write_named(&mut bytes, &*state).map_err(StateMachineError::new)?;
+            Encoding::MessagePack
+        };
+
+        let state = self.read();
+        match state.frozen_copy() {
+            Some(frozen) => Ok(streamed_view(frozen, encoding)),
+            None => encoded_view(&*state, encoding),
         }
-        Ok(SnapshotView::of_bytes(bytes))
     }
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        // The state cannot be cloned, so it is hashed here, on the machine's own thread.
-        let digest =
-            digest_of(&*self.read(), S::DIGEST_IGNORES_ORDER).map_err(StateMachineError::new)?;
-        let view = DigestView::new(move |hasher| hasher.add(&[&digest.to_le_bytes()]));
-        Ok(Some(view.version(S::DIGEST_VERSION)))
+        let state = self.read();
+        let view = if let Some(frozen) = state.frozen_copy() {
+            DigestView::new(move |hasher| hasher.add(&[&digest_bytes(&frozen)?]))
+        } else {
+            let digest = digest_bytes(&*state)?;
+            DigestView::new(move |hasher| hasher.add(&[&digest]))
+        };
+
+        let version = digest_version(S::DIGEST_VERSION, S::DIGEST_IGNORES_ORDER);
+        Ok(Some(view.version(version)))
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let state = decode_state(from)?;
+        let state = decode(from)?;
         *self.write() = state;
         Ok(())
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        Some(RestoreCheck::new(|_, from| {
-            decode_state::<S>(from).map(drop)
-        }))
+        Some(RestoreCheck::new(|_, from| decode::<S>(from).map(drop)))
     }
 
     fn backup_kind(&self) -> String {
@@ -180,29 +206,16 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 }
 
-fn decode_state<S: DeserializeOwned>(from: &mut dyn Read) -> Result<S, StateMachineError> {
-    let mut from = BufReader::new(from);
-    if from.fill_buf()?.first() != Some(&MARK) {
-        return serde_json::from_reader(from).map_err(StateMachineError::new);
-    }
-    let mut header = [0; 2];
-    from.read_exact(&mut header)?;
-    match header {
-        [_, FORMAT] => rmp_serde::from_read(from).map_err(StateMachineError::new),
-        [_, later] => Err(StateMachineError::new(format!(
-            "the state has format {later}, and this program reads format {FORMAT}: upgrade it"
-        ))),
-    }
+fn digest_bytes<S: Replicated>(state: &S) -> Result<[u8; 16], StateMachineError> {
+    digest_of(state, S::DIGEST_IGNORES_ORDER)
+        .map(u128::to_le_bytes)
+        .map_err(StateMachineError::new)
 }
-
-/// Begins a state that is not JSON, before its [`FORMAT`]. No UTF-8 text has this byte.
-const MARK: u8 = 0xc1;
-/// MessagePack, with structs as maps.
-const FORMAT: u8 = 1;
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
 
@@ -243,12 +256,62 @@ mod tests {
     }
 
     #[test]
+    fn the_digest_is_not_compared_with_that_of_a_release_that_knew_fewer_lists() {
+        let view = InMemory::new(State::<u8>::default()).digest_view().unwrap();
+        assert!(format!("{view:?}").contains("version: 2147483648"));
+    }
+
+    /// A number that counts how often it and its copies are serialized.
+    #[derive(Clone, Default, serde::Deserialize)]
+    #[serde(transparent)]
+    struct Watched<const FREEZES: bool> {
+        number: u8,
+        #[serde(skip)]
+        serialized: Arc<AtomicUsize>,
+    }
+
+    impl<const FREEZES: bool> Serialize for Watched<FREEZES> {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            self.serialized.fetch_add(1, Ordering::Relaxed);
+            self.number.serialize(serializer)
+        }
+    }
+
+    impl<const FREEZES: bool> Replicated for Watched<FREEZES> {
+        type Command = ();
+        type Response = ();
+
+        fn apply(&mut self, _: EntryMeta, (): ()) {}
+
+        fn frozen_copy(&self) -> Option<Self> {
+            FREEZES.then(|| self.clone())
+        }
+    }
+
+    #[test]
+    fn a_frozen_copy_is_serialized_later_and_gives_the_same_snapshot_and_digest() {
+        let mut machine = InMemory::new(Watched::<true>::default());
+        let snapshot = machine.snapshot().unwrap();
+        let digest = machine.digest_view().unwrap().unwrap();
+        assert_eq!(machine.read().serialized.load(Ordering::Relaxed), 0);
+
+        machine.write().number = 7;
+        let mut bytes = Vec::new();
+        snapshot.write(&mut bytes).unwrap();
+        assert_eq!(bytes, b"\xc1\x01\x00");
+
+        let mut plain = InMemory::new(Watched::<false>::default());
+        let expected = plain.digest_view().unwrap().unwrap();
+        assert_eq!(digest.compute().unwrap(), expected.compute().unwrap());
+    }
+
+    #[test]
     fn a_snapshot_keeps_what_json_would_not() {
         type Value = (BTreeMap<(u8, i128), u128>, [f64; 2]);
         let map = BTreeMap::from([((1, i128::MIN), u128::MAX)]);
         let floats = [f64::NAN, 0.1 + 0.2];
         let bytes = snapshot::<Value, false>((map.clone(), floats));
-        let State { value, .. }: State<Value> = decode_state(&mut &*bytes).unwrap();
+        let State { value, .. }: State<Value> = decode(&mut &*bytes).unwrap();
         assert_eq!(
             (value.0, value.1.map(f64::to_bits)),
             (map, floats.map(f64::to_bits))
@@ -261,10 +324,10 @@ mod tests {
         assert_eq!(packed, b"\xc1\x01\x81\xa5value\x07");
         assert_eq!(json, br#"{"value":7}"#);
         for bytes in [packed, json] {
-            let state: State<u8> = decode_state(&mut &*bytes).unwrap();
+            let state: State<u8> = decode(&mut &*bytes).unwrap();
             assert_eq!((state.value, state.added), (7, None));
         }
-        let later = decode_state::<u8>(&mut &b"\xc1\x02\x07"[..]).unwrap_err();
+        let later = decode::<u8>(&mut &b"\xc1\x02\x07"[..]).unwrap_err();
         assert!(later.to_string().contains("format 2"), "{later}");
         assert_eq!(State::<u8>::backup_kind(), "raft_service::State");
     }
