@@ -16,8 +16,7 @@ use super::transaction::{VERSION, version_of};
 /// Applies commands to a [`SharedState`]. Wrap it in [`Sessions`](raft_core::sessions::Sessions), as the
 /// server does, so that clients may repeat unanswered commands.
 ///
-/// It reports that it may block. Taking a snapshot copies the index of all keys, and a reader may hold the
-/// lock; neither may delay heartbeats.
+/// It reports that it may block, because a reader may hold the lock, and that must not delay heartbeats.
 #[derive(Debug, Default)]
 pub struct KvMachine {
     state: SharedState,
@@ -46,7 +45,6 @@ impl StateMachine for KvMachine {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        // The copy shares the keys and the values, so it costs only an index of pointers.
         let frozen: KvState = self.state.read().clone();
         Ok(SnapshotView::new(move |out| Ok(frozen.write(out)?)))
     }

@@ -1,11 +1,11 @@
 //! The keys and values, and the last entry that changed them.
 
-use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use immutable_chunkmap::map::Map;
 use raft_core::id::LogId;
 use raft_core::state_machine::{StateHasher, StateMachineError};
 use tokio::sync::watch;
@@ -16,10 +16,10 @@ use super::history::{History, HistoryGone};
 use super::transaction::{Transaction, without_guards};
 use crate::sync::lock;
 
-/// The state of a replica after some entry.
+/// The state of a replica after some entry. A clone takes constant time, because it shares all that does not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KvState {
-    entries: BTreeMap<Arc<str>, Stored>,
+    entries: Map<Arc<str>, Stored, CHUNK_KEYS>,
     applied: LogId,
 }
 
@@ -80,9 +80,9 @@ impl KvState {
             let before = match change.value {
                 Some(value) => {
                     let stored = Stored { value, changed_by };
-                    self.entries.insert(change.key.into(), stored)
+                    self.entries.insert_cow(change.key.into(), stored)
                 }
-                None => self.entries.remove(change.key.as_str()),
+                None => self.entries.remove_cow(change.key.as_str()),
             };
             existed |= before.is_some();
         }
@@ -100,13 +100,17 @@ impl KvState {
         prefix: &'a str,
         after: &str,
     ) -> impl Iterator<Item = (&'a str, &'a Stored)> {
-        let first = match after < prefix {
-            true => Bound::Included(prefix),
-            false => Bound::Excluded(after),
+        // The iterator keeps its bound, so that cannot borrow `after`.
+        let first: Bound<Arc<str>> = if after < prefix {
+            Bound::Included(prefix.into())
+        } else {
+            Bound::Excluded(after.into())
         };
-        let entries = self.entries.range::<str, _>((first, Bound::Unbounded));
-        let entries = entries.map(|(key, stored)| (&**key, stored));
-        entries.take_while(move |(key, _)| key.starts_with(prefix))
+
+        self.entries
+            .range::<Arc<str>, _>((first, Bound::Unbounded))
+            .map(|(key, stored)| (&**key, stored))
+            .take_while(move |(key, _)| key.starts_with(prefix))
     }
 
     /// The number of keys.
@@ -116,7 +120,7 @@ impl KvState {
 
     /// Whether there is no key.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 
     /// The last command applied.
@@ -181,7 +185,7 @@ impl KvState {
             )));
         }
 
-        let mut entries = BTreeMap::new();
+        let mut entries = Map::new();
         for _ in 0..read_number(from)? {
             let changed_by = match version {
                 1 => CHANGED_BY_FIRST_RELEASE,
@@ -190,7 +194,7 @@ impl KvState {
             let key = String::from_utf8(read_part(from)?)
                 .map_err(|_| invalid("a key is not valid UTF-8"))?;
             let value = read_part(from)?.into();
-            entries.insert(key.into(), Stored { value, changed_by });
+            entries.insert_cow(key.into(), Stored { value, changed_by });
         }
 
         match from.read(&mut [0])? {
@@ -261,6 +265,9 @@ impl SharedState {
     }
 }
 
+/// The keys in one node of the map. A write after a clone copies a whole node, so nodes are small.
+const CHUNK_KEYS: usize = 16;
+
 pub(super) const SNAPSHOT_MAGIC: &[u8; 8] = b"RAFTKV\x00\x02";
 
 /// The snapshots of the first release do not say which entry changed a key. So its commands get the same
@@ -329,6 +336,25 @@ mod tests {
         assert_eq!(detour.apply(at(7), &delete("b")), EXISTED);
         assert_eq!(direct.digest(), detour.digest());
         assert_ne!(direct.applied(), detour.applied());
+    }
+
+    #[test]
+    fn a_clone_shares_the_unchanged_keys_and_sees_no_later_command() {
+        let mut state = KvState::default();
+        for key in 100..400 {
+            state.apply(at(1), &put(&key.to_string(), b"old"));
+        }
+        let digest = state.digest();
+
+        let frozen = state.clone();
+        state.apply(at(2), &put("100", b"new"));
+        state.apply(at(3), &delete("101"));
+
+        assert_eq!(frozen.digest(), digest);
+        assert!(std::ptr::eq(
+            frozen.get("399").unwrap(),
+            state.get("399").unwrap()
+        ));
     }
 
     #[test]
