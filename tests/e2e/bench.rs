@@ -149,6 +149,15 @@ fn a_large_state_in_rocksdb_is_measured() {
 }
 
 #[test]
+fn the_pauses_of_a_state_in_memory_are_measured() {
+    let report = report("--pauses 1 --only wal", &[]);
+    for work in ["snapshot", "verification"] {
+        let figure = format!("longest write beside a {work}");
+        assert!(fact(&report, &figure) > 0.0, "{report}");
+    }
+}
+
+#[test]
 fn a_restore_is_measured() {
     let report = report("--restore-from 1000 --only wal", &[]);
     assert!(fact(&report, "time to restore") > 0.0, "{report}");

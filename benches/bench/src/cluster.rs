@@ -15,7 +15,9 @@ use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeBuilder, ReadMode};
 use raft_core::sessions::Sessions;
 use raft_core::state_machine::StateMachine;
+use raft_core::typed::TypedAdapter;
 use raft_kv::local::{certified, free_ports};
+use raft_service::InMemory;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
@@ -24,6 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::load::Counts;
 use super::options::BenchOptions;
+use super::records::Records;
 use super::setting::Setting;
 use super::sink::Sink;
 use super::thread::RuntimeThread;
@@ -37,10 +40,17 @@ pub(super) struct Shape {
     pub(super) config: Config,
     /// The size of the state machine's snapshots.
     pub(super) state_bytes: u64,
-    /// Whether the state machine is in [`Sessions`].
-    pub(super) has_sessions: bool,
+    pub(super) machine: Machine,
     /// Whether nodes on sockets run on the runtime of their callers.
     pub(super) shares_runtime: bool,
+}
+
+/// The state machine of the nodes.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(super) enum Machine {
+    Sink,
+    SinkInSessions,
+    Records { offers_frozen_copy: bool },
 }
 
 /// The nodes, and the values that must exist as long as they run.
@@ -82,16 +92,19 @@ impl Shape {
             nodes,
             config,
             state_bytes: 8,
-            has_sessions: false,
+            machine: Machine::Sink,
             shares_runtime: false,
         }
     }
 
     fn machine(&self) -> Box<dyn StateMachine> {
-        let sink = Sink::of(self.state_bytes);
-        match self.has_sessions {
-            true => Box::new(Sessions::new(sink)),
-            false => Box::new(sink),
+        match self.machine {
+            Machine::Sink => Box::new(Sink::of(self.state_bytes)),
+            Machine::SinkInSessions => Box::new(Sessions::new(Sink::of(self.state_bytes))),
+            Machine::Records { offers_frozen_copy } => {
+                let records = Records::of(self.state_bytes, offers_frozen_copy);
+                Box::new(TypedAdapter(InMemory::new(records)))
+            }
         }
     }
 

@@ -15,10 +15,12 @@ mod large_state;
 mod load;
 mod machine;
 mod options;
+mod pauses;
 mod peers;
 mod placement;
 mod process;
 mod reads;
+mod records;
 mod report;
 mod restart;
 mod restore;
@@ -57,6 +59,7 @@ use self::figures::{Figure, noise};
 use self::floor::measure_floor;
 use self::idle::idle;
 use self::large_state::large_state;
+use self::pauses::pauses;
 use self::peers::Peers;
 use self::process::run_node;
 use self::reads::reads;
@@ -100,6 +103,17 @@ pub fn run_restore(options: &BenchOptions, index: u64) -> ExitCode {
     for setting in options.settings(Setting::is_durable) {
         let measured = in_runtime(restore(setting, index, options, &mut report));
         report.note("restore", measured);
+    }
+    exit_code(publish(&report, options))
+}
+
+/// Measures the longest write beside a snapshot and a verification of a `Replicated` state of `mib` MiB, and prints the
+/// figures. This process holds the state four times.
+pub fn run_pauses(options: &BenchOptions, mib: u32) -> ExitCode {
+    let mut report = Report::begin(options);
+    for setting in options.settings(Setting::is_durable) {
+        let measured = in_runtime(pauses(setting, mib.into(), options, &mut report));
+        report.note("pauses", measured);
     }
     exit_code(publish(&report, options))
 }

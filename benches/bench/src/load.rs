@@ -68,6 +68,8 @@ pub(crate) struct Measured {
     pub(crate) p50: Duration,
     pub(crate) p99: Duration,
     pub(crate) p99_9: Duration,
+    #[serde(default)]
+    pub(crate) longest: Duration,
     /// The costs of all nodes and all callers.
     pub(crate) usage: Usage,
     #[serde(default)]
@@ -174,6 +176,7 @@ impl<O> Shared<O> {
             p50: at(0.5),
             p99: at(0.99),
             p99_9: at(0.999),
+            longest: at(1.0),
             usage,
             counts,
         }

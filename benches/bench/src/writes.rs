@@ -10,7 +10,7 @@ use raft_core::sessions::{SessionClient, SessionError, SessionLimits};
 use raft_service::Replica;
 use tokio::sync::Mutex;
 
-use super::cluster::{Cluster, Shape, applied, counts};
+use super::cluster::{Cluster, Machine, Shape, applied, counts};
 use super::load::{CallError, Counts, Load, Measured, Operation, measure};
 use super::options::{BenchOptions, Work};
 use super::process::{LEADER, NodeProcess};
@@ -104,7 +104,10 @@ pub(super) async fn measure_writes(
 ) -> Result<Measured, Failure> {
     let mut shape = Shape {
         shares_runtime: row == Row::SharedRuntime,
-        has_sessions: matches!(row, Row::Session | Row::Execute),
+        machine: match row {
+            Row::Session | Row::Execute => Machine::SinkInSessions,
+            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime => Machine::Sink,
+        },
         ..Shape::new(subject.setting, subject.nodes, options)
     };
     if row == Row::State {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand, value_parser};
 use raft_bench::{
     BenchOptions, CompareOptions, GroupsOptions, PlacementOptions, ServiceOptions, WriteRows,
-    run_compare, run_groups, run_placement, run_restore, run_service, run_with_rows,
+    run_compare, run_groups, run_pauses, run_placement, run_restore, run_service, run_with_rows,
 };
 
 #[derive(Parser)]
@@ -28,6 +28,9 @@ struct Arguments {
     /// Instead of other work, measure the restore of a backup of 1 MB that ends at this log index.
     #[arg(long, value_name = "INDEX", conflicts_with_all = ["work", "peers", "large_state"])]
     restore_from: Option<u64>,
+    /// Instead of other work, measure the longest write beside a snapshot and a verification of this many MiB in memory.
+    #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "peers", "large_state", "restore_from"], value_parser = value_parser!(u32).range(1..))]
+    pauses: Option<u32>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -46,6 +49,7 @@ fn main() -> ExitCode {
         rows,
         large_state,
         restore_from,
+        pauses,
         command,
     } = Arguments::parse();
 
@@ -59,6 +63,9 @@ fn main() -> ExitCode {
 
     if let Some(index) = restore_from {
         return run_restore(&options, index);
+    }
+    if let Some(mib) = pauses {
+        return run_pauses(&options, mib);
     }
     match large_state {
         None => run_with_rows(&options, &rows),
