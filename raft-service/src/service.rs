@@ -49,8 +49,10 @@ type ReadText = Box<dyn Fn(&Path) -> Result<String, Failure> + Send + Sync>;
 pub(crate) struct Parts {
     pub(crate) name: &'static str,
     pub(crate) version: Option<&'static str>,
-    /// `None` if the executable identifies the build.
+    /// `None` if the executable and `state_type` identify the build.
     pub(crate) build: Option<BuildId>,
+    /// The name of the state's type, or empty if that is unknown. A program may choose it at run time.
+    pub(crate) state_type: &'static str,
     pub(crate) stores: Option<Make<Result<Stores, Failure>>>,
     pub(crate) host_store: Option<Make<Result<Box<dyn HostStore>, Failure>>>,
     pub(crate) transport: Option<Make<Result<Box<dyn Transport>, Failure>>>,
@@ -80,6 +82,7 @@ impl Service {
             App::of(config, &group, routes.clone())
         });
         service.parts.shape = shape;
+        service.parts.state_type = std::any::type_name::<S>();
         service
     }
 
@@ -111,10 +114,11 @@ impl Service {
     /// ```
     pub fn many_groups<S: 'static>(name: &'static str, groups: Groups<S>, routes: Router) -> Self {
         let shape = groups.link().program().shape;
-        Self::open_host(name, move |config, _| {
+        let mut service = Self::open_host(name, move |config, _| {
             Ok(HostApp::of(config, &groups, routes.clone()))
-        })
-        .shape(shape)
+        });
+        service.parts.state_type = std::any::type_name::<S>();
+        service.shape(shape)
     }
 }
 
@@ -165,6 +169,7 @@ impl<A> Service<A> {
             name,
             version: None,
             build: None,
+            state_type: "",
             stores: None,
             host_store: None,
             transport: None,
@@ -297,11 +302,12 @@ impl<A> Service<A> {
         self
     }
 
-    /// Names the build of this program, for example by its Git commit. By default the content of the executable identifies it.
+    /// Names the build of this program, for example by its Git commit. By default the content of the executable identifies it,
+    /// together with the type of the state in [`Service::one_group`] or [`Service::many_groups`].
     ///
     /// A group whose commands were applied by different builds is verified once all its members run the same one. So set this if
-    /// the nodes run different executables of the same code, as on two CPU architectures, or if `apply` runs code from outside
-    /// the executable. `id` must change whenever `apply` or the type of the state does.
+    /// the nodes run different executables of the same code, as on two CPU architectures, or if `apply` depends on a setting or on
+    /// code outside the executable. `id` must change whenever `apply` or the type of the state does.
     pub fn build_id(mut self, id: &str) -> Self {
         self.parts.build = Some(BuildId::of(id.as_bytes()));
         self

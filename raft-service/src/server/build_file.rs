@@ -107,34 +107,37 @@ impl BuildFile {
     }
 }
 
-/// The build that the service has named, or else that of the executable. Blocks.
+/// The build that the service has named, or else that of the executable and its type of state. Blocks.
 pub(super) fn identify(parts: &Parts) -> BuildId {
-    static OF_EXECUTABLE: LazyLock<io::Result<BuildId>> = LazyLock::new(|| {
+    static OF_EXECUTABLE: LazyLock<io::Result<String>> = LazyLock::new(|| {
         // The link names the running file, even if a deployment has already replaced that.
         let executable =
             File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-        build_of(executable)
+        fingerprint(executable)
     });
 
-    parts.build.unwrap_or_else(|| match &*OF_EXECUTABLE {
-        Ok(build) => *build,
+    if let Some(named) = parts.build {
+        return named;
+    }
+
+    let code = match &*OF_EXECUTABLE {
+        Ok(executable) => executable.as_str(),
         Err(error) => {
             tracing::warn!(%error, "cannot read the executable, so only its version identifies the build: set Service::build_id");
-            BuildId::of(parts.version.unwrap_or_default().as_bytes())
+            parts.version.unwrap_or_default()
         }
-    })
+    };
+    BuildId::of(format!("{code} {}", parts.state_type).as_bytes())
 }
 
 /// Uses the length and the CRC, which is fast enough for the large executable of a debug build.
-fn build_of(executable: impl io::Read) -> io::Result<BuildId> {
+fn fingerprint(executable: impl io::Read) -> io::Result<String> {
     let mut checksum = Crc32cWriter::new(io::sink());
     let length = io::copy(
         &mut BufReader::with_capacity(64 << 10, executable),
         &mut checksum,
     )?;
-    Ok(BuildId::of(
-        format!("{length} {}", checksum.crc32c()).as_bytes(),
-    ))
+    Ok(format!("{length} {}", checksum.crc32c()))
 }
 
 #[cfg(test)]
@@ -148,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_content_of_an_executable_identifies_its_build() {
-        let build = |code: &str| build_of(code.as_bytes()).unwrap();
+        let build = |code: &str| fingerprint(code.as_bytes()).unwrap();
         assert_eq!(build("x + 1"), build("x + 1"));
         assert_ne!(build("x + 1"), build("x + 2"));
     }

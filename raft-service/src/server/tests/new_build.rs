@@ -2,12 +2,14 @@
 
 use axum::Router;
 use raft_core::id::NodeId;
+use raft_core::internal::cluster::BuildId;
 
 use super::application::{Application, CounterFile};
 use super::{Cluster, DEADLINE, until};
+use crate::server::build_file::identify;
 use crate::{EntryMeta, Group, Groups, Replicated, Service};
 
-/// Each command adds `STEP`.
+/// Each command adds `STEP`. Each of these types counts as a different build.
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Steps<const STEP: u64>(u64);
 
@@ -33,8 +35,7 @@ struct Running<const STEP: u64> {
 
 impl<const STEP: u64> Running<STEP> {
     async fn start(cluster: &Cluster, mode: Mode, id: usize) -> Self {
-        let embed =
-            |service: Service| Box::pin(cluster.embed(id, service.build_id(&STEP.to_string())));
+        let embed = |service: Service| Box::pin(cluster.embed(id, service));
 
         match mode {
             Mode::Lone => {
@@ -108,6 +109,18 @@ async fn hosts_keep_old_results_and_report_a_write_among_mixed_builds() {
         Mode::Hosted,
     ))
     .await;
+}
+
+#[test]
+fn a_name_takes_the_place_of_the_executable_and_the_type() {
+    fn named<const STEP: u64>(name: &str) -> BuildId {
+        let group = Group::in_memory(Steps::<STEP>::default);
+        let service = Service::one_group("test-steps", group, Router::new()).build_id(name);
+        identify(&service.parts)
+    }
+
+    assert_eq!(named::<1>("a"), named::<10>("a"));
+    assert_ne!(named::<1>("a"), named::<1>("b"));
 }
 
 #[tokio::test]
