@@ -223,7 +223,7 @@ impl StoreConfig {
 
     /// Whether the directory is that of a [`Host`](raft_core::host::Host), and not of a lone node.
     pub fn is_of_host(&self) -> bool {
-        let [host, _] = raft_core::internal::host_format_files(&self.directory);
+        let [host, _] = raft_core::internal::stores::host_format_files(&self.directory);
         host.exists()
     }
 

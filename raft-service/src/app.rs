@@ -9,7 +9,7 @@ use raft_admin::server::Problem;
 use raft_core::StateMachine;
 use raft_core::host::{GroupInfo, StateMachines as _};
 use raft_core::id::GroupId;
-use raft_core::internal::BadState;
+use raft_core::internal::cluster::BadState;
 use raft_core::node::ReadError;
 use raft_core::sessions::Sessions;
 

@@ -14,7 +14,7 @@ use raft_core::change::MembershipChange;
 use raft_core::consensus::{Conditions, Effect, RaftStatus};
 use raft_core::host::{GroupQuery, GroupSummary, HostStatus};
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::{Replica, Responder};
+use raft_core::internal::sim::{Replica, Responder};
 use raft_core::membership::Membership;
 use raft_core::node::ReadMode;
 use raft_core::time::Timestamp;

@@ -18,7 +18,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use raft_core::internal::unless_corrupt;
+use raft_core::internal::stores::unless_corrupt;
 use raft_core::store::StoreError;
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use raft_core::internal::unreadable_as_invalid;
+use raft_core::internal::stores::unreadable_as_invalid;
 use redb::{BackendError, StorageBackend};
 
 /// Keeps a checksum of each block that was read or written, and compares it with later reads.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::internal::unless_corrupt;
+use raft_core::internal::stores::unless_corrupt;
 use raft_core::store::StoreError;
 use raft_storage_common::{ALL_RECORDS, FoundEntry, SalvagedDatabase};
 use rocksdb::{DB, DBRecoveryMode};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::{fmt, fs};
 
 use raft_core::id::GroupId;
-use raft_core::internal::{WriteSize, with_reserve};
+use raft_core::internal::stores::{WriteSize, with_reserve};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, SnapshotStore, StoreError, Stores, sync_directory,

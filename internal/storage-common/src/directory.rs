@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use raft_core::internal::{
+use raft_core::internal::stores::{
     WriteSize, host_format_files, record_format, share_host_directory, with_reserve,
 };
 use raft_core::recover::Remains;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
-use raft_core::internal::is_reserve_in_use;
+use raft_core::internal::stores::is_reserve_in_use;
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     LogBounds, LogReader, LogStore, SnapshotStore, SpaceUse, StableKey, StableStore, StoreError,

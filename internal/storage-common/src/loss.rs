@@ -6,7 +6,9 @@ use std::path::Path;
 use bytes::Bytes;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::GroupId;
-use raft_core::internal::{LOST_RECORD, host_format_files, note_unnamed_loss, read_what_is_left};
+use raft_core::internal::stores::{
+    LOST_RECORD, host_format_files, note_unnamed_loss, read_what_is_left,
+};
 use raft_core::store::{StoreError, create_directory, publish, sync_directory};
 
 use crate::directory::{WATERMARK, exists};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_core::internal::{WriteSize, lock_host_directory, unless_corrupt, with_reserve};
+use raft_core::internal::stores::{WriteSize, lock_host_directory, unless_corrupt, with_reserve};
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, ReadOnlyHostStore, StoreError, Stores, create_directory,
 };

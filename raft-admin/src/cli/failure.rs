@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use raft_core::internal::corrupt_paths;
+use raft_core::internal::cluster::corrupt_paths;
 
 #[cfg(feature = "client")]
 use crate::api::Problem;

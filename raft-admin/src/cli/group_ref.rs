@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use raft_core::id::GroupId;
-use raft_core::internal::INTERNAL_LABEL;
+use raft_core::internal::cluster::INTERNAL_LABEL;
 
 use crate::group_name::is_name_of;
 use crate::printable;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use axum::http::StatusCode;
 use raft_core::host::{GroupError, GroupState, Host, HostStatus};
 use raft_core::id::GroupId;
-use raft_core::internal::HostLayer;
+use raft_core::internal::cluster::HostLayer;
 use raft_core::node::StopReason;
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Answers the requests of other hosts.
 
 use raft_core::id::GroupId;
-use raft_core::internal::Holding;
+use raft_core::internal::cluster::Holding;
 
 use super::creation::{bootstrap, has_room};
 use super::local::{Local, SLICE};

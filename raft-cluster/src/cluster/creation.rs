@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raft_core::host::{GroupError, LABEL_BYTES_MAX};
 use raft_core::id::GroupId;
-use raft_core::internal::Holding;
+use raft_core::internal::cluster::Holding;
 use raft_core::membership::Membership;
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use raft_core::host::{Host, LinkState};
 use raft_core::id::GroupId;
-use raft_core::internal::{Holding, HostLayer, ReplicaView};
+use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
 use raft_core::node::{Node, ProposeOptions, ReadMode};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::host::HostBuilder;
 use raft_core::id::NodeId;
-use raft_core::internal::with_internal_machines;
+use raft_core::internal::cluster::with_internal_machines;
 use raft_core::units::HumanDuration;
 use serde::{Deserialize, Serialize};
 

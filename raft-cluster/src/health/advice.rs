@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use raft_core::internal::SLOW_MACHINE_MILLIS;
+use raft_core::internal::cluster::SLOW_MACHINE_MILLIS;
 use serde::{Deserialize, Serialize};
 
 use super::foreign::foreign_disk;
@@ -396,7 +396,7 @@ impl fmt::Display for Health {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::internal::LAG_MAX;
+    use raft_core::internal::cluster::LAG_MAX;
 
     use super::*;
     use crate::api::samples::{follower, leader, views, views_without_third};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use raft_core::consensus::RaftStatus;
-use raft_core::internal::{Evidence, commits, spare_voters};
-pub use raft_core::internal::{Fault, SILENT_MILLIS};
+use raft_core::internal::cluster::{Evidence, commits, spare_voters};
+pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{MemberReport, NodeReport, NodeView};

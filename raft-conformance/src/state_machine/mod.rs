@@ -59,7 +59,7 @@ pub use kill::{
 pub use tested::TestedMachine;
 
 use raft_core::id::{LogId, LogIndex, Term};
-use raft_core::internal::Reply;
+use raft_core::internal::sim::Reply;
 use raft_core::state_machine::StateMachine;
 
 use self::reference::{Reference, SNAPSHOT_EVERY, restore, written};

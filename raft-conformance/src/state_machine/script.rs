@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex, Term};
-use raft_core::internal::{Call, Once, Request, Sequence};
+use raft_core::internal::sim::{Call, Once, Request, Sequence};
 use raft_core::sessions::{SessionId, SessionLimits};
 use raft_core::state_machine::Committed;
 use raft_core::time::ClusterTime;

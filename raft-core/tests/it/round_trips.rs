@@ -14,7 +14,7 @@ use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{
     ChainLink, ClusterId, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term,
 };
-use raft_core::internal::{Call, Once, Reply, Request, Sequence, marks_head};
+use raft_core::internal::sim::{Call, Once, Reply, Request, Sequence, marks_head};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
 use raft_core::node::BackupMeta;

@@ -6,7 +6,7 @@ use raft_admin::failure::{Failure, OrFail};
 use raft_admin::reload::{Reloaded, reload};
 use raft_core::consensus::TransferTarget;
 use raft_core::id::{GroupId, RecoveryEpoch};
-use raft_core::internal::StateRepair;
+use raft_core::internal::cluster::StateRepair;
 use raft_core::{Config, Node, StopReason};
 
 use super::repair::{End, corrupt_state_or, corrupt_stores_or};

@@ -5,7 +5,8 @@ use std::time::Duration;
 use raft_admin::failure::{Failure, OrFail};
 use raft_backends::OpenError;
 use raft_core::id::RecoveryEpoch;
-use raft_core::internal::{BadState, REPAIRS_MAX, StateRepair, without_remedy};
+use raft_core::internal::cluster::{BadState, REPAIRS_MAX, StateRepair};
+use raft_core::internal::stores::without_remedy;
 use raft_core::store::StoreError;
 use tokio::time::{Instant, sleep};
 

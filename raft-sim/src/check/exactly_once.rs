@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::id::LogId;
-use raft_core::internal::{Once, Reply, Request, Sequence};
+use raft_core::internal::sim::{Once, Reply, Request, Sequence};
 use raft_core::sessions::{SessionId, SessionLimits};
 use raft_core::time::ClusterTime;
 
@@ -161,7 +161,7 @@ fn is_count(reply: &Reply, applied: &mut u64) -> bool {
 mod tests {
     use super::*;
     use raft_core::id::{LogIndex, Term};
-    use raft_core::internal::Call;
+    use raft_core::internal::sim::Call;
     use std::time::Duration;
 
     struct Log {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use raft_core::consensus::{Effect, Effects, Event, Raft, Refusal};
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::ReadView;
+use raft_core::internal::sim::ReadView;
 use raft_core::message::ReadId;
 use raft_core::node::{ReadMode, ReadPoint};
 use raft_core::time::{ClusterTime, Timestamp};

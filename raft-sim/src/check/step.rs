@@ -6,7 +6,7 @@ use raft_core::config::Config;
 use raft_core::consensus::{Effect, Event, Raft, RoleName, Sequence};
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, Incarnation, LogId, LogIndex, NodeId, Term};
-use raft_core::internal::{Belief, Brief, Replica};
+use raft_core::internal::sim::{Belief, Brief, Replica};
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message, ReadId, Round};
 use raft_core::time::Timestamp;

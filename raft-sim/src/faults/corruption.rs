@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use raft_core::id::NodeId;
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::node::StopReason;
 
 use crate::check::CheckResult;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use raft_core::change::MembershipChange;
 use raft_core::id::NodeId;
-use raft_core::internal::Contact;
+use raft_core::internal::sim::Contact;
 use raft_core::membership::Membership;
 use raft_core::message::Body;
 

@@ -12,7 +12,7 @@ use raft_core::consensus::{
 };
 use raft_core::entry::{Entries, Entry, Proposal};
 use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
-use raft_core::internal::Contact;
+use raft_core::internal::sim::Contact;
 use raft_core::membership::Membership;
 use raft_core::message::{Body, Message};
 use raft_core::snapshot::SnapshotMeta;

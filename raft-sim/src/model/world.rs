@@ -1,7 +1,7 @@
 //! A state of the whole group in a few numbers, and the actions that are possible in it.
 
 use raft_core::id::NodeId;
-use raft_core::internal::Contact;
+use raft_core::internal::sim::Contact;
 
 use super::action::{Action, What, node_at, place_of};
 use super::bounds::{Bounds, NODES_MAX, Spent};

@@ -2,7 +2,7 @@
 
 use raft_core::entry::Proposal;
 use raft_core::id::LogIndex;
-use raft_core::internal::{
+use raft_core::internal::sim::{
     ChangeResult, ProposeResult, ReadResult, SnapshotResult, TransferResult,
 };
 use tokio::sync::oneshot;

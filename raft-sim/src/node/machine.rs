@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{ChainLink, LogId, LogIndex};
-use raft_core::internal::Position;
+use raft_core::internal::sim::Position;
 use raft_core::membership::Membership;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::time::ClusterTime;

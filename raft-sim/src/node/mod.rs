@@ -17,10 +17,12 @@ use std::sync::Arc;
 use raft_core::config::Config;
 use raft_core::consensus::Raft;
 use raft_core::id::{ChainLink, GroupId, Incarnation, LogIndex, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::{
-    self, Applier, Brief, Completion, Fetch, Frozen, Job, LOST_RECORD, LogRead, ManualNode,
-    NodeSnapshots, Progress, Recovered, Replica, ReplicaKey, SnapshotGate,
+use raft_core::internal;
+use raft_core::internal::sim::{
+    Applier, Brief, Completion, Fetch, Frozen, Job, LogRead, ManualNode, NodeSnapshots, Progress,
+    Recovered, Replica, ReplicaKey, SnapshotGate,
 };
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::membership::Membership;
 use raft_core::node::{StartError, StopReason};
 use raft_core::state_machine::StateMachine;
@@ -80,7 +82,7 @@ pub(crate) struct SimNode {
     pub(crate) machine: Machine,
     /// Writes the log of a scenario.
     #[cfg(test)]
-    pub(crate) writer: Option<internal::LogWriter>,
+    pub(crate) writer: Option<internal::sim::LogWriter>,
     pub(crate) reader: Option<Box<dyn LogReader>>,
     /// Feeds the state machine while the node is running.
     pub(crate) applier: Option<Applier>,
@@ -282,14 +284,15 @@ impl SimNode {
     pub(crate) fn fetch(&mut self, fetch: Fetch) -> Option<Completion> {
         let reader = self.reader.as_deref_mut()?;
         self.lent
-            .during(&mut self.disk, || internal::fetch(reader, fetch))
+            .during(&mut self.disk, || internal::sim::fetch(reader, fetch))
     }
 
     /// As [`SimNode::fetch`], for a subscription. Returns only a failure.
     pub(crate) fn read_log(&mut self, read: LogRead, through: LogIndex) -> Option<Completion> {
         let reader = self.reader.as_deref_mut()?;
-        self.lent
-            .during(&mut self.disk, || internal::read_log(reader, read, through))
+        self.lent.during(&mut self.disk, || {
+            internal::sim::read_log(reader, read, through)
+        })
     }
 
     /// Runs the node's own applier. `None` if the node is down.

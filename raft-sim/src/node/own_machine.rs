@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex};
-use raft_core::internal::Position;
+use raft_core::internal::sim::Position;
 use raft_core::membership::Membership;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{

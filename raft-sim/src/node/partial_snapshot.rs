@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex};
-use raft_core::internal::{Found, MARK_BYTES, encode_mark, marks_head};
+use raft_core::internal::sim::{Found, MARK_BYTES, encode_mark, marks_head};
 use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError};
 use raft_core::transport::Inbox;
@@ -325,7 +325,7 @@ mod tests {
             assert!(kept <= arrived, "seed {seed}");
             resumed += usize::from(kept > 0);
             second.take(kept as u64, &DATA[kept..]).unwrap();
-            raft_core::internal::complete(second).unwrap();
+            raft_core::internal::sim::complete(second).unwrap();
             assert_eq!(parts.take_finished().unwrap(), DATA, "seed {seed}");
         }
         assert!(resumed > 100, "{resumed} of 300 went on");
@@ -348,7 +348,7 @@ mod tests {
         let mut second = incoming(&parts);
         first.take(20, &DATA[20..30]).unwrap_err();
         second.take(20, &DATA[20..]).unwrap();
-        raft_core::internal::complete(second).unwrap();
+        raft_core::internal::sim::complete(second).unwrap();
         assert_eq!(parts.take_finished().unwrap(), DATA);
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::id::{ClusterId, GroupId, Incarnation, NodeId, RecoveryEpoch};
-use raft_core::internal::{Recovered, ReplicaSpec};
+use raft_core::internal::sim::{Recovered, ReplicaSpec};
 use raft_core::membership::Membership;
 use raft_core::node::{BackupMeta, StartError};
 use raft_core::snapshot::SnapshotMeta;
@@ -55,7 +55,7 @@ impl LentDisk {
         let stores = self.stores();
         let (newest, purged) = (disk.newest_stored(), disk.durable().purged());
         let found = self.during(disk, || {
-            internal::recover_with_state(&who, config, stores, machine, backup)
+            internal::sim::recover_with_state(&who, config, stores, machine, backup)
         })?;
 
         let mut situations = Vec::new();

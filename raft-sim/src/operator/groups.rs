@@ -7,7 +7,7 @@ use std::rc::Rc;
 use raft_core::entry::{Entry, Payload};
 use raft_core::host::{GroupError, GroupInfo, HostEvent};
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::Groups;
+use raft_core::internal::sim::Groups;
 use raft_core::membership::Membership;
 use raft_core::node::StopReason;
 

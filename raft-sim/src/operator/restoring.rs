@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::{GroupId, LogId, NodeId};
-use raft_core::internal::{Demand, OpenedBackup, Replica, RestoreOrder, RestoreResult};
+use raft_core::internal::sim::{Demand, OpenedBackup, Replica, RestoreOrder, RestoreResult};
 use raft_core::node::{BackupDescription, Outcome, RestoreError, RestorePhase};
 use raft_core::snapshot::SnapshotMeta;
 use tokio::sync::mpsc;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use raft_core::entry::Payload;
 use raft_core::id::{GroupId, LogIndex, NodeId};
-use raft_core::internal::VerifyResult;
+use raft_core::internal::sim::VerifyResult;
 use raft_core::node::Node;
 use raft_core::time::Timestamp;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::entry::Proposal;
 use raft_core::id::NodeId;
-use raft_core::internal::{ProposeResult, Responder};
+use raft_core::internal::sim::{ProposeResult, Responder};
 use raft_core::node::{Applied, ProposeError};
 use raft_core::sessions::{Proposer, SessionClient, SessionError, SessionLimits};
 use raft_core::time::Timestamp;

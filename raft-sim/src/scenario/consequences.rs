@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::consensus::{Effect, Reader};
 use raft_core::id::NodeId;
-use raft_core::internal::Completion;
+use raft_core::internal::sim::Completion;
 
 use super::print::{self, Parcel};
 use super::script::{Note, Script, due, sync};

@@ -7,7 +7,7 @@ use raft_core::consensus::{
 };
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId, Term};
-use raft_core::internal::Progress;
+use raft_core::internal::sim::Progress;
 use raft_core::membership::Priority;
 use raft_core::message::{Body, Message, ReadId};
 

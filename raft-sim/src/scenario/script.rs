@@ -11,7 +11,7 @@ use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Effect, Event};
 use raft_core::entry::Proposal;
 use raft_core::id::{Incarnation, LogId, NodeId, RecoveryEpoch};
-use raft_core::internal::{Job, Progress, Responder};
+use raft_core::internal::sim::{Job, Progress, Responder};
 use raft_core::membership::Membership;
 use raft_core::node::StopReason;
 use raft_core::wire::{Hello, Lane};

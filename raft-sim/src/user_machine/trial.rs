@@ -256,7 +256,7 @@ impl<M: StateMachine> StateMachine for Shared<M> {
 
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
         let view = self.lock().snapshot_for_purge()?;
-        self.1.watch().has_promised |= internal::is_placeholder(&view);
+        self.1.watch().has_promised |= internal::sim::is_placeholder(&view);
         Ok(view)
     }
 

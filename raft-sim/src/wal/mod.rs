@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::unnamed_loss;
+use raft_core::internal::stores::unnamed_loss;
 use raft_core::store::{StoreError, free_bytes};
 use raft_core::units::ByteSize;
 use raft_store_wal::WalConfig;

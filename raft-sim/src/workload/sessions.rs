@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::LogIndex;
-use raft_core::internal::{Call, Once, Reply, Request, Sequence};
+use raft_core::internal::sim::{Call, Once, Reply, Request, Sequence};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{

@@ -3,7 +3,7 @@
 
 use raft_core::entry::Entry;
 use raft_core::id::{LogId, NodeId};
-use raft_core::internal::{Completion, Job, Progress};
+use raft_core::internal::sim::{Completion, Job, Progress};
 use raft_core::node::StopReason;
 
 use super::{Cluster, Happening, Occasion, Own, Rigor, Work};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::consensus::{Effect, Effects};
 use raft_core::id::NodeId;
-use raft_core::internal::{Completion, LogWriter, Output, Replica};
+use raft_core::internal::sim::{Completion, LogWriter, Output, Replica};
 use raft_core::node::ReadPoint;
 use raft_core::state_machine::StateMachine;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use raft_core::consensus::{Effects, Event, RoleName};
 use raft_core::host::HostEvent;
 use raft_core::id::{FoundingId, GroupId, NodeId};
-use raft_core::internal::{
+use raft_core::internal::sim::{
     Completion, Delivery, Driver, LifecycleJob, Lineage, LogJob, Output, Parts, Replica, ReplicaKey,
 };
 use raft_core::membership::Peer;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::id::{NodeId, Term};
-use raft_core::internal::{Completion, Report};
+use raft_core::internal::sim::{Completion, Report};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::transport::Inbound;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use raft_core::id::NodeId;
-use raft_core::internal::{Completion, DigestJob, ManualNode};
+use raft_core::internal::sim::{Completion, DigestJob, ManualNode};
 use raft_core::node::Node;
 
 use super::{Cluster, Happening, Work};

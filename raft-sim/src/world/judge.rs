@@ -2,7 +2,7 @@
 
 use raft_core::consensus::{Effect, Effects, Event, InvalidMessage, Raft, Write};
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::{Brief, Replica};
+use raft_core::internal::sim::{Brief, Replica};
 use raft_core::message::Message;
 use raft_core::time::Timestamp;
 

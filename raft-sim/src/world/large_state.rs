@@ -6,7 +6,8 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex, NodeId};
-use raft_core::internal::{self, NodeSnapshots, SnapshotKeeper};
+use raft_core::internal;
+use raft_core::internal::sim::{NodeSnapshots, SnapshotKeeper};
 use raft_core::restoration::Restoration;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::{SnapshotRead, SnapshotStore};
@@ -42,7 +43,7 @@ impl Cluster {
             return self.snapshot_ended(id, Err("no room".to_owned()));
         }
 
-        let is_placeholder = internal::is_placeholder(&frozen.1);
+        let is_placeholder = internal::sim::is_placeholder(&frozen.1);
         if let Some(directories) = self.directories().filter(|_| !is_placeholder) {
             directories.date_new_files(id);
         }
@@ -82,7 +83,7 @@ impl Cluster {
         let (to, incoming) = (stream.to, stream.incoming.take());
         let completed = self.store(to, |node| {
             let incoming = incoming?;
-            let completed = node.on_snapshots(|_| internal::complete(incoming))?;
+            let completed = node.on_snapshots(|_| internal::sim::complete(incoming))?;
             // The bytes of a checkpoint are in the directory instead.
             if let Some(bytes) = node.parts.take_finished() {
                 let (meta, machine) = Machine::saved(stream.meta.header.clone(), bytes);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::consensus::Event;
 use raft_core::host::{GroupError, GroupInfo, HostEvent, StateMachines};
 use raft_core::id::NodeId;
-use raft_core::internal::{
+use raft_core::internal::sim::{
     Completion, LifecycleJob, ManualNode, Parts, Replica, ReplicaKey, Report,
 };
 use raft_core::node::StopReason;

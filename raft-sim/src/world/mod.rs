@@ -51,7 +51,9 @@ use raft_core::consensus::{Effect, InvalidMessage};
 use raft_core::entry::Entry;
 use raft_core::host::HostEvent;
 use raft_core::id::{GroupId, LogId, NodeId, RecoveryEpoch, Term};
-use raft_core::internal::{Completion, Delivery, Fetch, LifecycleJob, LogJob, Output, ReplicaKey};
+use raft_core::internal::sim::{
+    Completion, Delivery, Fetch, LifecycleJob, LogJob, Output, ReplicaKey,
+};
 use raft_core::membership::Membership;
 use raft_core::message::Message;
 use raft_core::node::StopReason;

@@ -2,7 +2,7 @@
 
 use raft_core::consensus::{Effect, Event, Raft, Reader, Refusal, RoleName, Write};
 use raft_core::id::{NodeId, Term};
-use raft_core::internal::{Brief, Replica};
+use raft_core::internal::sim::{Brief, Replica};
 use raft_core::message::Body;
 use raft_core::node::ProposeError;
 

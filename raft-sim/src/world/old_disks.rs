@@ -4,7 +4,8 @@
 
 use raft_core::consensus::Raft;
 use raft_core::id::NodeId;
-use raft_core::internal::{Brief, is_as_recent};
+use raft_core::internal::cluster::is_as_recent;
+use raft_core::internal::sim::Brief;
 
 use super::group::{Group, Rigor};
 use crate::check::Moment;

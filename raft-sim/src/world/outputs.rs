@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::consensus::{Effect, RoleName};
 use raft_core::id::NodeId;
-use raft_core::internal::{Completion, Output};
+use raft_core::internal::sim::{Completion, Output};
 
 use super::{Cluster, Happening, Occasion, Own, Rigor, Work};
 use crate::check::{Broken, CheckResult, broken};

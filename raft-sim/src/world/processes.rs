@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::config::Config;
 use raft_core::id::NodeId;
-use raft_core::internal::{Catalog, Groups, HostLog, Replica, Report, Settings};
+use raft_core::internal::sim::{Catalog, Groups, HostLog, Replica, Report, Settings};
 use raft_core::node::{StartError, StopReason};
 use raft_core::store::StoreError;
 use raft_core::time::Timestamp;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft_core::consensus::Raft;
 use raft_core::host::GroupState;
 use raft_core::id::{LogIndex, NodeId, Term};
-use raft_core::internal::{Groups, Replica};
+use raft_core::internal::sim::{Groups, Replica};
 use raft_core::membership::Membership;
 
 use super::group::FIRST_GROUP;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::Report;
+use raft_core::internal::sim::Report;
 use raft_core::node::StopReason;
 
 use super::Cluster;

@@ -1,6 +1,6 @@
 //! The interface by which a scenario replaces the timeline.
 
-use raft_core::internal::Progress;
+use raft_core::internal::sim::Progress;
 
 use super::Happening;
 use super::connections::StreamEnd;

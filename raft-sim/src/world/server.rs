@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::config::Config;
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::{Driver, Groups, HostLog, LifecycleJob, LogJob, Report};
+use raft_core::internal::sim::{Driver, Groups, HostLog, LifecycleJob, LogJob, Report};
 use raft_core::time::Timestamp;
 use raft_core::transport::Inbound;
 

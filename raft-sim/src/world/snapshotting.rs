@@ -1,7 +1,7 @@
 //! The snapshots that a node takes, and the callers that request them.
 
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::{Completion, Frozen, Replica, SnapshotResult};
+use raft_core::internal::sim::{Completion, Frozen, Replica, SnapshotResult};
 use raft_core::snapshot::SnapshotMeta;
 
 use super::{Cluster, Happening, Occasion, Own};

@@ -9,7 +9,8 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use raft_core::id::{NodeId, Term};
-use raft_core::internal::{self, Delivery};
+use raft_core::internal;
+use raft_core::internal::sim::Delivery;
 use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 use raft_core::store::SnapshotRead;
 use raft_core::transport::{
@@ -337,7 +338,7 @@ impl Cluster {
         let (Some(incoming), Some(parts)) = (incoming, parts) else {
             return Ok(());
         };
-        let received = internal::complete(incoming)
+        let received = internal::sim::complete(incoming)
             .ok()
             .and_then(|_| parts.take_finished());
         let Some(bytes) = received else {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::{Completion, LogJob, Report};
+use raft_core::internal::sim::{Completion, LogJob, Report};
 
 use super::server::{Input, Leaving, LogThread};
 use super::{Cluster, Occasion, OfServer, Work};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::{NodeId, RecoveryEpoch};
-use raft_core::internal::describe_host_message;
+use raft_core::internal::sim::describe_host_message;
 use raft_core::message::{Body, Message};
 use raft_core::transport::Inbound;
 

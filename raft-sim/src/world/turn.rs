@@ -6,7 +6,7 @@ use std::{iter, mem};
 
 use raft_core::consensus::Event;
 use raft_core::id::NodeId;
-use raft_core::internal::{Completion, Groups, Replica, ReplicaKey, Report};
+use raft_core::internal::sim::{Completion, Groups, Replica, ReplicaKey, Report};
 use raft_core::time::Timestamp;
 use raft_core::transport::Inbound;
 

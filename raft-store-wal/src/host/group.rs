@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use raft_core::entry::{Entries, Entry};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
-use raft_core::internal::stable_value;
+use raft_core::internal::stores::stable_value;
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     LogBounds, LogReader, LogStore, SnapshotStore, StableKey, StableStore, StoreError, Stores,

@@ -8,7 +8,7 @@ use std::mem;
 use std::sync::{Arc, Mutex};
 
 use raft_core::id::GroupId;
-use raft_core::internal::is_reserve_in_use;
+use raft_core::internal::stores::is_reserve_in_use;
 use raft_core::store::{DirectoryLock, LogBounds, SpaceUse, StoreError, SyncCounter, SyncMark};
 
 use super::files::{Files, lock};

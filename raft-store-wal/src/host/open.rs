@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use raft_core::internal::{WriteSize, lock_host_directory, with_reserve};
+use raft_core::internal::stores::{WriteSize, lock_host_directory, with_reserve};
 use raft_core::store::{DirectoryLock, StoreError, SyncCounter, Watermark, WatermarkRecord};
 use raft_storage_common::{
     Format, Loss, Paths, exists, is_of_host, mark_as_host, reject_directory_per_group,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, LogIndex};
-use raft_core::internal::with_salvage;
+use raft_core::internal::stores::with_salvage;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     DirectoryLock, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, SnapshotRead,

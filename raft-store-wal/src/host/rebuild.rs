@@ -6,7 +6,7 @@ use std::path::Path;
 
 use raft_core::FormerIncarnations;
 use raft_core::id::GroupId;
-use raft_core::internal::{
+use raft_core::internal::stores::{
     former_incarnations, move_unsound_snapshots, name_for_damaged, names_for_damaged,
     without_remedy,
 };

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use raft_core::id::{ChainLink, GroupId};
-use raft_core::internal::{read_what_is_left, unless_corrupt};
+use raft_core::internal::stores::{read_what_is_left, unless_corrupt};
 use raft_core::store::{StoreError, records};
 use raft_storage_common::Loss;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::id::{GroupId, LogId};
-use raft_core::internal::{Salvage, unless_corrupt};
+use raft_core::internal::stores::{Salvage, unless_corrupt};
 use raft_core::store::{SnapshotStore, StoreError, stored_entry};
 use raft_storage_common::{Loss, by_key};
 

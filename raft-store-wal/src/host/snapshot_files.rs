@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use raft_core::id::GroupId;
-use raft_core::internal::open_inner_snapshots;
+use raft_core::internal::stores::open_inner_snapshots;
 use raft_core::store::{FileSnapshotStore, StoreError, sync_directory};
 use raft_storage_common::exists;
 

@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use raft_core::id::GroupId;
-use raft_core::internal::{WriteSize, with_reserve};
+use raft_core::internal::stores::{WriteSize, with_reserve};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{StoreError, file_bytes, free_bytes, sync_directory};
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use raft_core::internal::is_reserve_in_use;
+use raft_core::internal::stores::is_reserve_in_use;
 use raft_core::store::{StoreError, file_bytes, free_bytes};
 
 use crate::config::WalConfig;

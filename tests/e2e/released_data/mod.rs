@@ -20,7 +20,7 @@ use raft_backends::{StoreConfig, StoreKind};
 use raft_core::config::Config;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, ClusterId, LogIndex};
-use raft_core::internal::{Call, Reply, Request, Sequence};
+use raft_core::internal::sim::{Call, Reply, Request, Sequence};
 use raft_core::membership::Membership;
 use raft_core::memory::{MemoryStores, Network};
 use raft_core::migrate::{MigrationPaths, migrate};

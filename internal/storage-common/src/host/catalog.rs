@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use raft_core::id::GroupId;
-use raft_core::internal::{seal_record, unseal_record};
+use raft_core::internal::stores::{seal_record, unseal_record};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     LogBounds, MigrationMarker, ReadOnlySnapshots, SnapshotStore, StableRecord, StoreError,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::internal::{Salvage, unless_corrupt, with_salvage};
+use raft_core::internal::stores::{Salvage, unless_corrupt, with_salvage};
 use raft_core::store::records;
 use raft_core::store::{
     LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, StoreError,

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use raft_core::id::GroupId;
-use raft_core::internal::{
+use raft_core::internal::stores::{
     LOST_RECORD, former_incarnations, name_for_damaged, unless_corrupt, without_remedy,
 };
 use raft_core::store::records::StableRecords;

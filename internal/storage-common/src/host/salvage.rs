@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::internal::{Salvage, unless_corrupt, with_salvage};
+use raft_core::internal::stores::{Salvage, unless_corrupt, with_salvage};
 use raft_core::store::records::{self, StableRecords};
 use raft_core::store::{
     DirectoryLock, LogBounds, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores,

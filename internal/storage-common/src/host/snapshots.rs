@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
 use raft_core::id::{GroupId, LogId, LogIndex};
-use raft_core::internal::open_inner_snapshots;
+use raft_core::internal::stores::open_inner_snapshots;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
 use raft_core::store::{
     FileSnapshotStore, SnapshotRead, SnapshotSink, SnapshotStore, StoreError, free_bytes,

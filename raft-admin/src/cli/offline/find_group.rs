@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use raft_backends::StoreConfig;
 use raft_core::host::StoredGroup;
 use raft_core::id::GroupId;
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::recover::Remains;
 use raft_core::store::ReadOnlyHostStore;
 

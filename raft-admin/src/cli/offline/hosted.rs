@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft_backends::StoreConfig;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::GroupId;
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::recover::Remains;
 use raft_core::store::{
     DirectoryPerGroup, HostStore, ReadOnlyHostStore, StableRecord as _, StoreError, Stores,

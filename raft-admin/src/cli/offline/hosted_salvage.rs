@@ -7,7 +7,7 @@ use raft_backends::StoreConfig;
 use raft_core::Identity;
 use raft_core::host::StoredGroup;
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::{LOST_RECORD, recovered_record, unless_corrupt};
+use raft_core::internal::stores::{LOST_RECORD, recovered_record, unless_corrupt};
 use raft_core::recover::{JoinedLog, Remains};
 use raft_core::store::ReadOnlyStores;
 

@@ -7,7 +7,7 @@ use raft_backends::StoreConfig;
 use raft_core::FormerIncarnations;
 use raft_core::host::ReplicaCopy;
 use raft_core::id::GroupId;
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::recover::{JoinedLog, RecoverError, Remains, plan_read_only};
 use raft_core::store::ReadOnlyStores;
 

@@ -1,7 +1,7 @@
 //! A group's name works wherever its id does, and messages use it.
 
 use raft_core::id::GroupId;
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 
 use super::site::Site;
 

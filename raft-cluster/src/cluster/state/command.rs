@@ -2,7 +2,7 @@
 
 use raft_core::host::GroupState;
 use raft_core::id::FoundingId;
-use raft_core::internal::{Holding, ReplicaView};
+use raft_core::internal::cluster::{Holding, ReplicaView};
 use serde::{Deserialize, Serialize};
 
 use super::records::{GroupEntry, HostEntry, Note, Position, Profile};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use raft_core::id::{FoundingId, GroupId};
-use raft_core::internal::ReplicaView;
+use raft_core::internal::cluster::ReplicaView;
 use serde::{Deserialize, Serialize};
 
 use crate::api::directory::{GroupRecord, HostRecord, HostState, RecordState};

@@ -12,7 +12,7 @@ use raft_core::MembershipChange;
 use raft_core::consensus::TransferTarget;
 use raft_core::host::GroupState;
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::{Holding, ReplicaView};
+use raft_core::internal::cluster::{Holding, ReplicaView};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
-use raft_core::internal::{Holding, INTERNAL_LABEL, ReplicaView};
+use raft_core::internal::cluster::{Holding, INTERNAL_LABEL, ReplicaView};
 use tokio::time::{Instant, timeout};
 
 use super::task::{Round, SECOND, Task};

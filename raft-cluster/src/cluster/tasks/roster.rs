@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::MembershipChange;
 use raft_core::id::{GroupId, NodeId, Term};
-use raft_core::internal::{Holding, ReplicaView};
+use raft_core::internal::cluster::{Holding, ReplicaView};
 use tokio::time::{Instant, timeout};
 
 use super::dead::DeadWatch;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
-use raft_core::internal::{INTERNAL_LABEL, ReplicaView};
+use raft_core::internal::cluster::{INTERNAL_LABEL, ReplicaView};
 use tokio::time::sleep;
 
 use super::clients::write;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use raft_core::Config;
 use raft_core::host::{Host, HostLimits};
-use raft_core::internal::{Holding, HostLayer, ReplicaView, start_without_threads};
+use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
+use raft_core::internal::sim::start_without_threads;
 use raft_core::memory::MemoryHostStores;
 use tokio::task::AbortHandle;
 

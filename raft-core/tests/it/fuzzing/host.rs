@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft_core::Config;
 use raft_core::host::{GroupInfo, HostEvent, HostLimits};
 use raft_core::id::{ClusterId, FoundingId, NodeId};
-use raft_core::internal::{
+use raft_core::internal::sim::{
     Catalog, Driver, Groups, HostLog, LifecycleJob, LogJob, Output, Parts, Replica, ReplicaKey,
     Report, Settings,
 };

@@ -21,7 +21,7 @@ use raft_core::codec;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::host::GroupInfo;
 use raft_core::id::{ChainLink, ClusterId, LogId, LogIndex, Term};
-use raft_core::internal::{Call, Once, Request, Sequence, encode_mark};
+use raft_core::internal::sim::{Call, Once, Request, Sequence, encode_mark};
 use raft_core::membership::Membership;
 use raft_core::memory::MemoryHostStores;
 use raft_core::node::BackupMeta;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
-use raft_core::internal::{Reply, Request};
+use raft_core::internal::sim::{Reply, Request};
 use raft_core::membership::Membership;
 use raft_core::sessions::{DurableSessions, RecordsOf, SessionId, SessionRecord, Sessions};
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};

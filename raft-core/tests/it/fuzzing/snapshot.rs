@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use raft_core::checkpoint::StateDirectory;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
-use raft_core::internal::MARK_BYTES;
+use raft_core::internal::sim::MARK_BYTES;
 use raft_core::membership::Membership;
 use raft_core::node::BackupMeta;
 use raft_core::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};

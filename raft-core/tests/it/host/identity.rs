@@ -2,7 +2,7 @@
 
 use raft_core::consensus::TransferTarget;
 use raft_core::host::{Finding, GroupError, GroupState};
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::membership::Membership;
 use raft_core::store::HostStore as _;
 use raft_test_support::{

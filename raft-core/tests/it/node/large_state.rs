@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::id::LogId;
-use raft_core::internal::StateRepair;
+use raft_core::internal::cluster::StateRepair;
 use raft_core::node::{BackupDescription, NodeEvent, ReadError};
 use raft_core::sessions::{SessionLimits, execute_named};
 use raft_core::snapshot::SnapshotMeta;

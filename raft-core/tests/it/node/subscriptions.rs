@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::config::Config;
 use raft_core::id::LogIndex;
-use raft_core::internal::{Call, Request, Sequence};
+use raft_core::internal::sim::{Call, Request, Sequence};
 use raft_core::node::{Node, StopReason, Subscription, SubscriptionError};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions, plain};
 use raft_test_support::{Book, Cluster, cluster_test, found_if_new, in_memory, snapshot_of, soon};

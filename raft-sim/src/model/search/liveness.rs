@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use raft_core::id::LogId;
-use raft_core::internal::Contact;
+use raft_core::internal::sim::Contact;
 use raft_core::membership::Membership;
 
 use super::super::action::{Action, What, place_of};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use raft_core::change::MembershipChange;
 use raft_core::consensus::Conditions;
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::membership::Membership;
 use raft_core::node::StopReason;
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use raft_core::change::MembershipChange;
 use raft_core::host::{Finding, GroupError, GroupInfo, GroupState, GroupSummary};
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::{Awaited, HostAnswer, HostCallers};
+use raft_core::internal::sim::{Awaited, HostAnswer, HostCallers};
 use raft_core::membership::Membership;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 

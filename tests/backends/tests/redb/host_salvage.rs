@@ -7,7 +7,7 @@ use raft_conformance::{directory, entries_after, store_snapshot};
 use raft_core::FormerIncarnations;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, GroupId};
-use raft_core::internal::{LOST_RECORD, unnamed_loss};
+use raft_core::internal::stores::{LOST_RECORD, unnamed_loss};
 use raft_core::store::{StableKey, StableRecord};
 use raft_store_redb::{RedbConfig, salvage_host};
 use tempfile::TempDir;

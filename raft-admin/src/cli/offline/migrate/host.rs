@@ -19,7 +19,7 @@ use raft_backends::{StoreConfig, StoreKind};
 use raft_core::Identity;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::{ChainLink, GroupId};
-use raft_core::internal::{MIGRATED_FILE, UNFINISHED_FILE, copy_replica};
+use raft_core::internal::stores::{MIGRATED_FILE, UNFINISHED_FILE, copy_replica};
 use raft_core::migrate::MigrateError;
 use raft_core::store::{HostStore, StableKey, StableRecord as _, Stores, create_directory};
 

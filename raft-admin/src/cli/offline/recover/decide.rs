@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::id::{NodeId, RecoveryEpoch};
-use raft_core::internal::is_as_recent;
+use raft_core::internal::cluster::is_as_recent;
 use raft_core::membership::{Membership, MembershipError};
 use raft_core::recover::{Found, RecoveryPlan};
 

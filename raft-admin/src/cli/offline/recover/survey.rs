@@ -6,7 +6,7 @@ use raft_backends::StoreConfig;
 use raft_core::FormerIncarnations;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::{GroupId, NodeId, RecoveryEpoch};
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::membership::Membership;
 use raft_core::recover::{Found, RecoverError, plan_read_only};
 use raft_core::store::{ProtectiveStop, ReadOnlyHostStore};

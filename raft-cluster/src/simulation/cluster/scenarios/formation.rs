@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use raft_core::Membership;
 use raft_core::host::{GroupError, GroupQuery, HostEvent};
 use raft_core::id::GroupId;
-use raft_core::internal::INTERNAL_LABEL;
+use raft_core::internal::cluster::INTERNAL_LABEL;
 use tokio::time::{sleep, timeout};
 
 use super::setting::hosts_in;

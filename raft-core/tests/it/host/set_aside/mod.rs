@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raft_core::host::{GroupError, GroupState, Host, ReplicaCopy};
 use raft_core::id::LogIndex;
-use raft_core::internal::LOST_RECORD;
+use raft_core::internal::stores::LOST_RECORD;
 use raft_core::memory::MemoryHostStores;
 use raft_core::node::Node;
 use raft_core::store::HostStore as _;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use raft_conformance::files::{read_files, write_files};
 use raft_core::FormerIncarnations;
 use raft_core::id::GroupId;
-use raft_core::internal::{LOST_RECORD, unnamed_loss};
+use raft_core::internal::stores::{LOST_RECORD, unnamed_loss};
 use raft_core::recover::Remains;
 use raft_core::store::{HostStore, StableRecord, StoreError};
 use raft_store_wal::{open_host, open_host_or_rebuild, open_host_read_only};
