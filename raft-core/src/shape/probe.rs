@@ -36,7 +36,7 @@ pub(super) enum Step {
     IdentifyName(&'static str),
 }
 
-/// What a probe has found at the end of its path.
+/// The finding of a probe at the end of its path.
 pub(super) enum Seen {
     Plain(Form),
     Option,

@@ -192,7 +192,7 @@ impl Tracer {
         result
     }
 
-    /// What the type asks for at the current path. `None` if no run gets there.
+    /// The request of the type at the current path. `None` if no run gets there.
     fn probe(&mut self) -> Option<Seen> {
         loop {
             self.runs_left = self.runs_left.checked_sub(1)?;
@@ -205,7 +205,7 @@ impl Tracer {
 
             // A type that unwraps the probe's error has shown its form before.
             drop(catch_unwind(AssertUnwindSafe(|| {
-                (self.deserialize)(&mut probe)
+                (self.deserialize)(&mut probe);
             })));
 
             if probe.seen.is_some() || !probe.samples.has_new_candidate {

@@ -1,4 +1,4 @@
-//! What a node knows about its own program and those of its peers. There is no I/O here.
+//! A node's knowledge of its own program and those of its peers. There is no I/O here.
 
 use std::collections::BTreeMap;
 use std::fmt;

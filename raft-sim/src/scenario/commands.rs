@@ -531,7 +531,7 @@ fn remember(script: &mut Script, node: NodeId, command: &Command<'_>) {
 
     script.act(node, |cluster| {
         cluster.turn(node, |replica| {
-            replica.set_last_versions(Arc::new(versions))
+            replica.set_last_versions(Arc::new(versions));
         })
     });
 }

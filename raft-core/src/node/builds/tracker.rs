@@ -22,7 +22,7 @@ pub struct BuildTracker {
     pub(crate) is_on_disk: bool,
     /// The last applied command, if only memory has its effect.
     unsaved_command: Option<LogIndex>,
-    /// The last term in which the builds were compared. Once is enough, because a member that restarts compares them anew.
+    /// The last term in which the builds were compared. Once is enough, because a member that restarts compares them again.
     compared_in: Option<Term>,
     /// The first applied command for which no member was asked yet.
     uncompared_from: Option<LogIndex>,

@@ -42,7 +42,7 @@ impl Replica {
             Request::Read(mode, reply) => self.read(mode, reply),
             Request::StatusAfter(steps, within, reply) => self.status_after(steps, within, reply),
             Request::Announce(to, content) => {
-                self.tell_peer(to, PeerRequest::Announcement(content))
+                self.tell_peer(to, PeerRequest::Announcement(content));
             }
             Request::Hold(hold) => self.hold(hold),
             Request::ReadLog(read) => self.read_log(read),

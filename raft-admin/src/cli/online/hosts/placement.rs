@@ -7,13 +7,14 @@ use serde_json::{Value, json};
 
 use super::directory::DirectoryClient;
 use super::moves::{follow, foresee, planned};
+use crate::api::REPLICAS_MAX;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::dry_run;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::online::flags::ExtraFlags;
-use crate::cluster::{GroupRecord, HostRecord, HostState, NewPlacement, REPLICAS_MAX, RecordState};
+use crate::cluster::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState};
 
 /// The limit of the route.
 const GROUPS_PER_REQUEST: usize = 10_000;
