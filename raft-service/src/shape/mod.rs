@@ -15,6 +15,8 @@ mod gate;
 mod program;
 mod record;
 mod startup;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use exchange::{Everybody, Exchange};
 pub(crate) use program::Program;
