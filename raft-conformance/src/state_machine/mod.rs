@@ -62,8 +62,9 @@ use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::internal::sim::Reply;
 use raft_core::state_machine::StateMachine;
 
-use self::reference::{Reference, SNAPSHOT_EVERY, restore, written};
+use self::reference::{Reference, SNAPSHOT_EVERY, restore};
 use self::script::{ENTRIES, Script};
+use self::tested::written;
 use crate::store::directory;
 
 /// Makes a test for each property of a state machine. `$tested` is a [`TestedMachine`].
@@ -169,7 +170,10 @@ pub fn a_view_stays_frozen_while_the_machine_continues(tested: &impl TestedMachi
 /// A digest that misses a part of the state would hide a divergence. A machine without a digest passes.
 pub fn a_digest_changes_with_the_state(tested: &impl TestedMachine) {
     let reference = Reference::new(tested, Script::plain(tested));
-    for position in (1..=ENTRIES).filter(|position| reference.has_changed(*position)) {
+    let contents = reference.contents();
+    let has_changed = |position: &usize| contents.get(position - 1) != contents.get(*position);
+
+    for position in (1..=ENTRIES).filter(has_changed) {
         let digest = reference.digest(position);
         assert!(
             digest.is_none() || digest != reference.digest(position - 1),

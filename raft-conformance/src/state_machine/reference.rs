@@ -8,11 +8,11 @@ use bytes::Bytes;
 use raft_core::id::{ChainLink, LogId};
 use raft_core::membership::Membership;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
-use raft_core::state_machine::{SnapshotView, StateMachine};
+use raft_core::state_machine::StateMachine;
 use raft_core::time::ClusterTime;
 
 use super::script::{ENTRIES, Script};
-use super::tested::TestedMachine;
+use super::tested::{TestedMachine, digest, state_of_digest, written};
 use crate::store::directory;
 
 /// The results of applying a script one entry at a time. Its methods panic if a different machine deviates.
@@ -103,9 +103,25 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
             .expect("a digest at each position")
     }
 
-    /// Whether the entry before `position` has changed the state.
-    pub(super) fn has_changed(&self, position: usize) -> bool {
-        self.states.get(position - 1) != self.states.get(position)
+    /// For each position, bytes that change with the state. Where possible they do not come from the digest.
+    pub(super) fn contents(&self) -> Vec<Vec<u8>> {
+        let has_own_states = self.states.first() != self.digest(0).map(state_of_digest).as_ref();
+        if has_own_states {
+            return self.states.clone();
+        }
+
+        let place = directory();
+        let mut machine = self.tested.open(place.path());
+        let mut contents = vec![sorted_snapshot(&mut machine)];
+        for position in 1..=ENTRIES {
+            self.apply(&mut machine, position - 1..position, "a second machine");
+            // The files of a database also change at a command that changes no content.
+            if machine.last_applied().is_some() {
+                return self.states.clone();
+            }
+            contents.push(sorted_snapshot(&mut machine));
+        }
+        contents
     }
 
     /// Applies one batch, and checks the responses.
@@ -154,14 +170,10 @@ impl<'a, T: TestedMachine> Reference<'a, T> {
     }
 }
 
-fn digest(machine: &mut impl StateMachine) -> Option<u128> {
-    let view = machine.digest_view().expect("digest_view")?;
-    Some(view.compute().expect("the digest is computed"))
-}
-
-pub(super) fn written(view: SnapshotView) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    view.write(&mut bytes).expect("the view is written");
+/// The bytes of a snapshot, sorted so that the order in a hash collection does not count.
+fn sorted_snapshot(machine: &mut impl StateMachine) -> Vec<u8> {
+    let mut bytes = written(machine.snapshot().expect("snapshot"));
+    bytes.sort_unstable();
     bytes
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use raft_core::state_machine::StateMachine;
+use raft_core::state_machine::{SnapshotView, StateMachine};
 
 /// The state machine to test, and its commands. See the [module](crate::state_machine).
 pub trait TestedMachine {
@@ -20,17 +20,37 @@ pub trait TestedMachine {
     /// rejected. Most should change the state in a way that shows if they are applied twice.
     fn command(&self, number: u64) -> Vec<u8>;
 
-    /// Returns equal bytes for equal states. The default is the snapshot. Implement this if equal states can have
-    /// different snapshots, as the files of a database do.
+    /// Returns equal bytes for equal states. The default is the machine's [digest](StateMachine::digest_view), or its snapshot if
+    /// it has none.
+    ///
+    /// Implement this if a machine without a digest can have different snapshots of equal states, as the files of a database do.
+    /// Also implement it if you have written the digest of a machine on disk, so that the suite can tell whether that misses a
+    /// change.
     fn state(&self, machine: &mut Self::Machine) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        let written = machine.snapshot().and_then(|view| view.write(&mut bytes));
-        written.expect("a snapshot");
-        bytes
+        match digest(machine) {
+            Some(digest) => state_of_digest(digest),
+            None => written(machine.snapshot().expect("snapshot")),
+        }
     }
 
     /// The number of child processes that each test of kills starts. Default 20.
     fn kills(&self) -> u64 {
         20
     }
+}
+
+pub(super) fn digest(machine: &mut impl StateMachine) -> Option<u128> {
+    let view = machine.digest_view().expect("digest_view")?;
+    Some(view.compute().expect("the digest is computed"))
+}
+
+pub(super) fn written(view: SnapshotView) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    view.write(&mut bytes).expect("the view is written");
+    bytes
+}
+
+/// The default state of a machine with this digest.
+pub(super) fn state_of_digest(digest: u128) -> Vec<u8> {
+    format!("digest {digest:032x}").into_bytes()
 }

@@ -224,6 +224,44 @@ impl TestedMachine for Sum {
     }
 }
 
+/// A sum whose digest misses small changes. It leaves `TestedMachine::state` to the suite.
+struct RoundedDigest(Sum);
+
+impl TypedStateMachine for RoundedDigest {
+    type Command = u64;
+    type Response = ();
+
+    fn apply(&mut self, at: EntryMeta, number: u64) {
+        self.0.apply(at, number);
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.0.snapshot()
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        let Sum(sum) = self.0;
+        let tens = (sum / 10).to_le_bytes();
+        Ok(Some(DigestView::new(move |hasher| hasher.add(&[&tens]))))
+    }
+
+    fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+        self.0.restore(from)
+    }
+}
+
+impl TestedMachine for RoundedDigest {
+    type Machine = TypedAdapter<Self>;
+
+    fn open(&self, _: &Path) -> Self::Machine {
+        TypedAdapter(Self(Sum(0)))
+    }
+
+    fn command(&self, number: u64) -> Vec<u8> {
+        self.0.command(number)
+    }
+}
+
 mod on_disk {
     raft_conformance::state_machine_conformance!(super::Bug::None);
 }
@@ -290,6 +328,10 @@ fn a_digest_that_is_not_that_of_the_state_is_caught() {
     catches(
         || a_digest_changes_with_the_state(&Bug::DigestForgetsNumbers),
         "entry 9 changes the state",
+    );
+    catches(
+        || a_digest_changes_with_the_state(&RoundedDigest(Sum(1))),
+        "entry 1 changes the state",
     );
     catches(
         || a_digest_stays_frozen_while_the_machine_continues(&Bug::DigestIsNotFrozen),

@@ -320,7 +320,7 @@ fn checksum<M: StateMachine, W: Workload<M>>(workload: &W, machine: &mut M) -> R
     let state = workload.state(machine);
     state
         .map(|state| crc32c::crc32c(&state))
-        .map_err(|error| failed("snapshot", &error))
+        .map_err(|error| failed("the digest or snapshot", &error))
 }
 
 /// Restores the machine from the snapshot `from`. Does nothing if there is none.

@@ -53,12 +53,17 @@ pub trait Workload<M: StateMachine>: Clone + 'static {
         let _ = (client, ending);
     }
 
-    /// Returns equal bytes for equal states. The default is the snapshot. Implement this if the machine can
-    /// encode equal states in different ways, as a [checkpoint](raft_core::checkpoint) does.
+    /// Returns equal bytes for equal states. The default is the machine's [digest](StateMachine::digest_view), or its snapshot if
+    /// it has none. Implement this if a machine without a digest can encode equal states in different ways, as a
+    /// [checkpoint](raft_core::checkpoint) does, or to compare more than the digest covers.
     ///
     /// # Errors
     /// The [`StateMachineError`] of the machine.
     fn state(&self, machine: &mut M) -> Result<Bytes, StateMachineError> {
+        if let Some(view) = machine.digest_view()? {
+            return Ok(Bytes::copy_from_slice(&view.compute()?.to_le_bytes()));
+        }
+
         let mut bytes = Vec::new();
         machine.snapshot()?.write(&mut bytes)?;
         Ok(bytes.into())

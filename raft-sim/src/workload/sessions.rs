@@ -98,6 +98,13 @@ impl Workload<Sessions<Tally>> for SessionClients {
         Operation::command(request.encode())
     }
 
+    /// The snapshot also has the stored responses and fingerprints, which the digest leaves out.
+    fn state(&self, machine: &mut Sessions<Tally>) -> Result<Bytes, StateMachineError> {
+        let mut bytes = Vec::new();
+        machine.snapshot()?.write(&mut bytes)?;
+        Ok(bytes.into())
+    }
+
     fn read(&self, machine: &Sessions<Tally>, _: &[u8]) -> Bytes {
         Bytes::copy_from_slice(&machine.machine().count.to_le_bytes())
     }

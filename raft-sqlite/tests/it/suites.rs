@@ -3,13 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_conformance::TestedMachine;
-use raft_core::StateMachineError;
 use raft_sim::{Chance, Operation, Plan, Workload};
 use raft_test_support::sampled;
 
-use crate::fixture::{Machine, digest, encoded, open};
+use crate::fixture::{Machine, encoded, open};
 
 #[derive(Clone)]
 struct Sqlite;
@@ -37,10 +35,6 @@ impl TestedMachine for Sqlite {
         ))
     }
 
-    fn state(&self, machine: &mut Machine) -> Vec<u8> {
-        digest(machine).unwrap().to_string().into()
-    }
-
     fn kills(&self) -> u64 {
         sampled(4, 200)
     }
@@ -51,10 +45,6 @@ raft_conformance::state_machine_conformance!(Sqlite);
 impl Workload<Machine> for Sqlite {
     fn next(&mut self, _: u64, chance: &mut Chance) -> Operation {
         Operation::command(self.command(chance.below(1_000)))
-    }
-
-    fn state(&self, machine: &mut Machine) -> Result<Bytes, StateMachineError> {
-        Ok(digest(machine)?.to_string().into())
     }
 }
 
