@@ -1,6 +1,7 @@
 //! A state in memory, for which an application writes only `apply`.
 
 mod digest;
+mod dropped_fields;
 mod order;
 mod snapshot;
 
@@ -15,12 +16,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::digest::{digest_of, digest_version};
-use self::snapshot::{Encoding, decode, encoded_view, streamed_view};
+use self::snapshot::{Encoding, encoded_view, load, streamed_view};
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
 ///
 /// Snapshots and backups hold the state as MessagePack with the names of fields, so a field that you add later needs
-/// `#[serde(default)]`. The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types.
+/// `#[serde(default)]`, and one that you rename needs `#[serde(rename)]`. The format does not tell `Some(None)` or `Some(())`
+/// from `None`, so avoid those types.
 ///
 /// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load, the node
 /// keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
@@ -192,13 +194,13 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let state = decode(from)?;
+        let state = load(from)?;
         *self.write() = state;
         Ok(())
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        Some(RestoreCheck::new(|_, from| decode::<S>(from).map(drop)))
+        Some(RestoreCheck::new(|_, from| load::<S>(from).map(drop)))
     }
 
     fn backup_kind(&self) -> String {
@@ -311,7 +313,7 @@ mod tests {
         let map = BTreeMap::from([((1, i128::MIN), u128::MAX)]);
         let floats = [f64::NAN, 0.1 + 0.2];
         let bytes = snapshot::<Value, false>((map.clone(), floats));
-        let State { value, .. }: State<Value> = decode(&mut &*bytes).unwrap();
+        let State { value, .. }: State<Value> = load(&mut &*bytes).unwrap();
         assert_eq!(
             (value.0, value.1.map(f64::to_bits)),
             (map, floats.map(f64::to_bits))
@@ -324,10 +326,10 @@ mod tests {
         assert_eq!(packed, b"\xc1\x01\x81\xa5value\x07");
         assert_eq!(json, br#"{"value":7}"#);
         for bytes in [packed, json] {
-            let state: State<u8> = decode(&mut &*bytes).unwrap();
+            let state: State<u8> = load(&mut &*bytes).unwrap();
             assert_eq!((state.value, state.added), (7, None));
         }
-        let later = decode::<u8>(&mut &b"\xc1\x02\x07"[..]).unwrap_err();
+        let later = load::<u8>(&mut &b"\xc1\x02\x07"[..]).unwrap_err();
         assert!(later.to_string().contains("format 2"), "{later}");
         assert_eq!(State::<u8>::backup_kind(), "raft_service::State");
     }

@@ -11,6 +11,8 @@ use raft_core::{SnapshotView, StateMachineError};
 use serde::de::DeserializeOwned;
 use serde::{Deserializer, Serialize};
 
+use super::dropped_fields::{DroppedField, dropped_fields};
+
 /// The encoding in which a state is written. Both are always read.
 #[derive(Clone, Copy)]
 pub(super) enum Encoding {
@@ -61,8 +63,65 @@ pub(super) fn streamed_view<S: Serialize + DeserializeOwned + Send + 'static>(
     })
 }
 
+/// Reads a state that a different build may have written. Fails if a field seems renamed, because its data would be lost.
+pub(super) fn load<S: Serialize + DeserializeOwned>(
+    from: &mut dyn Read,
+) -> Result<S, StateMachineError> {
+    let mut stored = Vec::new();
+    from.read_to_end(&mut stored)?;
+    if !stored.starts_with(&[MARK, FORMAT]) {
+        return decode(&mut stored.as_slice());
+    }
+
+    let state = decode(&mut stored.as_slice()).map_err(|error| unreadable(&error))?;
+
+    // A state that cannot be written is reported at its next snapshot.
+    let mut rewritten = Vec::with_capacity(stored.len());
+    if encode(&state, Encoding::MessagePack, &mut rewritten).is_ok() {
+        check_fields(&stored, &rewritten, |body| {
+            check_loads::<S>(&mut [MARK, FORMAT].as_slice().chain(body)).is_ok()
+        })?;
+    }
+    Ok(state)
+}
+
+fn unreadable(error: &StateMachineError) -> StateMachineError {
+    StateMachineError::new(format!(
+        "this program cannot read the stored state: {error}. Start the program that wrote it. In a new one, keep the types, keep \
+         the stored names with #[serde(rename)], and give new fields #[serde(default)]"
+    ))
+}
+
+fn check_fields(
+    stored: &[u8],
+    rewritten: &[u8],
+    loads: fn(&mut dyn Read) -> bool,
+) -> Result<(), StateMachineError> {
+    let [stored, rewritten] =
+        [stored, rewritten].map(|bytes| bytes.strip_prefix(&[MARK, FORMAT]).unwrap_or(bytes));
+
+    for DroppedField {
+        path,
+        name,
+        successor,
+    } in dropped_fields(stored, rewritten, loads)
+    {
+        if let Some(successor) = successor {
+            return Err(StateMachineError::new(format!(
+                "this program would lose the data in `{path}` of the stored state, and has `{successor}` instead. Start the \
+                 program that wrote it. To rename the field, give it #[serde(rename = {name:?})]. To delete its data, keep it \
+                 with #[serde(default, skip_serializing)]"
+            )));
+        }
+
+        // This must not fail: the rollback of an added field looks the same.
+        tracing::warn!(field = ?path, "dropped a field of the stored state that this program does not have");
+    }
+    Ok(())
+}
+
 /// Reads a state in either encoding. The error has the path of the value that cannot be read.
-pub(super) fn decode<S: DeserializeOwned>(from: &mut dyn Read) -> Result<S, StateMachineError> {
+fn decode<S: DeserializeOwned>(from: &mut dyn Read) -> Result<S, StateMachineError> {
     let mut from = BufReader::with_capacity(BUFFER_BYTES, from);
     if from.fill_buf()?.first() != Some(&MARK) {
         let mut json = serde_json::Deserializer::from_reader(from);
