@@ -40,6 +40,7 @@
 //! | let clients retry safely | [`Group::execute_keyed`] with an [`IdempotencyKey`] |
 //! | return an error from a handler | [`Problem`] |
 //! | run the server | [`Service::one_group`], then [`Service::run`] |
+//! | test it as a cluster | [`testing::TestCluster`] |
 //!
 //! The manual is the folder `docs` of the repository.
 //!
@@ -99,6 +100,7 @@ mod service;
 pub mod session;
 mod shape;
 mod submission;
+pub mod testing;
 
 pub use app::App;
 pub use config::ServiceConfig;

@@ -67,6 +67,8 @@ pub(crate) struct Parts {
     pub(crate) members: Members,
     /// Whether the standard output gets a line when the node is up.
     pub(crate) prints_url: bool,
+    /// Whether it runs in a test cluster.
+    pub(crate) is_under_test: bool,
     /// The configuration that the command `dev` has made, in place of a file.
     pub(crate) dev_config: Option<String>,
 }
@@ -182,6 +184,7 @@ impl<A> Service<A> {
             shape: None,
             members: Members::Required,
             prints_url: false,
+            is_under_test: false,
             dev_config: None,
         };
         Self { open, parts }

@@ -113,7 +113,7 @@ impl ServiceConfig {
         Self::parse_with(text, &[], Members::Required)
     }
 
-    fn read_with<A: DeserializeOwned>(
+    pub(crate) fn read_with<A: DeserializeOwned>(
         path: &Path,
         text: &str,
         variables: &Variables,

@@ -22,6 +22,8 @@ use crate::shape::Program;
 pub(crate) struct Link {
     opener: Opener,
     pub(super) is_for_host: bool,
+    /// The name of the handles' type, such as `Group<Orders>`.
+    pub(crate) handle_type: &'static str,
     stage: watch::Sender<Stage>,
 }
 
@@ -53,18 +55,19 @@ pub(super) struct Hosted {
 pub(crate) struct Attachment(Arc<Link>);
 
 impl Link {
-    pub(super) fn for_node(opener: Opener) -> Self {
+    pub(super) fn for_node(opener: Opener, handle_type: &'static str) -> Self {
         Self {
             opener,
             is_for_host: false,
+            handle_type,
             stage: watch::Sender::new(Stage::Unused),
         }
     }
 
-    pub(super) fn for_host(opener: Opener) -> Self {
+    pub(super) fn for_host(opener: Opener, handle_type: &'static str) -> Self {
         Self {
             is_for_host: true,
-            ..Self::for_node(opener)
+            ..Self::for_node(opener, handle_type)
         }
     }
 
@@ -170,6 +173,10 @@ impl Attachment {
                 "a different node runs with this Group or Groups: make one for each node",
             )),
         }
+    }
+
+    pub(crate) fn link(&self) -> Arc<Link> {
+        Arc::clone(&self.0)
     }
 
     /// Takes the node or host away from the handles, whose calls wait for the next one.

@@ -1,5 +1,6 @@
 //! The handle of all groups of a cluster of hosts.
 
+use std::any::type_name;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -158,8 +159,12 @@ impl<S> Groups<S> {
     }
 
     fn opened_by(opener: Opener) -> Self {
+        Self::of_link(Arc::new(Link::for_host(opener, type_name::<Self>())))
+    }
+
+    pub(crate) fn of_link(link: Arc<Link>) -> Self {
         Self {
-            link: Arc::new(Link::for_host(opener)),
+            link,
             timeout: Retry::TIMEOUT,
             state: PhantomData,
         }

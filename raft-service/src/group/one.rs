@@ -1,5 +1,6 @@
 //! The typed handle of one group.
 
+use std::any::type_name;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -296,7 +297,10 @@ impl<S> Group<S> {
     }
 
     fn opened_by(opener: Opener) -> Self {
-        let link = Arc::new(Link::for_node(opener));
+        Self::of_link(Arc::new(Link::for_node(opener, type_name::<Self>())))
+    }
+
+    pub(crate) fn of_link(link: Arc<Link>) -> Self {
         Self::of(Target::in_service(link, GroupId::default()))
     }
 

@@ -20,7 +20,8 @@ use super::api::Api;
 use super::reload::{ReloadReply, Reloads};
 use super::run::{Front, Serving};
 use crate::config::ServiceConfig;
-use crate::service::Service;
+use crate::group::Link;
+use crate::service::{Open, Service};
 
 /// A service that runs in the background of your application. See [`Service::start`].
 ///
@@ -29,6 +30,7 @@ use crate::service::Service;
 pub struct Embedded {
     config: Arc<ServiceConfig>,
     api: Api,
+    is_host: bool,
     serving: watch::Receiver<Option<Serving>>,
     reloads: mpsc::Sender<ReloadReply>,
     stop: watch::Sender<()>,
@@ -46,6 +48,7 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
     /// [`Failure`] if the file is invalid, or the node cannot start.
     pub async fn start(self, path: impl Into<PathBuf>) -> Result<Embedded, Failure> {
         let path = path.into();
+        let is_host = matches!(self.open, Open::Host(_));
         let (publish, mut serving) = watch::channel(None);
         let (reloads, asked) = mpsc::channel(1);
         let (stop, mut told) = watch::channel(());
@@ -74,6 +77,7 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
         Ok(Embedded {
             config,
             api,
+            is_host,
             serving,
             reloads,
             stop,
@@ -132,6 +136,21 @@ impl Embedded {
     pub async fn shutdown(&self) -> Result<(), Failure> {
         self.stop.send_replace(());
         self.stopped().await
+    }
+
+    /// The reason why the service has stopped by itself, if it has.
+    pub(crate) fn failure(&self) -> Option<Failure> {
+        let ended = self.ended.borrow().clone()?;
+        ended.err().map(Failure::new)
+    }
+
+    pub(crate) fn is_host(&self) -> bool {
+        self.is_host
+    }
+
+    /// `None` while the node restarts, and if the application has no typed handle.
+    pub(crate) fn link(&self) -> Option<Arc<Link>> {
+        self.serving.borrow().as_ref()?.link.clone()
     }
 }
 

@@ -24,7 +24,7 @@ use super::repair::{End, StateRepairs, await_closed};
 use super::start::{Start, Started};
 use super::startup::{announce, credentials, history, prepare, warn_of};
 use crate::config::{Members, ServiceConfig, read_text};
-use crate::group::Attachment;
+use crate::group::{Attachment, Link};
 use crate::service::{Open, Service};
 
 /// The owner of the HTTP port.
@@ -45,6 +45,8 @@ pub(super) struct Serving {
     pub(super) config: Arc<ServiceConfig>,
     pub(super) api: Api,
     pub(super) routes: Router,
+    /// `None` if the application has no typed handle.
+    pub(super) link: Option<Arc<Link>>,
 }
 
 /// The contents of a configuration file.
@@ -220,6 +222,7 @@ impl<A: DeserializeOwned> Service<A> {
             config: Arc::new(config.clone()),
             api,
             routes,
+            link: lasting.handles.as_ref().map(Attachment::link),
         };
         port.serve(serving, Box::pin(stop)).await;
 
@@ -252,7 +255,12 @@ impl<A: DeserializeOwned> Service<A> {
         }
 
         let text = parts.configuration.as_deref().unwrap_or(&read_text)(path)?;
-        let (config, settings) = ServiceConfig::read_for(path, &text, parts.name, members)?;
+        let (config, settings) = if parts.is_under_test {
+            // Environment variables may lead to the addresses, the data or the backups of a real cluster.
+            ServiceConfig::read_with(path, &text, &[], members)?
+        } else {
+            ServiceConfig::read_for(path, &text, parts.name, members)?
+        };
         if members != Members::Hosts {
             let in_file = |error| Failure::new(format!("{}: {error}", path.display()));
             config.check_lone().map_err(in_file)?;

@@ -149,7 +149,8 @@ impl Start<'_> {
         install(exchange.as_mut(), hooks_of_node(&node)).await;
 
         // A real node never does this by itself, because it would begin an empty cluster after the loss of its disk.
-        if self.parts.dev_config.is_some()
+        let is_alone_in_test = self.parts.is_under_test && config.peers.len() == 1;
+        if (self.parts.dev_config.is_some() || is_alone_in_test)
             && let Err(error) = node.found().await
             && !matches!(error, FoundError::Exists)
         {

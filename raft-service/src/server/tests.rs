@@ -11,9 +11,7 @@ mod new_build;
 mod one_handle;
 mod requests;
 
-use std::fmt::Write as _;
 use std::fs;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -24,10 +22,8 @@ use raft_admin::http::HttpClient;
 use raft_admin::server::Problem;
 use raft_core::change::MembershipChange;
 use raft_core::id::{GroupId, NodeId};
-use raft_core::memory::{MemoryStores, Network};
+use raft_core::memory::MemoryStores;
 use raft_core::{EntryMeta, Membership};
-use tempfile::{TempDir, tempdir};
-use tokio::net::TcpSocket;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{interval, timeout};
@@ -70,13 +66,8 @@ fn routes(queues: Queues) -> Router {
         .with_state(queues)
 }
 
-/// The files of hosts with ids from 1.
-struct Cluster {
-    place: TempDir,
-    network: Network,
-    /// They are bound and do not listen, so no other program gets their ports.
-    ports: Vec<TcpSocket>,
-}
+/// The files of nodes that a test starts itself, because it needs more than a [`crate::testing::TestCluster`] offers.
+type Cluster = crate::testing::Site;
 
 struct Server {
     queues: Queues,
@@ -87,40 +78,15 @@ struct Server {
 impl Cluster {
     /// `keys` end each file.
     fn new(hosts: usize, keys: &str) -> Self {
-        let reserve = |_| {
-            let socket = TcpSocket::new_v4().unwrap();
-            socket.set_reuseaddr(true).unwrap();
-            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-            socket
-        };
-        let cluster = Self {
-            place: tempdir().unwrap(),
-            network: Network::new(),
-            ports: (0..2 * hosts).map(reserve).collect(),
-        };
-        let mut peers = String::new();
+        let cluster = Self::reserve(hosts).unwrap();
         for id in 1..=hosts {
-            let [raft, http] = cluster.addresses(id);
-            writeln!(peers, "peers.{id} = {{ raft = '{raft}', http = '{http}' }}").unwrap();
-        }
-        for id in 1..=hosts {
-            let [raft, http] = cluster.addresses(id);
             let file = format!(
-                "cluster = 'orders'\nid = {id}\nhttp = '{http}'\n{peers}raft.listen = '{raft}'\nraft.transport = 'tcp'\n\
-                 raft.directory = 'data-{id}'\n{TIMEOUTS}\n{keys}"
+                "cluster = 'orders'\n{}\n{TIMEOUTS}\n{keys}",
+                cluster.keys(id)
             );
             fs::write(cluster.file(id), file).unwrap();
         }
         cluster
-    }
-
-    /// For the other hosts, and for clients.
-    fn addresses(&self, id: usize) -> [String; 2] {
-        [2, 1].map(|back| self.ports[2 * id - back].local_addr().unwrap().to_string())
-    }
-
-    fn file(&self, id: usize) -> PathBuf {
-        self.place.path().join(format!("{id}.toml"))
     }
 
     /// Starts a host on the network in memory.

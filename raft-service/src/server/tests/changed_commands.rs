@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::marker::PhantomData;
-use std::path::PathBuf;
 
 use axum::Router;
 use raft_core::consensus::TransferTarget;
@@ -148,10 +147,7 @@ impl Rollout {
 
     async fn stop(&mut self, id: usize) {
         if let Some(application) = self.running.remove(&id) {
-            application.service.shutdown().await.unwrap();
-            drop(application);
-            let [_, http] = self.cluster.addresses(id);
-            until(async || tokio::net::TcpStream::connect(&http).await.is_err()).await;
+            application.stop().await;
         }
     }
 
@@ -164,7 +160,7 @@ impl Rollout {
     /// A start succeeds if a stall of the machine delays the answers of the peers, so this tries several times.
     async fn rejection_of_empty<S: Replicated + Default>(&self, id: usize) -> String {
         for _ in 0..10 {
-            fs::remove_dir_all(self.directory(id)).unwrap();
+            fs::remove_dir_all(self.cluster.data_directory(id)).unwrap();
             match self.service::<S>().0.start(self.cluster.file(id)).await {
                 Ok(service) => drop(service.shutdown().await),
                 Err(failure) => return failure.to_string(),
@@ -186,12 +182,8 @@ impl Rollout {
         }
     }
 
-    fn directory(&self, id: usize) -> PathBuf {
-        self.cluster.place.path().join(format!("data-{id}"))
-    }
-
     fn record(&self, id: usize) -> String {
-        fs::read_to_string(self.directory(id).join("shape")).unwrap()
+        fs::read_to_string(self.cluster.data_directory(id).join("shape")).unwrap()
     }
 }
 
@@ -265,7 +257,7 @@ async fn an_empty_disk_compares_with_its_peers() {
             failure.contains("the data of node") && failure.contains(MOVED),
             "{failure}"
         );
-        assert!(!rollout.directory(3).exists());
+        assert!(!rollout.cluster.data_directory(3).exists());
 
         rollout.start::<Jobs<Appended>>(3).await;
         // It has learnt that the new variant is unused.
@@ -277,7 +269,7 @@ async fn an_empty_disk_compares_with_its_peers() {
 async fn an_empty_disk_that_reaches_no_http_api_stops_when_it_hears_a_peer() {
     let (mut rollout, _) = Rollout::of::<Jobs<First>>(Kind::Lone).await;
     rollout.stop(3).await;
-    fs::remove_dir_all(rollout.directory(3)).unwrap();
+    fs::remove_dir_all(rollout.cluster.data_directory(3)).unwrap();
     let unused = Cluster::new(2, "");
     for peer in [1, 2] {
         let cluster = &rollout.cluster;
