@@ -55,6 +55,8 @@ async fn a_stopped_group_is_destroyed_and_restored_under_its_name() {
     let site = with_stopped_tenant().await;
 
     site.run("destroy-group acme --yes", 0, "").await;
+    site.comes_to("forget-group acme --yes", 0, "forgotten: 1 of 1")
+        .await;
     site.run("restore saved --groups name=acme --yes", 0, "1 of 1")
         .await;
 

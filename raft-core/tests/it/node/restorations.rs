@@ -495,9 +495,10 @@ async fn a_member_that_has_missed_a_restore_does_not_estimate_the_former_time() 
     cluster.network.isolate(absent);
     restore(cluster.node(leader), &meta, &bytes).await.unwrap();
     cluster.network.heal();
-    cluster.all_reach(&lines(100..103)).await;
+    cluster.write_at_leader(103..104).await;
+    cluster.all_reach(&lines(100..104)).await;
 
-    assert!(time_of(cluster.node(absent)).await >= later);
+    assert!(snapshot_of(cluster.node(absent)).await.header.time >= later);
     let estimate = cluster.node(absent).estimated_time();
     assert!(estimate.is_none_or(|time| time >= later), "{estimate:?}");
 }
