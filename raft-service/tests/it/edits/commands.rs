@@ -1,0 +1,240 @@
+//! Edits of the commands and the responses.
+
+use chrono::NaiveDate;
+use rust_decimal::Decimal;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::edit::Edit;
+use super::rollout::Outcome;
+use super::shop::{Command, Item, Shipping, Shop};
+
+const KEEP_THE_ORDER: &str = "back in their order";
+const ADD_A_VARIANT: &str = "add a variant";
+
+pub(super) fn edits() -> Vec<Edit> {
+    vec![
+        rename_variant(),
+        rename_field(),
+        wrap_field(),
+        append_variant(),
+        append_nested_variant(),
+        sort_variants(),
+        insert_nested_variant(),
+        remove_variant(),
+        add_field(),
+        swap_fields(),
+        widen_field(),
+        rename_response(),
+        append_response(),
+        sort_responses(),
+        add_response_field(),
+    ]
+}
+
+fn rename_variant() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Command {
+        #[serde(alias = "Place")]
+        Buy(Uuid, Item, Shipping),
+        Cancel(Uuid),
+    }
+
+    Edit::new::<Shop<Command>>("rename a variant of a command", Outcome::Works)
+}
+
+fn rename_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        #[serde(alias = "price")]
+        cost: Decimal,
+        quantity: u32,
+        due: NaiveDate,
+    }
+
+    Edit::new::<Shop<Command<Item>>>("rename a field of a command", Outcome::Works)
+}
+
+fn wrap_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Quantity(u32);
+
+    Edit::new::<Shop<Command<Box<Item<Quantity>>>>>(
+        "wrap a field of a command in a newtype or a `Box`",
+        Outcome::Works,
+    )
+}
+
+fn append_variant() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Command {
+        Place(Uuid, Item, Shipping),
+        Cancel(Uuid),
+        Preorder(Uuid, Item, Shipping),
+    }
+
+    Edit::new::<Shop<Command>>(
+        "append a command",
+        Outcome::Waits {
+            command: "Preorder",
+            shipping: "Post",
+            name: "Preorder",
+        },
+    )
+}
+
+fn append_nested_variant() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Shipping {
+        Post,
+        Courier,
+        Drone,
+    }
+
+    Edit::new::<Shop<Command<Item, Shipping>>>(
+        "append a variant to an enum inside a command",
+        Outcome::Waits {
+            command: "Place",
+            shipping: "Drone",
+            name: "Drone",
+        },
+    )
+}
+
+fn sort_variants() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Command {
+        Cancel(Uuid),
+        Place(Uuid, Item, Shipping),
+    }
+
+    Edit::new::<Shop<Command>>(
+        "reorder the commands",
+        Outcome::Rejected([
+            "Command::Place was variant 0, and is variant 1",
+            KEEP_THE_ORDER,
+        ]),
+    )
+}
+
+fn insert_nested_variant() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Shipping {
+        Post,
+        Drone,
+        Courier,
+    }
+
+    Edit::new::<Shop<Command<Item, Shipping>>>(
+        "insert a variant into an enum inside a command",
+        Outcome::Rejected(["Courier was variant 1, and is variant 2", KEEP_THE_ORDER]),
+    )
+}
+
+fn remove_variant() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Command {
+        Place(Uuid, Item, Shipping),
+    }
+
+    Edit::new::<Shop<Command>>(
+        "remove a command",
+        Outcome::Rejected([
+            "Command::Cancel was variant 1, and is missing",
+            "keep the variant",
+        ]),
+    )
+}
+
+fn add_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        price: Decimal,
+        quantity: u32,
+        due: NaiveDate,
+        #[serde(default)]
+        gift: bool,
+    }
+
+    Edit::new::<Shop<Command<Item>>>(
+        "add a field to a command, even with a default",
+        Outcome::Rejected(["gift: bool", ADD_A_VARIANT]),
+    )
+}
+
+fn swap_fields() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        due: NaiveDate,
+        quantity: u32,
+        price: Decimal,
+    }
+
+    Edit::new::<Shop<Command<Item>>>(
+        "reorder the fields of a command",
+        Outcome::Rejected(["price was value", KEEP_THE_ORDER]),
+    )
+}
+
+fn widen_field() -> Edit {
+    Edit::new::<Shop<Command<Item<u64>>>>(
+        "widen a number in a command",
+        Outcome::Rejected(["quantity was u32, and is u64", ADD_A_VARIANT]),
+    )
+}
+
+fn rename_response() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Response {
+        #[serde(alias = "Placed")]
+        Accepted {
+            total: Decimal,
+        },
+        Cancelled,
+    }
+
+    Edit::new::<Shop<Command, Response>>("rename a response", Outcome::Works)
+}
+
+fn append_response() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Response {
+        Placed { total: Decimal },
+        Cancelled,
+        SoldOut,
+    }
+
+    Edit::new::<Shop<Command, Response>>("append a response", Outcome::Works)
+}
+
+fn sort_responses() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Response {
+        Cancelled,
+        Placed { total: Decimal },
+    }
+
+    Edit::new::<Shop<Command, Response>>(
+        "reorder the responses",
+        Outcome::Rejected([
+            "Response::Placed was variant 0, and is variant 1",
+            KEEP_THE_ORDER,
+        ]),
+    )
+}
+
+fn add_response_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Response {
+        Placed {
+            total: Decimal,
+            arrival: Option<NaiveDate>,
+        },
+        Cancelled,
+    }
+
+    Edit::new::<Shop<Command, Response>>(
+        "add a field to a response",
+        Outcome::Rejected(["arrival: Option", ADD_A_VARIANT]),
+    )
+}

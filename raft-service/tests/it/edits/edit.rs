@@ -1,0 +1,42 @@
+//! A row of the table of edits.
+
+use raft_service::{Replicated, Service};
+
+use super::rollout::Outcome;
+use super::shop::{Layout, service};
+
+#[derive(Clone, Copy)]
+pub(super) struct Edit {
+    /// Its name in the manual.
+    pub(super) name: &'static str,
+    pub(super) service: fn(Layout) -> Service,
+    pub(super) outcome: Outcome,
+}
+
+impl Edit {
+    /// `S` is the shop after the edit.
+    pub(super) fn new<S: Replicated<Response: Send> + Default>(
+        name: &'static str,
+        outcome: Outcome,
+    ) -> Self {
+        Self {
+            name,
+            service: service::<S>,
+            outcome,
+        }
+    }
+
+    /// The first two cells of its row in the manual.
+    pub(super) fn row(&self) -> String {
+        let result = match self.outcome {
+            Outcome::Works => "works",
+            Outcome::Rejected(_) => "rejected",
+            Outcome::NoRollback(_) => "no rollback",
+            Outcome::Waits { .. } => "waits",
+            Outcome::KeepsTheLog(_) => "snapshots fail",
+            Outcome::Stops(_) => "the replica stops",
+            Outcome::Reported => "reported afterwards",
+        };
+        format!("| {} | {result} |", self.name)
+    }
+}

@@ -1,0 +1,295 @@
+//! Takes one edit through a rolling upgrade, a wiped disk and a rollback, and checks every acknowledged order on the way.
+
+use std::time::Duration;
+
+use raft_service::testing::{Build, TestCluster};
+use raft_service::{Failure, Service};
+use rust_decimal::Decimal;
+use serde_json::{Value, json};
+use tokio::time::{Instant, interval};
+use uuid::Uuid;
+
+use super::shop::{Call, DEADLINE, Layout, Shop, service};
+
+/// The parts of a message that name the edit and the safe way.
+pub(super) type Words = [&'static str; 2];
+
+#[derive(Clone, Copy)]
+pub(super) enum Outcome {
+    Works,
+    /// The new build runs neither on the data nor on an empty disk.
+    Rejected(Words),
+    /// The upgrade works, and the old build does not run afterwards.
+    NoRollback(Words),
+    /// An order with these variants, of which `name` is new, waits for the last upgrade and then ends the rollback.
+    Waits {
+        command: &'static str,
+        shipping: &'static str,
+        name: &'static str,
+    },
+    /// The new build takes no snapshots, and keeps its log.
+    KeepsTheLog(Words),
+    /// An upgraded replica stops at the next order, which the old build then applies.
+    Stops(Words),
+    /// Earlier orders stay as they are. One that is placed during the rollout differs, and the verdict says so.
+    Reported,
+}
+
+struct Rollout {
+    cluster: TestCluster,
+    layout: Layout,
+    old: Build,
+    new: Build,
+    /// The number of acknowledged orders. Each has its number as its ID and its quantity.
+    orders: u32,
+}
+
+const PRICE: Decimal = Decimal::from_parts(1999, 0, 0, false, 2);
+const DUE: &str = "2031-02-28";
+
+pub(super) async fn roll_out(
+    edited: fn(Layout) -> Service,
+    layout: Layout,
+    expected: Outcome,
+) -> Result<(), Failure> {
+    let old = Build::new(move || service::<Shop>(layout));
+    let mut rollout = Rollout {
+        cluster: TestCluster::start(3, &old).await?,
+        layout,
+        old,
+        new: Build::new(move || edited(layout)),
+        orders: 0,
+    };
+    for _ in 0..3 {
+        rollout.place(1).await?;
+    }
+    rollout.check().await?;
+
+    rollout.expect(expected).await?;
+    rollout.cluster.shutdown().await
+}
+
+impl Rollout {
+    async fn expect(&mut self, outcome: Outcome) -> Result<(), Failure> {
+        let old = self.old.clone();
+        let new = self.new.clone();
+
+        match outcome {
+            Outcome::Works => {
+                self.deploy(&[3, 2, 1], &new).await?;
+                self.replace_disk(2, &new).await?;
+                self.deploy(&[1, 2, 3], &old).await
+            }
+            Outcome::Rejected(words) => {
+                self.expect_rejection(3, &new, words).await?;
+                self.deploy(&[3], &old).await?;
+
+                self.cluster.wipe(3).await?;
+                self.expect_rejection(3, &new, words).await?;
+                self.replace_disk(3, &old).await
+            }
+            Outcome::NoRollback(words) => {
+                self.deploy(&[3, 2, 1], &new).await?;
+                self.expect_no_rollback(words).await
+            }
+            Outcome::Waits {
+                command,
+                shipping,
+                name,
+            } => {
+                self.deploy(&[3], &new).await?;
+                let early = Call::TryToExecute(order(self.orders + 1, command, shipping));
+                self.await_answer(3, &early, [name, "start the newer program on every member"])
+                    .await?;
+                self.deploy(&[3], &old).await?;
+
+                self.deploy(&[3, 2, 1], &new).await?;
+                self.place_as(1, command, shipping).await?;
+                self.expect_no_rollback([name, "is missing now"]).await
+            }
+            Outcome::KeepsTheLog(words) => {
+                self.deploy(&[3, 2, 1], &new).await?;
+                self.await_answer(1, &Call::Snapshot, words).await?;
+
+                // The cluster is degraded until the last of these.
+                self.cluster.wipe(2).await?;
+                self.cluster.restart(2).await?;
+                self.check_node(2).await?;
+                for node in [2, 1, 3] {
+                    self.cluster.deploy(node, &old).await?;
+                }
+                self.check().await
+            }
+            Outcome::Stops(words) => {
+                self.cluster.deploy(3, &new).await?;
+                self.place(1).await?;
+                self.await_stop(3, words).await?;
+                self.deploy(&[3], &old).await?;
+                self.replace_disk(3, &old).await
+            }
+            Outcome::Reported => {
+                self.cluster.deploy(3, &new).await?;
+                self.check().await?;
+                self.place(1).await?;
+                for node in [2, 1] {
+                    self.check_node(node).await?;
+                    self.cluster.deploy(node, &new).await?;
+                }
+                until_shown(["diverged", "3"], async || self.troubles(3).await).await?;
+
+                self.replace_disk(3, &new).await?;
+                for node in [1, 2, 3] {
+                    self.cluster.deploy(node, &old).await?;
+                    self.check().await?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Starts a build on one node after the other, and places an order through each.
+    async fn deploy(&mut self, nodes: &[usize], build: &Build) -> Result<(), Failure> {
+        for node in nodes {
+            self.cluster.deploy(*node, build).await?;
+            self.check_node(*node).await?;
+            self.place(*node).await?;
+            self.check().await?;
+        }
+        Ok(())
+    }
+
+    async fn replace_disk(&mut self, node: usize, build: &Build) -> Result<(), Failure> {
+        self.cluster.wipe(node).await?;
+        self.cluster.deploy(node, build).await?;
+        self.check().await
+    }
+
+    async fn expect_no_rollback(&mut self, words: Words) -> Result<(), Failure> {
+        let old = self.old.clone();
+        let new = self.new.clone();
+
+        self.replace_disk(2, &new).await?;
+        self.expect_rejection(1, &old, words).await?;
+        self.deploy(&[1], &new).await
+    }
+
+    /// The node must not start, or its replica must stop.
+    async fn expect_rejection(
+        &mut self,
+        node: usize,
+        build: &Build,
+        words: Words,
+    ) -> Result<(), Failure> {
+        match self.cluster.deploy(node, build).await {
+            Ok(()) => self.await_stop(node, words).await,
+            Err(failure) => require(&failure.to_string(), &words),
+        }
+    }
+
+    /// Waits until the replica has stopped for this reason, and stops its node.
+    async fn await_stop(&mut self, node: usize, words: Words) -> Result<(), Failure> {
+        until_shown(words, async || self.troubles(node).await).await?;
+
+        // A host outlasts its replica.
+        let stopped = self.cluster.stop(node).await;
+        stopped.or_else(|failure| require(&failure.to_string(), &words))
+    }
+
+    async fn await_answer(&self, node: usize, call: &Call, words: Words) -> Result<(), Failure> {
+        until_shown(words, async || format!("{:?}", self.call(node, call).await)).await
+    }
+
+    /// The verdict, and the list of a host's replicas.
+    async fn troubles(&self, node: usize) -> String {
+        let Err(verdict) = self.cluster.check_health().await else {
+            return "healthy".to_owned();
+        };
+        if self.layout == Layout::OneGroup {
+            return verdict.to_string();
+        }
+
+        let stopped = self
+            .cluster
+            .get::<Value>(node, "/raft/groups?state=stopped")
+            .await;
+        format!("{verdict} {stopped:?}")
+    }
+
+    async fn place(&mut self, node: usize) -> Result<(), Failure> {
+        self.place_as(node, "Place", "Post").await
+    }
+
+    async fn place_as(
+        &mut self,
+        node: usize,
+        command: &str,
+        shipping: &str,
+    ) -> Result<(), Failure> {
+        self.orders += 1;
+        let call = Call::Execute(order(self.orders, command, shipping));
+        let response = self.call(node, &call).await?;
+        require(&response.to_string(), &[&total(self.orders)])
+    }
+
+    /// The cluster must become healthy, with every order on every node.
+    async fn check(&self) -> Result<(), Failure> {
+        for node in 1..=3 {
+            self.check_node(node).await?;
+        }
+        self.cluster.wait_until_healthy().await
+    }
+
+    async fn check_node(&self, node: usize) -> Result<(), Failure> {
+        // A host rejects reads until it has its replica.
+        let state = until(async || self.call(node, &Call::Read).await).await?;
+        let orders = state.get("orders").and_then(Value::as_object).unwrap();
+        assert_eq!(orders.len(), self.orders as usize, "node {node}: {state}");
+
+        for number in 1..=self.orders {
+            let order = orders.get(&id(number).to_string()).unwrap();
+            require(&order.to_string(), &[&total(number), DUE, "fragile", "Ada"])?;
+        }
+        Ok(())
+    }
+
+    async fn call(&self, node: usize, call: &Call) -> Result<Value, Failure> {
+        self.cluster.post(node, "/shop", call).await
+    }
+}
+
+fn order(number: u32, command: &str, shipping: &str) -> Value {
+    json!({command: [id(number), {"price": PRICE, "quantity": number, "due": DUE}, shipping]})
+}
+
+fn id(number: u32) -> Uuid {
+    Uuid::from_u128(number.into())
+}
+
+/// The total of an order, as JSON.
+fn total(number: u32) -> String {
+    json!(PRICE * Decimal::from(number)).to_string()
+}
+
+fn require(text: &str, words: &[&str]) -> Result<(), Failure> {
+    if words.iter().all(|word| text.contains(word)) {
+        Ok(())
+    } else {
+        Err(Failure::new(format!("expected {words:?} in: {text}")))
+    }
+}
+
+async fn until_shown(words: Words, text: impl AsyncFn() -> String) -> Result<(), Failure> {
+    until(async || require(&text().await, &words)).await
+}
+
+async fn until<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    let deadline = Instant::now() + DEADLINE;
+    let mut ticks = interval(Duration::from_millis(100));
+    loop {
+        ticks.tick().await;
+        let result = attempt().await;
+        if result.is_ok() || Instant::now() >= deadline {
+            return result;
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The tests of `raft-service` that use only its public API.
+#![cfg(all(feature = "wal", feature = "tcp"))]
+#![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
+
+mod edits;
+mod suites;
+mod test_cluster;
