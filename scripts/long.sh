@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages image diagnostics platforms rocksdb versions rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
+steps=(advisories peers packages image diagnostics platforms rocksdb versions edits rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -19,6 +19,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   platforms    the minimum Rust version, macOS and Windows
   rocksdb      the store's tests with RocksDB compiled from source, as in a user's default build
   versions     the lone nodes and the hosts of each release are upgraded one at a time
+  edits        each edit of a service in the manual goes through an upgrade, a rollback and a wiped disk
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
   cluster      300 tenants under load: 3, 9 and 6 hosts; a zone, the directory and all machines are lost
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
@@ -81,6 +82,10 @@ step_rocksdb() {
 
 step_versions() {
   run_tests --run-ignored all --no-capture -E 'test(/^two_builds::/)'
+}
+
+step_edits() {
+  RAFT_LONG=1 run_tests --run-ignored all --test-threads 1 -E 'test(/^edits::/)'
 }
 
 step_rolling() {

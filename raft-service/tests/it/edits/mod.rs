@@ -39,16 +39,19 @@ async fn check(edits: Vec<Edit>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes; scripts/long.sh runs it"]
 async fn edits_of_commands_and_responses_work_or_are_stopped() {
     check(commands::edits()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes; scripts/long.sh runs it"]
 async fn edits_of_the_state_work_or_are_stopped() {
     check(state::edits()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes; scripts/long.sh runs it"]
 async fn edits_of_apply_work_or_are_reported() {
     check(apply::edits()).await;
 }
