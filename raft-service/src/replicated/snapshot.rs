@@ -63,7 +63,7 @@ pub(super) fn streamed_view<S: Serialize + DeserializeOwned + Send + 'static>(
     })
 }
 
-/// Reads a state that a different build may have written. Fails if a field seems renamed, because its data would be lost.
+/// Reads a state that a different build may have written. Logs each field whose data this program skips.
 pub(super) fn load<S: Serialize + DeserializeOwned>(
     from: &mut dyn Read,
 ) -> Result<S, StateMachineError> {
@@ -78,9 +78,9 @@ pub(super) fn load<S: Serialize + DeserializeOwned>(
     // A state that cannot be written is reported at its next snapshot.
     let mut rewritten = Vec::with_capacity(stored.len());
     if encode(&state, Encoding::MessagePack, &mut rewritten).is_ok() {
-        check_fields(&stored, &rewritten, |body| {
+        report_dropped_fields(&stored, &rewritten, |body| {
             check_loads::<S>(&mut [MARK, FORMAT].as_slice().chain(body)).is_ok()
-        })?;
+        });
     }
     Ok(state)
 }
@@ -92,11 +92,8 @@ fn unreadable(error: &StateMachineError) -> StateMachineError {
     ))
 }
 
-fn check_fields(
-    stored: &[u8],
-    rewritten: &[u8],
-    loads: fn(&mut dyn Read) -> bool,
-) -> Result<(), StateMachineError> {
+/// Rejects nothing: a program may have replaced a field on purpose, and the data of a release must keep opening.
+fn report_dropped_fields(stored: &[u8], rewritten: &[u8], loads: fn(&mut dyn Read) -> bool) {
     let [stored, rewritten] =
         [stored, rewritten].map(|bytes| bytes.strip_prefix(&[MARK, FORMAT]).unwrap_or(bytes));
 
@@ -107,17 +104,14 @@ fn check_fields(
     } in dropped_fields(stored, rewritten, loads)
     {
         if let Some(successor) = successor {
-            return Err(StateMachineError::new(format!(
-                "this program would lose the data in `{path}` of the stored state, and has `{successor}` instead. Start the \
-                 program that wrote it. To rename the field, give it #[serde(rename = {name:?})]. To delete its data, keep it \
-                 with #[serde(default, skip_serializing)]"
-            )));
+            tracing::warn!(
+                field = ?path,
+                "dropped a field of the stored state: if it was renamed, give {successor:?} #[serde(rename = {name:?})], and repair this node"
+            );
+        } else {
+            tracing::warn!(field = ?path, "dropped a field of the stored state that this program does not have");
         }
-
-        // This must not fail: the rollback of an added field looks the same.
-        tracing::warn!(field = ?path, "dropped a field of the stored state that this program does not have");
     }
-    Ok(())
 }
 
 /// Reads a state in either encoding. The error has the path of the value that cannot be read.
