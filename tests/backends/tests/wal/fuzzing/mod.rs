@@ -1,7 +1,6 @@
 //! The bodies of the fuzz targets `wal` and `host_wal` in `fuzz/`, their seeds, and the replay of their inputs.
 
 #![expect(deprecated, reason = "`open_groups` must keep working")]
-
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 #[path = "../../../../../raft-core/tests/it/fuzzing/harness.rs"]
