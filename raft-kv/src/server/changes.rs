@@ -133,7 +133,7 @@ impl Service {
             None => self.replica.execute(command).await?,
             Some(header) if header.is_empty() || header == "\"\"" => {
                 return Err(bad_request(
-                    &"the Idempotency-Key is empty: send a random key, or none",
+                    "the Idempotency-Key is empty: send a random key, or none",
                 ));
             }
             // Boxed, so that it does not enlarge the future of every change.

@@ -1,6 +1,10 @@
 //! The tests of `raft-service` that use only its public API.
 #![cfg(all(feature = "wal", feature = "tcp"))]
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "the states of users have hash collections"
+)]
 
 mod edits;
 mod suites;
