@@ -243,6 +243,8 @@ impl ServiceConfig {
         let raft = file.clone().take::<Table>("raft").ok().flatten();
         let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
         let accept_shape = file.take("accept_shape")?;
+        // Only this call lists the name in the error about a misspelt key.
+        file.take_section::<Table>("accept_shape")?;
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
 
@@ -345,6 +347,7 @@ impl fmt::Debug for ServiceConfig {
             .field("founders", &self.founders)
             .field("backup", &self.backup)
             .field("placement", &self.placement)
+            .field("accept_shape", &self.accept_shape)
             .finish_non_exhaustive()
     }
 }
