@@ -118,6 +118,12 @@ async fn a_member_without_its_state_votes_until_it_has_the_leaders_snapshot() {
     succeeds(cluster.node(2).wait_for(|it| it.raft.purged == last)).await;
     let identity = cluster.node(2).identity();
     cluster.stop_node(2).await;
+
+    // This command commits as soon as the member returns, which is before it has a state.
+    let limits = SessionLimits::default();
+    let within = Duration::from_millis(100);
+    let command = execute_named(&first, 2, Vec::new(), limits, ClusterTime::ZERO, within);
+    fails(command).await;
     succeeds(first.wait_for(|it| it.raft.leadership.leader.is_none())).await;
 
     let empty = Shelf::new(true);
@@ -139,7 +145,7 @@ async fn a_member_without_its_state_votes_until_it_has_the_leaders_snapshot() {
     )
     .await
     .unwrap();
-    assert_eq!((empty.count(), second.identity()), (1, identity));
+    assert_eq!((empty.count(), second.identity()), (2, identity));
 }
 
 #[cluster_test(start_paused = true)]
