@@ -114,16 +114,18 @@ const COMMANDS: &[(u64, Draw)] = &[
         format!("told {node} moved={moved} to=node-{moved}-elsewhere")
     }),
     (1, |author, _| {
-        let shown = [
-            "status",
-            "log",
-            "state",
-            "members",
-            "incarnations",
-            "sessions",
-            "messages",
+        let passive = [
+            "status 1",
+            "log 1",
+            "state 1",
+            "members 1",
+            "incarnations 1",
+            "sessions 1",
+            "messages 1",
+            // Every node of a random scenario runs this version.
+            "remember 1 2,3 program=0",
         ];
-        format!("{} 1", author.one_of(&shown))
+        author.one_of(&passive).to_owned()
     }),
 ];
 
