@@ -5,10 +5,10 @@ use std::io::Read;
 use std::marker::PhantomData;
 use std::path::Path;
 
+use raft_core::SnapshotView;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
-use raft_core::{EntryMeta, SnapshotView};
 
 use crate::command::Command;
 use crate::error::{Error, Rejection};
@@ -53,31 +53,6 @@ impl<C: Command> Database<C> {
         self.writer.reader.clone()
     }
 
-    /// Applies a command. `accepted` has the earlier ones of its batch.
-    fn apply_one(
-        &mut self,
-        entry: EntryMeta,
-        command: C,
-        accepted: &mut Vec<(EntryMeta, C)>,
-    ) -> Result<Result<C::Response, Rejection>, Error> {
-        let response = self.writer.run(|sql| command.apply(sql, entry))?;
-        if response.is_ok() {
-            accepted.push((entry, command));
-        } else if !self.writer.is_in_transaction() {
-            // An interrupt or an `OR ROLLBACK` has undone the whole batch.
-            self.writer.begin()?;
-            for (entry, command) in accepted {
-                if let Err(rejection) = self.writer.run(|sql| command.apply(sql, *entry))? {
-                    return Err(Error::Failed(format!(
-                        "the command of entry {} is not deterministic: it has succeeded, and then failed: {rejection}",
-                        entry.id
-                    ).into()));
-                }
-            }
-        }
-        Ok(response)
-    }
-
     fn blame(&self, error: Error) -> DurableError {
         self.writer.files.blame(error).into()
     }
@@ -90,14 +65,7 @@ impl<C: Command> DurableStateMachine for Database<C> {
     const COMMAND_VERSION: u16 = C::LATEST_VERSION;
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
-        self.writer.begin().map_err(|error| self.blame(error))?;
-        let mut accepted = Vec::new();
-        let records = batch.run(|entry, command| {
-            let response = self.apply_one(entry, command, &mut accepted);
-            response.map_err(|error| self.blame(error))
-        })?;
-        let committed = self.writer.commit(records);
-        committed.map_err(|error| self.blame(error))
+        self.writer.apply(batch).map_err(|error| self.blame(error))
     }
 
     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {

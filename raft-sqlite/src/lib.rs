@@ -69,6 +69,7 @@ mod connection;
 mod database;
 mod digest;
 mod error;
+mod execution;
 mod files;
 mod frozen;
 mod groups;

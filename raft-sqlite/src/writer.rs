@@ -1,20 +1,21 @@
-//! The one connection that writes: transactions, durability, the size of the WAL, and the switch to a restored state.
+//! The one connection that writes: durability, the size of the WAL, and the switch to a restored state.
 
 use std::fs::{self, File};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
-use raft_core::typed::Records;
+use raft_core::typed::{Batch, DurableStateMachine};
 use rusqlite::Connection;
 
+use crate::command::Command;
 use crate::error::{Error, Rejection};
+use crate::execution::Executor;
 use crate::files::{Files, Lock};
 use crate::frozen::{Frozen, MainFile};
-use crate::guard::{Guard, Observed};
 use crate::options::Options;
 use crate::reader::Reader;
-use crate::{check, connection, records};
+use crate::{connection, records};
 
 /// How long a write waits for a lock, which a reader can hold for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,8 +27,7 @@ pub(crate) struct Writer {
     pub(crate) scratch: ScratchDirectory,
     pub(crate) options: Options,
     pub(crate) reader: Reader,
-    sql: Connection,
-    guard: Guard,
+    sql: Executor,
     /// Each frozen state has a clone.
     main: MainFile,
     /// The size of the WAL when it could not be emptied. Not every batch should wait for the same blocked read.
@@ -40,10 +40,9 @@ impl Writer {
         let lock = files.lock()?;
         let scratch = ScratchDirectory::open(files.scratch())?;
         files.recover()?;
-        let mut sql = connect(&files, &options)?;
+        let sql = Executor::new(connect(&files, &options)?, &options)?;
         Ok(Self {
             reader: Reader::new(files.clone(), options.clone()),
-            guard: Guard::install(&mut sql, &options)?,
             main: Arc::new(Mutex::new(File::open(&files.main)?)),
             files,
             scratch,
@@ -58,40 +57,13 @@ impl Writer {
         records::read(&self.sql)
     }
 
-    pub(crate) fn begin(&self) -> Result<(), Error> {
+    pub(crate) fn apply<C, M>(&mut self, batch: Batch<'_, M>) -> Result<(), Error>
+    where
+        C: Command,
+        M: DurableStateMachine<Command = C, Response = Result<C::Response, Rejection>>,
+    {
         self.reader.check_intact()?;
-        Ok(self.sql.execute_batch("BEGIN IMMEDIATE")?)
-    }
-
-    pub(crate) fn is_in_transaction(&self) -> bool {
-        !self.sql.is_autocommit()
-    }
-
-    /// Runs one command, and undoes it if it is rejected. A rejection may also end the transaction.
-    pub(crate) fn run<T>(
-        &mut self,
-        command: impl FnOnce(&mut Connection) -> Result<T, Error>,
-    ) -> Result<Result<T, Rejection>, Error> {
-        self.sql.execute_batch("SAVEPOINT _raft")?;
-        let (result, observed) = self.guard.run(|| command(&mut self.sql));
-        let result = match observed.has_largest_rowid {
-            // Whatever the command has done since then depends on chance.
-            true => Err(Error::rejected(check::LARGEST_ROWID)),
-            false => result.and_then(|response| self.accept(&observed).map(|()| response)),
-        };
-        match result {
-            Ok(response) => Ok(Ok(response)),
-            Err(Error::Rejected(rejection)) => {
-                self.undo()?;
-                Ok(Err(rejection))
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    pub(crate) fn commit(&mut self, records: Records) -> Result<(), Error> {
-        records::write(&self.sql, records)?;
-        self.sql.execute_batch("COMMIT")?;
+        self.sql.apply(batch)?;
         self.limit_wal()
     }
 
@@ -134,45 +106,12 @@ impl Writer {
 
     fn reopen(&mut self, staged: &ScratchFile) -> Result<(), Error> {
         // The connection must close while the WAL of that name is still its own.
-        self.sql = Connection::open_in_memory()?;
+        self.sql = Executor::new(Connection::open_in_memory()?, &self.options)?;
         self.files.replace_by(staged.path())?;
-        self.sql = connect(&self.files, &self.options)?;
-        self.guard = Guard::install(&mut self.sql, &self.options)?;
+        self.sql = Executor::new(connect(&self.files, &self.options)?, &self.options)?;
         self.main = Arc::new(Mutex::new(File::open(&self.files.main)?));
         self.stuck_wal_bytes = 0;
         Ok(())
-    }
-
-    /// Checks and keeps the effects of a command that has succeeded.
-    fn accept(&self, observed: &Observed) -> Result<(), Error> {
-        if observed.has_defined_table {
-            check::foreign_keys(&self.sql, &self.options)?;
-        }
-        check::sequences(&self.sql)?;
-        if !self.end_savepoint("RELEASE _raft")? {
-            return Err(Error::rejected(
-                "a statement has rolled the transaction back",
-            ));
-        }
-        Ok(())
-    }
-
-    fn undo(&self) -> Result<(), Error> {
-        if !self.end_savepoint("ROLLBACK TO _raft; RELEASE _raft")? && self.is_in_transaction() {
-            // A savepoint of the command has begun this transaction.
-            self.sql.execute_batch("ROLLBACK")?;
-        }
-        Ok(())
-    }
-
-    /// Returns `false` if the savepoint is gone, because SQLite has rolled back its transaction. A rollback hook cannot tell
-    /// that: with one, rusqlite 0.44 crashes if the connection is closed within a transaction.
-    fn end_savepoint(&self, statements: &str) -> Result<bool, Error> {
-        match self.sql.execute_batch(statements).map_err(Error::from) {
-            Ok(()) => Ok(true),
-            Err(Error::Rejected(_)) => Ok(false),
-            Err(error) => Err(error),
-        }
     }
 
     /// SQLite reuses its WAL only at a moment without readers, which overlapping reads never leave.
