@@ -37,7 +37,9 @@ impl Host {
             groups.bring_back(group, number)
         })
         .await?;
-        self.node(group).ok_or(GroupError::Unknown(group))
+        self.any_node(group)
+            .filter(|it| !it.shared.is_internal)
+            .ok_or(GroupError::Unknown(group))
     }
 
     /// **Erases a [copy](Host::copies) permanently**, before it expires.

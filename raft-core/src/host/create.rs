@@ -125,7 +125,10 @@ impl<H: 'static> IntoFuture for Create<H> {
                 }
                 created => created?,
             }
-            let node = self.host.node(group).ok_or(GroupError::Unknown(group))?;
+            let node = self
+                .host
+                .any_node(group)
+                .ok_or(GroupError::Unknown(group))?;
             Ok((self.handle)(node))
         })
     }

@@ -35,7 +35,7 @@ use crate::transport::HostIdentity;
 #[derive(Clone)]
 #[doc(alias("NodeHost", "MultiRaft", "multi-raft"))]
 pub struct Host {
-    common: Arc<Common>,
+    pub(super) common: Arc<Common>,
     requests: Requests,
     calls: Calls,
 }
@@ -80,9 +80,12 @@ impl Host {
 
     /// The replica of a group, if it runs here. Does not involve the event loop. The handle belongs to this start of the
     /// replica, so get a new one when it has [stopped](Node::stopped).
+    ///
+    /// Also `None` if the cluster directory has recorded a different bootstrap id for the group: that replica has a different
+    /// history, and must not serve.
     pub fn node(&self, group: GroupId) -> Option<Node> {
-        // A program may take the id from a client, whose commands must not reach the cluster's directory.
-        self.any_node(group).filter(|it| !it.shared.is_internal)
+        self.any_node(group)
+            .filter(|it| !self.common.hides(&it.shared))
     }
 
     pub(crate) fn hooks(&self) -> &HookSlot {

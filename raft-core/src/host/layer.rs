@@ -1,15 +1,16 @@
 //! The calls that `raft-cluster` makes on a host to keep a cluster's directory.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use super::error::GroupError;
-use super::groups::{Awaited, Holding, Survey};
+use super::groups::{Awaited, FormerReplica, Holding, Survey};
 use super::handle::Host;
 use super::machines::{GroupInfo, INTERNAL_LABEL};
-use crate::id::GroupId;
+use crate::id::{FoundingId, GroupId};
 use crate::membership::{Membership, Peer};
 use crate::node::{Node, StopReason};
 
@@ -27,9 +28,34 @@ impl HostLayer {
         Self(host)
     }
 
-    /// As [`Host::node`], also for a group with the internal label.
+    /// As [`Host::node`], also for a hidden replica, and for a group with the internal label.
     pub fn node(&self, group: GroupId) -> Option<Node> {
         self.0.any_node(group)
+    }
+
+    /// Makes [`Host::node`] hide the replicas that `is_hidden` selects by their group and their bootstrap id. It runs in each
+    /// such call, so it must be quick. Only the first function that a host is given counts.
+    pub fn hide_replicas(
+        &self,
+        is_hidden: impl Fn(GroupId, FoundingId) -> bool + Send + Sync + 'static,
+    ) {
+        self.0.common.is_hidden.get_or_init(|| Box::new(is_hidden));
+    }
+
+    /// The replicas with these ids that this host has deleted or is deleting, although their groups were not destroyed.
+    pub async fn former_replicas(
+        &self,
+        ids: Range<GroupId>,
+    ) -> Result<Vec<FormerReplica>, StopReason> {
+        self.0.ask(|groups| groups.former_replicas(ids)).await
+    }
+
+    /// Asks the group's leader once to commit its destruction, and does not wait for that. Unlike in [`Host::destroy`], the
+    /// host never acts alone.
+    pub async fn propose_destruction(&self, group: GroupId) -> Result<(), StopReason> {
+        self.0
+            .ask(move |groups| groups.propose_destruction(group))
+            .await
     }
 
     /// The state of the host. `signal` is notified when a further survey would differ.

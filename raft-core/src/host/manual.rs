@@ -107,6 +107,7 @@ pub(super) fn shared_of(
         key,
         identity: parts.identity,
         is_internal: false,
+        bootstrap: Mutex::new(replica.raft().founding()),
         host,
         leadership: Arc::clone(&replica.leadership),
         config: Mutex::new(Arc::clone(config)),

@@ -9,7 +9,7 @@ pub use crate::consensus::health::verdict::{
 };
 pub use crate::entry::kind::EntryKind;
 pub use crate::host::builder::{host_with_ledger, with_internal_machines};
-pub use crate::host::groups::{Holding, ReplicaView, Survey};
+pub use crate::host::groups::{FormerReplica, Holding, ReplicaView, Survey};
 pub use crate::host::layer::HostLayer;
 pub use crate::host::lone::node_with_ledger;
 pub use crate::host::machines::INTERNAL_LABEL;

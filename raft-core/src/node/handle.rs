@@ -29,7 +29,7 @@ use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
-use crate::id::{LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use crate::id::{FoundingId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::CommandVersions;
 use crate::state_machine::meter::SessionMeter;
@@ -68,6 +68,8 @@ pub(crate) struct Shared {
     pub(crate) identity: Identity,
     /// Whether this is a replica of a cluster's directory, which its host hides from users.
     pub(crate) is_internal: bool,
+    /// The bootstrap id of a host's replica, once the host knows it.
+    pub(crate) bootstrap: Mutex<Option<FoundingId>>,
     pub(crate) host: Arc<Surroundings>,
     pub(crate) leadership: Arc<Watched<Leadership>>,
     /// The present settings. Only the event loop changes them.

@@ -3,6 +3,7 @@
 //! The layer hears which groups have changed, so it visits none while they are idle.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
@@ -46,6 +47,16 @@ pub enum Holding {
         /// The entry of the destruction. `None` if one member has acted alone.
         at: Option<LogId>,
     },
+}
+
+/// A replica that a host has deleted, of a group that goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FormerReplica {
+    /// The group.
+    pub group: GroupId,
+    /// Whether the group has removed the host. Otherwise the replica was discarded.
+    pub was_removed: bool,
 }
 
 /// A replica, as the directory needs it.
@@ -111,6 +122,24 @@ impl<D: Driver> Groups<D> {
         let tombstones = tombstones.map(|(id, _)| *id).filter(|id| Some(*id) > after);
         let both = BTreeSet::from_iter(replicas.take(limit).chain(tombstones.take(limit)));
         both.into_iter().take(limit).collect()
+    }
+
+    pub(in crate::host) fn former_replicas(&self, ids: Range<GroupId>) -> Vec<FormerReplica> {
+        let deleting = self
+            .slots
+            .after(ids.start.get().checked_sub(1).map(GroupId::new))
+            .take_while(|slot| slot.info.id < ids.end)
+            .filter_map(|slot| Some((&slot.info.id, slot.tombstone.as_deref()?)));
+
+        self.tombstones
+            .range(ids.clone())
+            .chain(deleting)
+            .filter(|(_, tombstone)| !tombstone.is_destruction())
+            .map(|(group, tombstone)| FormerReplica {
+                group: *group,
+                was_removed: matches!(tombstone.cause, Cause::Removed(_)),
+            })
+            .collect()
     }
 
     pub(in crate::host) fn holding(&self, group: GroupId) -> Holding {

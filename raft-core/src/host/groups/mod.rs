@@ -54,7 +54,7 @@ mod turn;
 mod verdicts;
 
 pub use driver::{Driver, Parts};
-pub use layer::{Holding, ReplicaView, Survey};
+pub use layer::{FormerReplica, Holding, ReplicaView, Survey};
 pub use lifecycle::callers::{Awaited, HostAnswer, HostCallers};
 pub(super) use state::MEMBERS_MAX;
 pub use state::{Groups, Settings};

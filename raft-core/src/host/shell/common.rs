@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockWriteGuard};
 
 use crate::host::groups::Settings;
 use crate::host::status::HostEvent;
-use crate::id::GroupId;
+use crate::id::{FoundingId, GroupId};
 use crate::node::StopReason;
 use crate::node::events::Signals;
 use crate::node::handle::{Shared, Surroundings};
@@ -20,9 +20,31 @@ pub(in crate::host) struct Common {
     pub(in crate::host) signals: Arc<Signals<HostEvent>>,
     /// The replicas whose end is not announced yet.
     pub(super) replicas: RwLock<BTreeMap<GroupId, Arc<Shared>>>,
+    /// Set by the layer that keeps the cluster directory.
+    pub(in crate::host) is_hidden: OnceLock<ReplicaFilter>,
 }
 
+/// Selects replicas by their group and their bootstrap id.
+type ReplicaFilter = Box<dyn Fn(GroupId, FoundingId) -> bool + Send + Sync>;
+
 impl Common {
+    /// Whether the program must not get this replica.
+    pub(in crate::host) fn hides(&self, replica: &Shared) -> bool {
+        // A program may take the id from a client, whose commands must not reach the cluster's directory.
+        if replica.is_internal {
+            return true;
+        }
+        let Some(is_hidden) = self.is_hidden.get() else {
+            return false;
+        };
+
+        let bootstrap = *replica
+            .bootstrap
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        bootstrap.is_some_and(|bootstrap| is_hidden(replica.identity.group, bootstrap))
+    }
+
     /// The replica of a group, if it runs.
     pub(in crate::host) fn replica(&self, group: GroupId) -> Option<Arc<Shared>> {
         let replicas = self.replicas.read().unwrap_or_else(PoisonError::into_inner);

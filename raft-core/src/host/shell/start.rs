@@ -6,7 +6,7 @@
 //! 4. Before that, [`assemble`] starts the transport and the threads, and makes the event loop.
 //! 5. [`Ended::join`] waits for the threads, and reports that the host has stopped or did not start.
 
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::{io, thread};
 
 use tokio::runtime::Handle;
@@ -415,6 +415,7 @@ fn common(launch: &Launch) -> Arc<Common> {
     let hooks = HookSlot::default();
 
     Arc::new(Common {
+        is_hidden: OnceLock::new(),
         settings: Settings {
             hooks: hooks.clone(),
             address_form: transport.address_form(),

@@ -214,6 +214,9 @@ impl Driver for Shell {
 
     fn admit_snapshots(&mut self, workers: &mut Workers, founding: Option<FoundingId>) {
         workers.inbox.admit_snapshots(founding);
+
+        let bootstrap = &workers.shared.bootstrap;
+        *bootstrap.lock().unwrap_or_else(PoisonError::into_inner) = founding;
     }
 
     fn set_lineage(&mut self, workers: &mut Workers, lineage: Lineage) {

@@ -53,6 +53,14 @@ impl<D: Driver> Groups<D> {
         Ok(())
     }
 
+    /// Asks the leader once to append the destruction. Does nothing unless the replica runs.
+    pub(in crate::host) fn propose_destruction(&mut self, group: GroupId) {
+        let hosted = self.slots.running(group).filter(|it| !it.is_internal);
+        if let Some(key) = hosted.map(|it| it.key) {
+            self.visit(key, |groups, hosted| groups.ask_leader(hosted, 0));
+        }
+    }
+
     pub(super) fn try_destruction(&mut self, group: GroupId, attempt: u32) {
         if !self.agenda.destroying.contains(&group) {
             return;
