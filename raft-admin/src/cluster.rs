@@ -28,6 +28,7 @@
 pub(crate) use raft_cluster::internal::cluster::*;
 pub use raft_cluster::{
     Directory, DirectoryOptions, DirectoryReport, DirectoryState, GroupRecord, GroupSample,
-    HostRecord, HostRemoval, HostShare, HostState, MoveList, MoveReport, NewHost, NewPlacedGroup,
-    NewPlacement, PlacementConfig, RecordList, RecordState, WaitReport, ZoneReport, place, target,
+    HostRecord, HostRemoval, HostShare, HostState, LastRestore, MoveList, MoveReport, NewHost,
+    NewPlacedGroup, NewPlacement, PlacementConfig, RecordList, RecordState, RestoreReport,
+    WaitReport, ZoneReport, place, target,
 };

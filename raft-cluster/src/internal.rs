@@ -24,8 +24,12 @@ pub mod autopilot {
 
 #[cfg(feature = "server")]
 pub mod cluster {
+    pub use crate::api::restore::{
+        NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreStep, RestoreTarget, Subject,
+    };
     pub use crate::cluster::{
-        Answer, Environment, Request, Shortfall, needs_zone, no_directory, no_group,
+        Answer, Environment, Request, Restores, Shortfall, UPGRADE_NEEDED, needs_zone,
+        no_directory, no_group,
     };
 }
 

@@ -65,4 +65,6 @@ pub use api::directory::{
     RecordState, WaitReport, ZoneReport,
 };
 #[cfg(feature = "server")]
+pub use api::restore::{LastRestore, RestoreReport};
+#[cfg(feature = "server")]
 pub use cluster::{Directory, DirectoryOptions, PlacementConfig, place, target};

@@ -3,6 +3,8 @@
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
+use super::restore::{LastRestore, RestoreReport};
+
 /// The largest number of voters of a placed group.
 pub const REPLICAS_MAX: u8 = 9;
 
@@ -68,6 +70,10 @@ pub struct GroupRecord {
     pub learners: Vec<u64>,
     /// The members that have reported that they lack their replica.
     pub missing: Vec<u64>,
+    /// Whether a restore has reserved it. It must not serve clients then, because its state is empty or about to be replaced.
+    pub is_restoring: bool,
+    /// `None` if it was never restored, or only by a release before 0.1.4.
+    pub last_restore: Option<LastRestore>,
 }
 
 /// Whether a group exists.
@@ -214,6 +220,8 @@ pub struct DirectoryReport {
     pub moves: usize,
     /// The most frequent reasons why those wait, at most 20.
     pub waits: Vec<WaitReport>,
+    /// The restores that have not ended, at most 100.
+    pub restores: Vec<RestoreReport>,
 }
 
 /// Whether a directory works. Existing groups serve in every state.

@@ -6,6 +6,7 @@ pub(crate) mod host_health;
 mod members;
 pub(crate) mod node;
 mod problem;
+pub(crate) mod restore;
 pub(crate) mod samples;
 pub(crate) mod settings;
 

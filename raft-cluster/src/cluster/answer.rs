@@ -8,6 +8,7 @@ use super::local::{Local, SLICE};
 use super::messages::{Answer, Claim, Hello, Question, Request};
 use super::permits::Room;
 use super::report::own_waits;
+use super::restore;
 use super::state::{Command, GroupChange, HostChange, Profile, lock};
 use crate::api::Problem;
 use crate::autopilot::dead_hosts::HostObservation;
@@ -37,6 +38,7 @@ pub(super) async fn answer(local: &Local, request: Request) -> Answer {
         }
         Question::Waits(groups) => Ok(Answer::Waits(own_waits(local, &groups))),
         Question::Observation => observe(local).await.map(Answer::Observation),
+        Question::Restore(question) => restore::answer(local, question).await,
     };
     answered.unwrap_or_else(|problem| Answer::Failed(problem.message))
 }

@@ -17,6 +17,7 @@ use super::messages::{Answer, Question};
 use super::options::check_replicas;
 use super::permits::Room;
 use super::placement::{fill, is_silent};
+use super::reserved::check_creation;
 use super::state::{Command, GroupChange, GroupEntry, Phase, State, lock};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostState, NewPlacedGroup};
@@ -36,6 +37,8 @@ pub(super) struct Creation<'a> {
     attempt: Option<Attempt>,
     /// The number of times that a voter was asked to bootstrap the group.
     turns: usize,
+    /// The restore that the group is for. No other caller gets a reserved group.
+    restore: Option<u64>,
 }
 
 /// A caller's work on one reserved id.
@@ -61,7 +64,13 @@ impl<'a> Creation<'a> {
             replicas,
             attempt: None,
             turns: 0,
+            restore: None,
         })
+    }
+
+    pub(super) fn for_restore(mut self, restore: u64) -> Self {
+        self.restore = Some(restore);
+        self
     }
 
     /// Takes the creation as far as it can. Repeat it after an error with the status 503.
@@ -119,6 +128,8 @@ impl<'a> Creation<'a> {
     /// The record that this creation has, whichever caller has made it. Fails if its id or name is taken differently.
     fn claim(&self, current: &Current) -> Result<Option<(u64, GroupEntry)>, Problem> {
         let state = current.copy.read();
+        check_creation(&state, &self.new, self.restore)?;
+
         let label = &self.new.label;
         let named = state.claims(label).next_back();
         let Some(id) = self.new.id else {

@@ -18,6 +18,8 @@ use super::messages::{Answer, Environment, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
 use super::placement::without;
 use super::report::{self, Sums, is_reachable};
+use super::reserved;
+use super::restore::Restores;
 use super::search::{Shortfall, select};
 use super::state::{Command, GroupChange, HostChange, Note, lock};
 use super::tasks;
@@ -26,6 +28,7 @@ use crate::api::directory::{
     DirectoryReport, GroupRecord, HostRecord, MoveList, NewHost, NewPlacedGroup, RecordList,
     RecordState,
 };
+use crate::api::restore::RestoreStep;
 use crate::autopilot::Autopilot;
 
 /// The directory of a cluster's hosts and groups, from `raft_admin::server::HostAdmin::directory`. A clone is
@@ -104,6 +107,7 @@ impl Directory {
     pub async fn get_or_create(&self, name: &str) -> Result<GroupRecord, Problem> {
         match self.find(name).await {
             Ok(Some(group)) => Ok(group),
+            Err(problem) if self.restores().has_name(name) => Err(problem),
             Ok(None) | Err(_) => self.create(NewPlacedGroup::named(name)).await,
         }
     }
@@ -131,18 +135,16 @@ impl Directory {
     /// The live group with this name. A known name needs no I/O, and `None` is linearizable.
     ///
     /// # Errors
-    /// Status 503 if no host that answers knows the name, and the directory is not ready.
+    /// Status 503 if no host that answers knows the name, and the directory is not ready. Also while the name is being restored.
     pub async fn find(&self, name: &str) -> Result<Option<GroupRecord>, Problem> {
         let cached = || self.cached(self.cached_id(name)?);
         if let Some(group) = cached() {
             return Ok(Some(group));
         }
-        match self
-            .local
-            .refreshed()
-            .await
-            .and_then(|it| it.check_complete())
-        {
+
+        let refreshed = self.local.refreshed().await;
+        reserved::check_name(&self.local, name)?;
+        match refreshed.and_then(|it| it.check_complete()) {
             Ok(()) => Ok(cached()),
             Err(problem) => self.find_elsewhere(name).await.map(Some).ok_or(problem),
         }
@@ -223,7 +225,7 @@ impl Directory {
         let state = current.copy.read();
         let mut records = state
             .groups_after(after.map(GroupId::get))
-            .map(|(id, it)| it.record(id));
+            .filter_map(|(id, _)| state.record(id));
         let groups = Vec::from_iter(records.by_ref().take(limit.clamp(1, PAGE_MAX)));
         let next = records.next().and(groups.last()).map(|it| it.id);
         Ok(RecordList {
@@ -492,6 +494,22 @@ impl Directory {
             ))),
             _ => Ok(()),
         }
+    }
+
+    /// The calls for restores.
+    #[doc(hidden)]
+    pub fn restores(&self) -> Restores<'_> {
+        Restores::new(&self.local)
+    }
+
+    /// Takes a step of a restore.
+    #[doc(hidden)]
+    pub fn step_restore(
+        &self,
+        restore: u64,
+        step: RestoreStep,
+    ) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(self.restores().step(restore, step, |id| self.destroy(id)))
     }
 
     /// Answers a different host.

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use raft_core::host::{Host, LinkState};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
-use raft_core::node::{Node, ProposeOptions, ReadMode};
+use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -33,6 +33,8 @@ pub(super) struct Local {
     pub(super) waits: Mutex<BTreeMap<u64, String>>,
     /// The hosts that have lately had no room for a new group, with the time and the reason.
     pub(super) full_hosts: Mutex<BTreeMap<u64, (Instant, String)>>,
+    /// The groups into which this host is loading a backup.
+    pub(super) loading: Mutex<BTreeSet<u64>>,
     pub(super) inboxes: Inboxes,
 }
 
@@ -101,6 +103,7 @@ impl Local {
             permits: Mutex::default(),
             waits: Mutex::default(),
             full_hosts: Mutex::default(),
+            loading: Mutex::default(),
             inboxes: Inboxes::default(),
         }
     }
@@ -361,9 +364,7 @@ impl Current {
             let encoded = encoded.map_err(|error| invalid(&error))?;
             let options = ProposeOptions::new().forward().deadline(self.within);
             for outcome in self.node.propose_many_with(encoded, options).await {
-                let applied = outcome.map_err(|error| {
-                    Problem::unavailable(&format!("the cluster's directory has not confirmed a change, which is safe to repeat: {error}"))
-                })?;
+                let applied = outcome.map_err(|error| unconfirmed(&error))?;
                 if !applied.response.is_empty() {
                     rejection.get_or_insert_with(|| {
                         String::from_utf8_lossy(&applied.response).into_owned()
@@ -383,6 +384,22 @@ impl Current {
         }
         Ok(())
     }
+}
+
+/// The code of the error for a command that a member of the cluster directory may not know. The command was not applied.
+pub const UPGRADE_NEEDED: &str = "upgrade_needed";
+
+fn unconfirmed(error: &ProposeError) -> Problem {
+    if let ProposeError::TooNew { member, .. } = error {
+        let text = format!(
+            "this needs version 0.1.4 or later on every host: upgrade and start host {member}, or remove it"
+        );
+        return Problem::new(StatusCode::CONFLICT, UPGRADE_NEEDED, &text);
+    }
+
+    Problem::unavailable(&format!(
+        "the cluster's directory has not confirmed a change, which is safe to repeat: {error}"
+    ))
 }
 
 /// The error of a request that needs a working cluster directory.

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use raft_core::id::{FoundingId, GroupId};
 use serde::{Deserialize, Serialize};
 
-use super::state::Profile;
+use super::state::{Lineage, Profile};
 use crate::api::directory::{GroupRecord, WaitReport};
 use crate::autopilot::dead_hosts::HostObservation;
 
@@ -73,6 +73,18 @@ pub(super) enum Question {
     /// Why do the host's moves wait? With the groups whose own reasons are needed.
     Waits(Vec<u64>),
     Observation,
+    Restore(RestoreQuestion),
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RestoreQuestion {
+    /// Catch up with the directory, and take a snapshot of it.
+    Persist,
+    /// Has the replica of this group stopped? The answer is `Done` if so.
+    IsStopped(u64),
+    /// Set the replica of this group aside, if a restore has reserved it.
+    Discard(Lineage),
 }
 
 /// The response to a [`Request`].

@@ -13,14 +13,17 @@ mod options;
 mod permits;
 mod placement;
 mod report;
+mod reserved;
+mod restore;
 mod search;
 mod state;
 mod step;
 mod tasks;
 
 pub use handle::Directory;
-pub use local::{no_directory, no_group};
+pub use local::{UPGRADE_NEEDED, no_directory, no_group};
 pub use messages::{Answer, Environment, Request};
 pub use options::{DirectoryOptions, PlacementConfig};
 pub use placement::{needs_zone, place, target};
+pub use restore::Restores;
 pub use search::Shortfall;

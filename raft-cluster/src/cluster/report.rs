@@ -13,6 +13,7 @@ use tokio::task::yield_now;
 use super::local::{Local, NO_QUORUM, SLICE};
 use super::messages::{Answer, Question, Waits};
 use super::placement::{is_silent, needs_zone, without};
+use super::reserved;
 use super::state::{GroupEntry, LocalCopy, Members, Phase, lock};
 use super::step::Gap;
 use crate::api::Problem;
@@ -51,6 +52,7 @@ pub(super) async fn report(local: &Local, sums: &Sums) -> DirectoryReport {
         .unwrap_or_default()
         .voters;
     (report.state, report.problem) = condition(local);
+    report.restores = reserved::reports(local);
 
     let mut heard = report.voters.clone();
     heard.retain(|id| !is_silent(&report.hosts, *id));

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::advice::HealthState;
 use super::host_advice::{as_member, counted, faults_of, last_copies, troubles_of, without_leader};
 use super::placement::{Placement, expected_hosts};
+use super::restores;
 use crate::api::directory::{DirectoryReport, DirectoryState};
 use crate::api::{HostReport, HostView};
 
@@ -144,9 +145,11 @@ impl HostHealth {
         // Clients of such a group may read and write two different states.
         let has_conflict =
             directory.conflicts.count > 0 || reports.iter().copied().any(leads_conflict);
-        let is_unavailable = has_outage || has_conflict;
+        let reserved = restores::reserved_groups(directory);
+        let is_unavailable = has_outage || has_conflict || reserved > 0;
 
         let mut troubles = placement.urgent_troubles();
+        troubles.extend(restores::troubles(directory));
         if has_outage {
             troubles.extend(reports.iter().copied().filter_map(last_copies));
         }
@@ -211,6 +214,7 @@ impl HostHealth {
             needed_zones,
             unavailable_groups: placement
                 .unreachable()
+                .max(reserved)
                 .max(cannot_commit.saturating_add(leaderless.unwrap_or(0))),
             under_replicated_groups: degraded.max(directory.under_replicated.count),
             summary,

@@ -9,6 +9,7 @@ pub(crate) mod host_readiness;
 pub(crate) mod hosts;
 pub(crate) mod listed;
 mod placement;
+mod restores;
 pub(crate) mod verdict;
 
 pub use advice::{Health, HealthState, tolerance};

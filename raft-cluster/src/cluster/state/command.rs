@@ -6,6 +6,7 @@ use raft_core::internal::cluster::{Holding, ReplicaView};
 use serde::{Deserialize, Serialize};
 
 use super::records::{GroupEntry, HostEntry, Note, Position, Profile};
+use super::restores::RestoreChange;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command {
@@ -16,6 +17,18 @@ pub(crate) enum Command {
     EndCensus,
     Host(u64, HostChange),
     Group(u64, GroupChange),
+    /// Every member knows format 2. Once this is in the log, a member that is down no longer holds up commands of that format.
+    Upgrade,
+    Restore(RestoreChange),
+}
+
+/// The first byte of a command or a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// Since 0.1.3.
+    One = 1,
+    /// Since 0.1.4.
+    Two = 2,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +82,39 @@ pub(crate) enum GroupChange {
         label: String,
     },
     SetReplicas(Option<u8>),
+}
+
+impl Command {
+    /// The earliest format that has this command.
+    pub(super) fn format(&self) -> Format {
+        match self {
+            Self::BeginCensus { .. }
+            | Self::EndCensus
+            | Self::Host(
+                _,
+                HostChange::Expect(_)
+                | HostChange::Register(_)
+                | HostChange::Reported { .. }
+                | HostChange::Add { .. }
+                | HostChange::Remove { .. }
+                | HostChange::Retire
+                | HostChange::Lost,
+            )
+            | Self::Group(
+                _,
+                GroupChange::Reserve(_)
+                | GroupChange::Abandon
+                | GroupChange::Reassign(_)
+                | GroupChange::Led(_)
+                | GroupChange::Seen(_)
+                | GroupChange::Note { .. }
+                | GroupChange::Destroyed { .. }
+                | GroupChange::Forget { .. }
+                | GroupChange::SetReplicas(_),
+            ) => Format::One,
+            Self::Upgrade | Self::Restore(_) => Format::Two,
+        }
+    }
 }
 
 impl GroupChange {

@@ -103,6 +103,7 @@ impl State {
             return;
         }
         self.is_complete = true;
+        self.restores.end_census();
 
         // A creation may have succeeded on hosts that were given up. If they return, their data must stay.
         let has_reported = |id| self.hosts.get(&id).is_some_and(|it| it.has_reported);

@@ -1,10 +1,4 @@
-//! The state machine of the directory, and its stored format.
-//!
-//! | data | bytes |
-//! |---|---|
-//! | command | the version, then a [`Command`] |
-//! | response | nothing, or the reason for a rejection |
-//! | snapshot | the version, then a [`Head`], each host and each group, all with a length of 4 bytes before them |
+//! The state machine of the directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -12,17 +6,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use raft_core::codec::{self, CONTROL_BYTES_MAX, CodecError};
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use raft_core::state_machine::{
+    CommandVersions, Committed, SnapshotView, StateMachine, StateMachineError,
+};
 use tokio::sync::Notify;
 
 use super::command::Command;
+use super::format::command_versions;
 use super::records::State;
+use super::restores::RestoreChange;
 use crate::api::directory::HostState;
 
 /// This host's copies of the directory, and of former ones. A clone is a handle to the same copies.
@@ -55,17 +50,6 @@ struct Machine {
     copy: Arc<LocalCopy>,
     changed: Arc<Notify>,
 }
-
-#[derive(Serialize, Deserialize)]
-struct Head {
-    census_epoch: Option<u64>,
-    is_complete: bool,
-    hosts: u64,
-    groups: u64,
-}
-
-const VERSION: u8 = 1;
-const WHAT: &str = "the cluster's directory";
 
 impl Copies {
     pub(crate) fn get(&self, id: GroupId) -> Option<Arc<LocalCopy>> {
@@ -120,7 +104,7 @@ impl StateMachine for Machine {
             match command {
                 Command::Group(id, _) => drop(news.groups.insert(id)),
                 Command::BeginCensus { .. } | Command::EndCensus => news.has_all = true,
-                Command::Host(..) => {}
+                Command::Host(..) | Command::Upgrade | Command::Restore(_) => {}
             }
         }
         self.changed.notify_one();
@@ -139,19 +123,12 @@ impl StateMachine for Machine {
         Ok(())
     }
 
+    fn command_versions(&self) -> CommandVersions {
+        command_versions()
+    }
+
     fn backup_kind(&self) -> String {
         "cluster directory".to_owned()
-    }
-}
-
-impl Command {
-    pub(crate) fn encode(&self) -> Result<Bytes, CodecError> {
-        Ok([vec![VERSION], codec::encode(WHAT, self)?].concat().into())
-    }
-
-    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, StateMachineError> {
-        read_version(&mut bytes)?;
-        codec::decode(WHAT, bytes).map_err(StateMachineError::new)
     }
 }
 
@@ -176,8 +153,23 @@ impl State {
                 self.groups.insert(*id, group);
                 self.recall_members(*id);
             }
+            Command::Upgrade => self.is_upgraded = true,
+            Command::Restore(change) => self.change_restores(change)?,
         }
         Ok(())
+    }
+
+    fn change_restores(&mut self, change: &RestoreChange) -> Result<(), String> {
+        let is_for_census = matches!(change, RestoreChange::Inherit { .. });
+        if is_for_census == self.is_complete {
+            return Err("the cluster directory was rebuilt meanwhile: try again".into());
+        }
+
+        let holder = match change {
+            RestoreChange::Group { subject, .. } => self.holder(subject),
+            _ => None,
+        };
+        self.restores.apply(change, holder)
     }
 
     /// Whether a command would change anything, and so is worth proposing.
@@ -191,74 +183,10 @@ impl State {
             Command::Group(id, change) => self
                 .revised_group(*id, change)
                 .is_ok_and(|it| Some(&it) != self.groups.get(id)),
+            Command::Upgrade => !self.is_upgraded,
+            Command::Restore(_) => true,
         }
     }
-
-    pub(super) fn encode(&self) -> Result<Vec<u8>, StateMachineError> {
-        let head = Head {
-            census_epoch: self.census_epoch,
-            is_complete: self.is_complete,
-            hosts: self.hosts.len() as u64,
-            groups: self.groups.len() as u64,
-        };
-        let mut bytes = vec![VERSION];
-        write_part(&mut bytes, &head)?;
-        for host in &self.hosts {
-            write_part(&mut bytes, &host)?;
-        }
-        for group in &self.groups {
-            write_part(&mut bytes, &group)?;
-        }
-        Ok(bytes)
-    }
-
-    pub(super) fn decode(from: &mut dyn Read) -> Result<Self, StateMachineError> {
-        read_version(from)?;
-        let head: Head = read_part(from)?;
-        Ok(Self {
-            census_epoch: head.census_epoch,
-            is_complete: head.is_complete,
-            hosts: (0..head.hosts)
-                .map(|_| read_part(from))
-                .collect::<Result<_, _>>()?,
-            groups: (0..head.groups)
-                .map(|_| read_part(from))
-                .collect::<Result<_, _>>()?,
-        })
-    }
-}
-
-fn read_version(from: &mut dyn Read) -> Result<(), StateMachineError> {
-    let mut version = [0];
-    from.read_exact(&mut version)?;
-    match version {
-        [VERSION] => Ok(()),
-        [found] => Err(StateMachineError::new(format!(
-            "{WHAT} has format {found}, and this build reads only format {VERSION}: upgrade this host"
-        ))),
-    }
-}
-
-fn write_part(to: &mut Vec<u8>, value: &impl Serialize) -> Result<(), StateMachineError> {
-    let part = codec::encode(WHAT, value).map_err(StateMachineError::new)?;
-    let length = u32::try_from(part.len()).map_err(StateMachineError::new)?;
-    to.extend(length.to_le_bytes());
-    to.extend(part);
-    Ok(())
-}
-
-fn read_part<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, StateMachineError> {
-    let mut length = [0; 4];
-    from.read_exact(&mut length)?;
-    let length = u32::from_le_bytes(length) as usize;
-    if length > CONTROL_BYTES_MAX {
-        return Err(StateMachineError::new(format!(
-            "{WHAT} is corrupt: a record claims {length} bytes"
-        )));
-    }
-    let mut part = vec![0; length];
-    from.read_exact(&mut part)?;
-    codec::decode(WHAT, &part).map_err(StateMachineError::new)
 }
 
 /// No holder of these locks leaves a value half changed.

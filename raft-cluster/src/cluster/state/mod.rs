@@ -3,10 +3,12 @@
 //! Every command is idempotent, so a host repeats one whose outcome is unknown.
 
 mod command;
+mod format;
 mod groups;
 mod hosts;
 mod machine;
 mod records;
+mod restores;
 #[cfg(test)]
 mod tests;
 
@@ -14,3 +16,4 @@ pub(super) use command::{Command, GroupChange, HostChange};
 pub(super) use hosts::{WEIGHT_DEFAULT, check_zone_and_weight};
 pub(super) use machine::{Backlog, Copies, LocalCopy, lock};
 pub(super) use records::{GroupEntry, HostEntry, Members, Note, Phase, Profile, State};
+pub(super) use restores::{Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage};

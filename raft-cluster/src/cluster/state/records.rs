@@ -7,7 +7,9 @@ use raft_core::id::{FoundingId, GroupId};
 use raft_core::internal::cluster::ReplicaView;
 use serde::{Deserialize, Serialize};
 
+use super::restores::{Holder, Lineage, RestoreTable};
 use crate::api::directory::{GroupRecord, HostRecord, HostState, RecordState};
+use crate::api::restore::Subject;
 use crate::group_name::{ids_of, is_name_of};
 
 /// All that the directory knows.
@@ -19,6 +21,9 @@ pub(crate) struct State {
     pub(crate) is_complete: bool,
     pub(crate) hosts: BTreeMap<u64, HostEntry>,
     pub(crate) groups: BTreeMap<u64, GroupEntry>,
+    /// Whether commands of format 2 are sure to be admitted.
+    pub(crate) is_upgraded: bool,
+    pub(crate) restores: RestoreTable,
 }
 
 /// The settings of a host.
@@ -114,9 +119,41 @@ impl State {
 
     /// The group that callers get for a name.
     pub(crate) fn named(&self, name: &str) -> Option<(u64, &GroupEntry)> {
+        if self.is_name_reserved(name) {
+            return None;
+        }
+
         // A tentative record may be that of an abandoned creation.
         self.claims(name)
             .rfind(|(_, it)| it.phase == Phase::Live && !it.is_tentative)
+    }
+
+    /// Whether a restore keeps clients from this name.
+    pub(crate) fn is_name_reserved(&self, name: &str) -> bool {
+        self.restores.has_reservations()
+            && self.restores.is_reserved(&Subject::Name(name.to_owned()))
+    }
+
+    /// Whether a restore keeps clients from the group with this id.
+    pub(crate) fn is_group_reserved(&self, id: u64) -> bool {
+        if !self.restores.has_reservations() {
+            return false;
+        }
+
+        let label = self.groups.get(&id).map_or("", |it| &it.label);
+        self.restores.is_reserved(&Subject::of(id, label))
+    }
+
+    /// The group that has a name or an id, whether it is reserved or not.
+    pub(crate) fn holder(&self, subject: &Subject) -> Option<Holder> {
+        let (id, entry) = match subject {
+            Subject::Name(name) => self.claims(name).next_back()?,
+            Subject::Id(id) => (*id, self.groups.get(id).filter(|it| it.exists())?),
+        };
+        Some(Holder {
+            lineage: entry.lineage(id),
+            is_live: entry.phase == Phase::Live,
+        })
     }
 
     /// The id for the next creation of a name. It is above all earlier ones, which tells a census the latest creation.
@@ -138,7 +175,12 @@ impl State {
     }
 
     pub(crate) fn record(&self, group: u64) -> Option<GroupRecord> {
-        Some(self.groups.get(&group)?.record(group))
+        let entry = self.groups.get(&group)?;
+        Some(GroupRecord {
+            is_restoring: entry.exists() && self.is_group_reserved(group),
+            last_restore: self.restores.last_restore(entry.lineage(group)),
+            ..entry.record(group)
+        })
     }
 
     pub(crate) fn is_active(&self, host: u64) -> bool {
@@ -229,6 +271,14 @@ impl GroupEntry {
         has_lost_name || self.notes.values().any(|it| *it == Note::Rival)
     }
 
+    fn lineage(&self, id: u64) -> Lineage {
+        Lineage {
+            id,
+            bootstrap: self.bootstrap,
+        }
+    }
+
+    /// The record without the fields about restores, which [`State::record`] adds.
     pub(crate) fn record(&self, id: u64) -> GroupRecord {
         GroupRecord {
             id,
@@ -248,6 +298,8 @@ impl GroupEntry {
                 .all()
                 .filter(|it| self.notes.contains_key(it))
                 .collect(),
+            is_restoring: false,
+            last_restore: None,
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::cluster::creation::start_replica;
 use crate::cluster::local::{Current, Inbox, Inboxes, Local, SLICE};
 use crate::cluster::placement::without;
 use crate::cluster::report::scan;
+use crate::cluster::restore::inheritance;
 use crate::cluster::state::{
     Backlog, Command, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase, State,
     lock,
@@ -326,6 +327,8 @@ async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), P
         if Arc::ptr_eq(&former, &current.copy) {
             continue;
         }
+        // Before the records, which would give a reserved name its empty group.
+        commands.extend(inheritance(&former.read()));
         commands.extend(
             former
                 .read()

@@ -102,7 +102,11 @@ impl Task for Roster {
         commands.extend(self.dead.look(local, &self.autopilot, &hosts).await?);
         current.update(commands).await?;
 
+        // This is rejected for as long as a member may run an earlier release.
+        let is_upgraded = current.update(vec![Command::Upgrade]).await.is_ok();
+
         let is_calm = is_in_place
+            && is_upgraded
             && self.silent.is_empty()
             && self.unused.is_empty()
             && self.creating.is_empty();

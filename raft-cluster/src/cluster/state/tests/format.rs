@@ -86,6 +86,7 @@ fn state() -> State {
         is_complete: true,
         hosts: (1..).zip(states.map(host)).collect(),
         groups: (1 << 52..).zip(phases.map(group)).collect(),
+        ..State::default()
     }
 }
 
@@ -154,7 +155,7 @@ fn a_truncated_snapshot_is_told_from_a_later_format() {
     for length in 0..snapshot.len() {
         assert!(!error(&snapshot[..length]).contains("upgrade"));
     }
-    snapshot[0] = 2;
+    snapshot[0] = 3;
     assert!(error(&snapshot).contains("upgrade this host"));
 }
 

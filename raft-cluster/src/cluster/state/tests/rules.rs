@@ -15,7 +15,7 @@ const REMOVE: HostChange = HostChange::Remove {
 
 impl State {
     /// The hosts 1 to 3 have registered, and none has reported.
-    fn in_census() -> Self {
+    pub(super) fn in_census() -> Self {
         let mut state = Self::default();
         state.begin_census(0);
         for id in 1..=3 {
@@ -24,13 +24,13 @@ impl State {
         state
     }
 
-    fn ready() -> Self {
+    pub(super) fn ready() -> Self {
         let mut state = Self::in_census();
         state.hear(&[1, 2, 3]);
         state
     }
 
-    fn hear(&mut self, hosts: &[u64]) {
+    pub(super) fn hear(&mut self, hosts: &[u64]) {
         for id in hosts {
             self.tell_host(*id, HostChange::Reported { epoch: 0 });
         }
@@ -42,13 +42,13 @@ impl State {
     }
 
     /// Changes the first attempt to create `acme`, and returns its phase.
-    fn tell(&mut self, change: GroupChange) -> Phase {
+    pub(super) fn tell(&mut self, change: GroupChange) -> Phase {
         self.apply(&Command::Group(first_id(), change)).unwrap();
         self.groups[&first_id()].phase
     }
 }
 
-fn first_id() -> u64 {
+pub(super) fn first_id() -> u64 {
     *ids_of("acme").start()
 }
 
@@ -58,7 +58,7 @@ fn creation(voters: &[u64]) -> GroupEntry {
     entry
 }
 
-fn led(voters: &[u64], index: u64) -> GroupChange {
+pub(super) fn led(voters: &[u64], index: u64) -> GroupChange {
     let mut entry = creation(voters);
     entry.phase = Phase::Live;
     entry.bootstrap = Some(FoundingId::new(5));

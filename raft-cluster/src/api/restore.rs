@@ -1,0 +1,129 @@
+//! The requests and responses by which `raftctl` restores groups through the cluster directory.
+
+use std::fmt;
+
+use raft_core::id::GroupId;
+use serde::{Deserialize, Serialize};
+
+use crate::group_name::is_name_of;
+
+/// The largest number of groups in one [`RestoreStep`], and in one page of reservations.
+pub const RESERVATIONS_PER_REQUEST_MAX: usize = 2_000;
+
+/// A restore that has begun and has not ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RestoreReport {
+    /// Its number in the cluster directory.
+    pub id: u64,
+    /// Identifies its backup and its selection. A command with the same key continues it.
+    pub key: String,
+    /// The command that continues it, for people.
+    pub command: String,
+    /// Whether it has reserved all its groups. It restores none before.
+    pub is_sealed: bool,
+    /// The number of groups that it has restored.
+    pub done: usize,
+    /// The number of groups that it has yet to restore.
+    pub left: usize,
+    /// The number of those that answer 503. The others serve their former state, because their backups were rejected.
+    pub reserved: usize,
+    /// The time of its last progress, in seconds since 1970.
+    pub active_at: u64,
+}
+
+/// The last restore of a group. The order of the fields is part of the cluster directory's stored format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LastRestore {
+    /// The number of the restore. A later one has a higher number. Zero for the restore of a single file.
+    pub restore: u64,
+    /// The log index at which the backup became the group's state.
+    pub index: u64,
+    /// The time of that backup, in seconds since 1970. Zero if it is not known.
+    pub backup_time: u64,
+    /// Whether the restore was of the whole cluster, and not of a selection.
+    pub is_whole: bool,
+}
+
+/// The key of a reservation. The order of the variants is part of the cluster directory's stored format.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Subject {
+    /// Whichever group has this name, now or later.
+    Name(String),
+    /// A group without a name.
+    Id(u64),
+}
+
+/// Begins a restore, or continues the one with the same key. The fields are those of [`RestoreReport`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NewRestore {
+    /// At most 4,096 bytes.
+    pub key: String,
+    /// At most 4,096 bytes.
+    pub command: String,
+    /// Whether it restores the whole cluster. Only one such restore may be unfinished.
+    pub is_whole: bool,
+}
+
+/// A group that a restore has yet to restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingGroup {
+    /// The group.
+    pub subject: Subject,
+    /// The time of the chosen backup, in seconds since 1970. A continued restore chooses the same one.
+    pub backup_time: u64,
+}
+
+/// A step of a restore. Each may be repeated.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreStep {
+    /// Makes these groups answer 503, whether they exist or not.
+    Reserve(Vec<PendingGroup>),
+    /// Ends the reservations, and waits until every host that answers has them on its disk.
+    Seal,
+    /// Lets a group whose backup was rejected serve again, if it has existed before the restore.
+    Release(Subject),
+    /// Gives these groups up, and destroys the named ones that the restore has created.
+    Cancel(Vec<Subject>),
+    /// Forgets the restore, which must have no groups left.
+    End,
+}
+
+/// The group that is to get a backup, as that backup describes it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreTarget {
+    /// A name gets a new id if the cluster has used this one.
+    pub id: u64,
+    /// Its label, or its name.
+    pub label: String,
+    /// The number of voters if it is created. `None` for the host's setting.
+    pub replicas: Option<u8>,
+    /// Whether it is pinned to its members if it is created.
+    pub is_pinned: bool,
+}
+
+impl Subject {
+    /// The subject that covers the group with this id and label.
+    pub fn of(id: u64, label: &str) -> Self {
+        if is_name_of(GroupId::new(id), label) {
+            Self::Name(label.to_owned())
+        } else {
+            Self::Id(id)
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(name) => write!(f, "group {name:?}"),
+            Self::Id(id) => write!(f, "group {id}"),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Tells from this host's copy of the directory which groups a restore has reserved.
+
+use std::collections::BTreeMap;
+
+use super::local::{Local, rejected};
+use super::state::{Stage, State};
+use crate::api::Problem;
+use crate::api::directory::NewPlacedGroup;
+use crate::api::restore::{RestoreReport, Subject};
+
+/// Fails with the status 503 while the name is reserved.
+pub(super) fn check_name(local: &Local, name: &str) -> Result<(), Problem> {
+    if any_copy(local, |state| state.is_name_reserved(name)) {
+        return Err(being_restored(&Subject::Name(name.to_owned())));
+    }
+    Ok(())
+}
+
+/// Fails with the status 503 while the group is reserved.
+pub(super) fn check_group(local: &Local, id: u64) -> Result<(), Problem> {
+    if any_copy(local, |state| state.is_group_reserved(id)) {
+        return Err(being_restored(&Subject::Id(id)));
+    }
+    Ok(())
+}
+
+/// A reserved group is created only by its restore, and a restore creates only groups that it has reserved.
+pub(super) fn check_creation(
+    state: &State,
+    new: &NewPlacedGroup,
+    restore: Option<u64>,
+) -> Result<(), Problem> {
+    let subject = match new.id {
+        Some(id) => Subject::of(id, &new.label),
+        None => Subject::Name(new.label.clone()),
+    };
+
+    match restore {
+        Some(restore) => {
+            let held = state.restores.held(restore, &subject);
+            held.map(drop).map_err(|reason| rejected(&reason))
+        }
+        None if state.restores.is_reserved(&subject) => Err(being_restored(&subject)),
+        None => Ok(()),
+    }
+}
+
+/// The restores that have not ended, the oldest first.
+pub(super) fn reports(local: &Local) -> Vec<RestoreReport> {
+    let Some(copy) = local.copy() else {
+        return Vec::new();
+    };
+    let table = &copy.read().restores;
+
+    let mut counts = BTreeMap::<u64, RestoreReport>::new();
+    for reservation in table.reservations.values() {
+        let count = counts.entry(reservation.restore).or_default();
+        count.left += 1;
+        count.reserved += usize::from(reservation.stage != Stage::Released);
+    }
+
+    table
+        .restores
+        .iter()
+        .filter(|(id, it)| counts.contains_key(id) || !it.is_outdated(local.environment.date()))
+        .map(|(id, entry)| RestoreReport {
+            id: *id,
+            key: entry.key.clone(),
+            command: entry.command.clone(),
+            is_sealed: entry.is_sealed,
+            done: usize::try_from(entry.done).unwrap_or(usize::MAX),
+            active_at: entry.active_at,
+            ..counts.get(id).cloned().unwrap_or_default()
+        })
+        .collect()
+}
+
+/// The copies of former directories count until the current one has inherited their reservations.
+fn any_copy(local: &Local, is_reserved: impl Fn(&State) -> bool) -> bool {
+    if let Some(copy) = local.copy() {
+        let state = copy.read();
+        if state.is_complete {
+            return is_reserved(&state);
+        }
+    }
+
+    let copies = local.options.copies.all();
+    copies.iter().any(|(_, copy)| is_reserved(&copy.read()))
+}
+
+fn being_restored(subject: &Subject) -> Problem {
+    Problem::unavailable(&format!(
+        "{subject} is being restored from a backup: try again later. `raftctl status` shows the progress"
+    ))
+}

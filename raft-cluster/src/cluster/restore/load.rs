@@ -1,0 +1,175 @@
+//! Ties an upload to its group's reservation, so that no backup is loaded after the group has begun to serve.
+//!
+//! Uploads may overlap, because an operator repeats one whose outcome is unknown. On one host they exclude each other. Between
+//! hosts, each takes a number from the directory, and only the latest can end the reservation. An earlier one belongs to an
+//! earlier term of the group, in which it cannot commit any more.
+
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, Either, select};
+use raft_core::Node;
+use raft_core::id::{LogId, Term};
+use raft_core::internal::cluster::Holding;
+use tokio::time::sleep;
+
+use super::commit::{commit, ready};
+use crate::api::Problem;
+use crate::api::restore::{LastRestore, Subject};
+use crate::cluster::local::{Current, Local};
+use crate::cluster::state::{Lineage, ReservationChange, RestoreChange, lock};
+
+/// A cancellation ends a running upload within this time.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// The permission to load a backup into a group on this host.
+struct Turn<'a> {
+    local: &'a Local,
+    group: u64,
+}
+
+/// An upload into a reserved group.
+struct Upload {
+    restore: u64,
+    subject: Subject,
+    number: u64,
+}
+
+pub(super) async fn load(
+    local: &Local,
+    restore: Option<u64>,
+    node: &Node,
+    work: BoxFuture<'_, Result<LogId, Problem>>,
+) -> Result<LogId, Problem> {
+    let id = node.identity().group.get();
+    let Some(Holding::Replica(view)) = local.holdings(&[id]).await?.pop() else {
+        return Err(try_again("the replica is gone"));
+    };
+    let subject = Subject::of(id, &view.info.label);
+    let group = Lineage {
+        id,
+        bootstrap: view.bootstrap,
+    };
+
+    let Some(restore) = restore.or_else(|| restore_of(local, &subject)) else {
+        let entry = work.await?;
+        note_unreserved(local, group, entry).await;
+        return Ok(entry);
+    };
+
+    let _turn = Turn::take(local, id)?;
+    let term = term_as_leader(node)?;
+    let current = ready(local).await?;
+    let upload = Upload::next(&current, restore, subject)?;
+    upload
+        .commit(
+            local,
+            ReservationChange::Load {
+                upload: upload.number,
+            },
+        )
+        .await?;
+    if term_as_leader(node)? != term {
+        return Err(try_again("the group has had an election"));
+    }
+
+    let entry = match select(Box::pin(upload.superseded(&current)), work).await {
+        Either::Left(_) => return Err(try_again("the upload was cancelled or superseded")),
+        Either::Right((entry, _)) => entry?,
+    };
+
+    let finish = ReservationChange::Finish {
+        upload: upload.number,
+        group,
+        index: entry.index.get(),
+        date: local.environment.date(),
+    };
+    upload.commit(local, finish).await?;
+    Ok(entry)
+}
+
+/// The restore that waits for this group. A single file that an operator restores takes the place of that restore's backup.
+fn restore_of(local: &Local, subject: &Subject) -> Option<u64> {
+    let copy = local.copy()?;
+    let table = &copy.read().restores;
+    let restore = table.reservations.get(subject)?.restore;
+    table.held(restore, subject).is_ok().then_some(restore)
+}
+
+/// The restore of a single file must work without the directory. Only the choice of later backups depends on this record.
+async fn note_unreserved(local: &Local, group: Lineage, entry: LogId) {
+    let last = LastRestore {
+        index: entry.index.get(),
+        ..LastRestore::default()
+    };
+    if local.view().leader().is_some()
+        && let Err(error) = commit(local, vec![RestoreChange::Restored(group, last)]).await
+    {
+        tracing::debug!(group = group.id, %error, "the cluster directory has not recorded a restore");
+    }
+}
+
+impl Upload {
+    fn next(current: &Current, restore: u64, subject: Subject) -> Result<Self, Problem> {
+        let state = current.copy.read();
+        let held = state.restores.held(restore, &subject);
+        let reservation =
+            held.map_err(|_| try_again("the group is not reserved for this restore"))?;
+
+        Ok(Self {
+            restore,
+            subject,
+            number: reservation.upload + 1,
+        })
+    }
+
+    /// No rejection is final here. The operator's next attempt finds out whether the group is done.
+    async fn commit(&self, local: &Local, change: ReservationChange) -> Result<(), Problem> {
+        let change = RestoreChange::Group {
+            restore: self.restore,
+            subject: self.subject.clone(),
+            change,
+        };
+        let committed = commit(local, vec![change]).await;
+        committed.map_err(|problem| Problem::unavailable(&problem))
+    }
+
+    async fn superseded(&self, current: &Current) {
+        let is_latest = || {
+            let state = current.copy.read();
+            let held = state.restores.held(self.restore, &self.subject);
+            held.is_ok_and(|it| it.upload == self.number)
+        };
+
+        while is_latest() {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+impl<'a> Turn<'a> {
+    fn take(local: &'a Local, group: u64) -> Result<Self, Problem> {
+        if !lock(&local.loading).insert(group) {
+            return Err(try_again("the group is loading a backup already"));
+        }
+        Ok(Self { local, group })
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        lock(&self.local.loading).remove(&self.group);
+    }
+}
+
+fn term_as_leader(node: &Node) -> Result<Term, Problem> {
+    let watch = node.watch();
+    let leadership = watch.borrow();
+    if leadership.leader != Some(node.id()) {
+        return Err(try_again("this host does not lead the group"));
+    }
+    Ok(leadership.term)
+}
+
+fn try_again(reason: &str) -> Problem {
+    Problem::unavailable(&format!("{reason}: repeat the restore"))
+}

@@ -1,0 +1,266 @@
+//! The cluster's side of a restore. Its operator has the backups, and makes these calls:
+//!
+//! 1. It begins the restore, reserves every group, and seals the list.
+//! 2. For each group, `prepare` makes sure that it exists and can commit. Its leader then takes the backup in `load`, which ends
+//!    the reservation.
+//! 3. It ends the restore.
+//!
+//! The operator may vanish at any point. A later one finds the restore by its key, and goes on with the groups that are left.
+
+mod commit;
+mod load;
+mod peers;
+mod prepare;
+
+use futures_util::future::{BoxFuture, join_all};
+use raft_core::Node;
+use raft_core::id::{GroupId, LogId};
+
+use self::commit::{commit, ready};
+pub(super) use self::peers::answer;
+use super::creation::check_label;
+use super::local::{Local, invalid, rejected};
+use super::reserved;
+use super::state::{Command, ReservationChange, RestoreChange, RestoreEntry, Stage, State};
+use crate::api::Problem;
+use crate::api::directory::GroupRecord;
+use crate::api::restore::{
+    NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreReport, RestoreStep,
+    RestoreTarget, Subject,
+};
+
+const TEXT_BYTES_MAX: usize = 4_096;
+
+/// The restores in a cluster directory. Each call makes one attempt, and may be repeated after the status 503.
+#[derive(Clone, Copy)]
+pub struct Restores<'a> {
+    local: &'a Local,
+}
+
+impl<'a> Restores<'a> {
+    pub(super) fn new(local: &'a Local) -> Self {
+        Self { local }
+    }
+
+    /// Whether this host's copy has the name as reserved.
+    pub fn has_name(self, name: &str) -> bool {
+        reserved::check_name(self.local, name).is_err()
+    }
+
+    /// The group of a reserved name, if it has one already. Only for operators.
+    pub fn group_of(self, name: &str) -> Option<GroupRecord> {
+        let copy = self.local.copy()?;
+        let state = copy.read();
+        let (id, _) = state.claims(name).next_back()?;
+        state.record(id).filter(|it| it.is_restoring)
+    }
+
+    /// Checks that a group may serve clients. This needs no I/O.
+    ///
+    /// # Errors
+    /// Status 503 if this host's copy has the group as reserved.
+    pub fn check(self, group: GroupId) -> Result<(), Problem> {
+        reserved::check_group(self.local, group.get())
+    }
+
+    /// The log index of a group's last restore, in this host's copy.
+    pub fn restored_at(self, group: GroupId) -> Option<u64> {
+        let copy = self.local.copy()?;
+        let state = copy.read();
+        let holder = state.holder(&Subject::Id(group.get()))?;
+        Some(state.restores.last_restore(holder.lineage)?.index)
+    }
+
+    /// A number that changes with each step of any restore.
+    pub fn revision(self) -> u64 {
+        self.local
+            .copy()
+            .map_or(0, |it| it.read().restores.revision)
+    }
+
+    /// All restores that have not ended.
+    ///
+    /// # Errors
+    /// Status 503 if the directory is not ready.
+    pub async fn list(self) -> Result<Vec<RestoreReport>, Problem> {
+        ready(self.local).await?;
+        Ok(reserved::reports(self.local))
+    }
+
+    /// Begins a restore, or returns the one that has the same key.
+    ///
+    /// # Errors
+    /// Status 409 if a different restore is in the way, or a host may run an earlier release.
+    pub async fn begin(self, new: NewRestore) -> Result<RestoreReport, Problem> {
+        let is_valid =
+            |text: &str| text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control);
+        if !is_valid(&new.key) || !is_valid(&new.command) {
+            return Err(invalid(&format!(
+                "the key and the command of a restore must have at most {TEXT_BYTES_MAX} bytes, and no control characters"
+            )));
+        }
+
+        let entry = RestoreEntry {
+            key: new.key.clone(),
+            command: new.command,
+            is_whole: new.is_whole,
+            is_sealed: false,
+            done: 0,
+            active_at: self.local.environment.date(),
+        };
+        commit(self.local, vec![RestoreChange::Begin(entry)]).await?;
+
+        reserved::reports(self.local)
+            .into_iter()
+            .find(|it| it.key == new.key)
+            .ok_or_else(|| rejected(&"a different command has ended the restore meanwhile"))
+    }
+
+    /// A page of the groups that a restore has left, without the first `skip`. Empty after the last one.
+    ///
+    /// # Errors
+    /// Status 503 if the directory is not ready.
+    pub async fn pending(self, restore: u64, skip: usize) -> Result<Vec<PendingGroup>, Problem> {
+        let current = ready(self.local).await?;
+        let state = current.copy.read();
+
+        Ok(state
+            .restores
+            .reservations
+            .iter()
+            .filter(|(_, it)| it.restore == restore)
+            .skip(skip)
+            .take(RESERVATIONS_PER_REQUEST_MAX)
+            .map(|(subject, it)| PendingGroup {
+                subject: subject.clone(),
+                backup_time: it.backup_time,
+            })
+            .collect())
+    }
+
+    /// The live group that is to get the backup. It is created if there is none, and replaced if its replicas have stopped.
+    /// The record is not [restoring](GroupRecord::is_restoring) if an upload has succeeded already.
+    ///
+    /// # Errors
+    /// Status 409 if the restore was cancelled, or a different one has the group.
+    pub fn prepare(
+        self,
+        restore: u64,
+        target: RestoreTarget,
+    ) -> BoxFuture<'a, Result<GroupRecord, Problem>> {
+        Box::pin(prepare::prepare(self.local, restore, target))
+    }
+
+    /// On the group's leader: runs `work`, which makes a backup the state, and then ends the group's reservation. Without
+    /// `restore`, the group need not be reserved.
+    ///
+    /// # Errors
+    /// Those of `work`, and status 503 if the group is not reserved for `restore` any more.
+    pub fn load(
+        self,
+        restore: Option<u64>,
+        node: &'a Node,
+        work: BoxFuture<'a, Result<LogId, Problem>>,
+    ) -> BoxFuture<'a, Result<LogId, Problem>> {
+        Box::pin(load::load(self.local, restore, node, work))
+    }
+
+    pub(super) async fn step<F: Future<Output = Result<(), Problem>>>(
+        self,
+        restore: u64,
+        step: RestoreStep,
+        destroy: impl Fn(GroupId) -> F,
+    ) -> Result<(), Problem> {
+        let of_group = |subject, change| RestoreChange::Group {
+            restore,
+            subject,
+            change,
+        };
+
+        let (subjects, changes): (Vec<_>, Vec<_>) = match step {
+            RestoreStep::Seal => {
+                commit(self.local, vec![RestoreChange::Seal(restore)]).await?;
+                peers::persist_everywhere(self.local).await;
+                return Ok(());
+            }
+            RestoreStep::End => return commit(self.local, vec![RestoreChange::End(restore)]).await,
+            RestoreStep::Reserve(groups) => groups
+                .into_iter()
+                .map(
+                    |PendingGroup {
+                         subject,
+                         backup_time,
+                     }| {
+                        let change = ReservationChange::Reserve { backup_time };
+                        (subject.clone(), of_group(subject, change))
+                    },
+                )
+                .unzip(),
+            RestoreStep::Release(subject) => {
+                let change = of_group(subject.clone(), ReservationChange::Release);
+                (vec![subject], vec![change])
+            }
+            RestoreStep::Cancel(subjects) => subjects
+                .into_iter()
+                .map(|it| (it.clone(), of_group(it, ReservationChange::Cancel)))
+                .unzip(),
+        };
+        check_subjects(&subjects)?;
+        commit(self.local, changes.clone()).await?;
+
+        // The empty group of a cancelled restore must be gone before its name is free, or is reserved again.
+        let doomed = doomed(&self.local.current()?.copy.read(), &subjects);
+        if doomed.is_empty() {
+            return Ok(());
+        }
+        for destroyed in join_all(doomed.into_iter().map(destroy)).await {
+            destroyed?;
+        }
+        commit(self.local, changes).await
+    }
+}
+
+impl std::fmt::Debug for Restores<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Restores").field(&self.local.host).finish()
+    }
+}
+
+/// The commands that tell a new directory the restores of a former one.
+pub(super) fn inheritance(former: &State) -> Vec<Command> {
+    let revision = former.restores.revision;
+    former
+        .restores
+        .rows()
+        .map(|row| Command::Restore(RestoreChange::Inherit { revision, row }))
+        .collect()
+}
+
+/// The empty groups that a cancellation destroys. One without a name stays, because its id could never be restored again.
+fn doomed(state: &State, subjects: &[Subject]) -> Vec<GroupId> {
+    let is_cancelled = |subject| {
+        let reservation = state.restores.reservations.get(subject);
+        reservation.is_some_and(|it| it.stage == Stage::Cancelled)
+    };
+
+    subjects
+        .iter()
+        .filter(|it| matches!(it, Subject::Name(_)) && is_cancelled(*it))
+        .filter_map(|it| state.holder(it))
+        .map(|it| GroupId::new(it.lineage.id))
+        .collect()
+}
+
+fn check_subjects(subjects: &[Subject]) -> Result<(), Problem> {
+    if subjects.len() > RESERVATIONS_PER_REQUEST_MAX {
+        return Err(invalid(&format!(
+            "{} groups are too many: name at most {RESERVATIONS_PER_REQUEST_MAX} at a time",
+            subjects.len()
+        )));
+    }
+
+    subjects.iter().try_for_each(|subject| match subject {
+        Subject::Name(name) => check_label(name),
+        Subject::Id(_) => Ok(()),
+    })
+}

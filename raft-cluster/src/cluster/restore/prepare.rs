@@ -1,0 +1,121 @@
+//! Provides the group that is to get a backup.
+
+use super::commit::ready;
+use super::peers::confirming;
+use crate::api::Problem;
+use crate::api::directory::{GroupRecord, NewPlacedGroup};
+use crate::api::restore::{RestoreTarget, Subject};
+use crate::cluster::creation::Creation;
+use crate::cluster::local::{Current, Local, rejected};
+use crate::cluster::messages::RestoreQuestion;
+use crate::cluster::placement::without;
+use crate::cluster::state::{Command, GroupChange, Lineage, State};
+
+pub(super) async fn prepare(
+    local: &Local,
+    restore: u64,
+    target: RestoreTarget,
+) -> Result<GroupRecord, Problem> {
+    let subject = Subject::of(target.id, &target.label);
+    let current = ready(local).await?;
+
+    let held = current
+        .copy
+        .read()
+        .restores
+        .held(restore, &subject)
+        .cloned();
+    let reservation = match held {
+        Ok(reservation) => reservation,
+        Err(reason) => {
+            let done = finished(&current.copy.read(), restore, &subject);
+            return done.ok_or_else(|| rejected(&reason));
+        }
+    };
+
+    let holder = current.copy.read().holder(&subject);
+    if let Some(holder) = holder.filter(|it| it.is_live) {
+        give_up_if_stopped(local, &current, holder.lineage).await?;
+    }
+
+    let new = new_group(&current.copy.read(), &subject, &target);
+    let mut group = Creation::new(local, new)?
+        .for_restore(restore)
+        .advance()
+        .await?;
+    group.is_restoring = true;
+
+    // With too few hosts the group stays placed, and so gets its other replicas when hosts join.
+    let holder = current.copy.read().holder(&subject);
+    let is_new = holder.map(|it| it.lineage) != reservation.former;
+    let has_all_voters = target
+        .replicas
+        .is_none_or(|it| group.voters.len() >= it.into());
+    if target.is_pinned && is_new && has_all_voters {
+        let pin = Command::Group(group.id, GroupChange::SetReplicas(None));
+        current.update(vec![pin]).await?;
+    }
+
+    Ok(group)
+}
+
+/// The record of a group that has got its backup since the restore began. The answer to its upload may have been lost.
+fn finished(state: &State, restore: u64, subject: &Subject) -> Option<GroupRecord> {
+    let group = state.record(state.holder(subject)?.lineage.id)?;
+    let is_done = group.last_restore?.restore >= restore && !group.is_restoring;
+    is_done.then_some(group)
+}
+
+/// A name keeps the id that it has in the backup, unless the cluster has given it a different one or has used that id.
+fn new_group(state: &State, subject: &Subject, target: &RestoreTarget) -> NewPlacedGroup {
+    let keeps_id = match subject {
+        Subject::Id(_) => true,
+        Subject::Name(_) => {
+            state.holder(subject).is_none() && !state.groups.contains_key(&target.id)
+        }
+    };
+
+    NewPlacedGroup {
+        id: keeps_id.then_some(target.id),
+        label: target.label.clone(),
+        replicas: target.replicas,
+    }
+}
+
+/// Ends a group that cannot commit a backup, because too many voters have stopped or lack their replica. The replicas are set
+/// aside. A silent host does not count, because it may return.
+async fn give_up_if_stopped(
+    local: &Local,
+    current: &Current,
+    group: Lineage,
+) -> Result<(), Problem> {
+    let Some(entry) = current.copy.read().groups.get(&group.id).cloned() else {
+        return Ok(());
+    };
+    let record = entry.record(group.id);
+
+    let present = without(&record.voters, &record.missing);
+    let stopped = confirming(local, &present, RestoreQuestion::IsStopped(group.id)).await;
+    if present.len() - stopped.len() > record.voters.len() / 2 {
+        return Ok(());
+    }
+
+    let members = Vec::from_iter(entry.members.all());
+    let discarded = confirming(local, &members, RestoreQuestion::Discard(group)).await;
+    if let Some(host) = without(&stopped, &discarded).first() {
+        return Err(Problem::unavailable(&format!(
+            "host {host} has not set its stopped replica aside: try again, and see that host's log"
+        )));
+    }
+
+    // A silent member discards the replica of a destroyed group when it returns. But only a forgotten id can be used again.
+    let change = if entry.is_named {
+        GroupChange::Destroyed {
+            bootstrap: group.bootstrap,
+            at: entry.members.as_of,
+        }
+    } else {
+        GroupChange::Forget { label: entry.label }
+    };
+    current.update(vec![Command::Group(group.id, change)]).await
+}

@@ -1,0 +1,407 @@
+//! The records of restores, and their rules. The order of fields and variants is part of the stored format.
+//!
+//! A restore reserves all its groups before it creates or changes any. No client gets a reserved group. The reservation ends
+//! when the group's leader reports that the backup is the state, so the reservations that are left are the restore's progress.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::id::FoundingId;
+use serde::{Deserialize, Serialize};
+
+use crate::api::restore::{LastRestore, Subject};
+
+const RESTORES_MAX: usize = 100;
+/// As many as the cluster directory has records.
+const RESERVATIONS_MAX: usize = 4_000_000;
+/// A command may be killed after its last group. If it is repeated within this time, it does not restore every group again.
+const FINISHED_LASTS_SECONDS: u64 = 3_600;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RestoreTable {
+    /// Rises with each change. It numbers the restores, and tells the latest among copies of former directories.
+    pub(crate) revision: u64,
+    pub(crate) restores: BTreeMap<u64, RestoreEntry>,
+    pub(crate) reservations: BTreeMap<Subject, Reservation>,
+    restored: BTreeMap<Lineage, LastRestore>,
+    /// The groups that any former copy has as reserved. They stay so until the census has shown which copy is the latest.
+    doubted: BTreeSet<Subject>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RestoreEntry {
+    pub(crate) key: String,
+    pub(crate) command: String,
+    pub(crate) is_whole: bool,
+    pub(crate) is_sealed: bool,
+    pub(crate) done: u64,
+    /// In seconds since 1970.
+    pub(crate) active_at: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reservation {
+    pub(crate) restore: u64,
+    pub(crate) backup_time: u64,
+    /// The group that clients had before. Any different one is empty until it is restored.
+    pub(crate) former: Option<Lineage>,
+    pub(crate) stage: Stage,
+    /// The number of the last upload. Only that one may end the reservation, because it may replace the state of an earlier one.
+    pub(crate) upload: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    Reserved,
+    /// The backup was rejected, and the former group serves again.
+    Released,
+    /// The restore was cancelled, and its empty group still exists.
+    Cancelled,
+}
+
+/// Tells a group from a later one with the same id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Lineage {
+    pub(crate) id: u64,
+    pub(crate) bootstrap: Option<FoundingId>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RestoreChange {
+    /// Adds a restore, unless one has the same key.
+    Begin(RestoreEntry),
+    Seal(u64),
+    End(u64),
+    Group {
+        restore: u64,
+        subject: Subject,
+        change: ReservationChange,
+    },
+    /// A group was restored from a single file, without a reservation.
+    Restored(Lineage, LastRestore),
+    /// During a census: a copy of a former directory has this row.
+    Inherit {
+        revision: u64,
+        row: Row,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ReservationChange {
+    /// Takes the group over if a different restore has it.
+    Reserve {
+        backup_time: u64,
+    },
+    /// The group's leader is about to load a backup. Of two with the same number, only the first is accepted.
+    Load {
+        upload: u64,
+    },
+    Finish {
+        upload: u64,
+        group: Lineage,
+        index: u64,
+        date: u64,
+    },
+    Release,
+    Cancel,
+}
+
+/// A part of the table that has a bounded size.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Row {
+    Revision(u64),
+    Restore(u64, RestoreEntry),
+    Reservation(Subject, Reservation),
+    Restored(Lineage, LastRestore),
+    Doubted(Subject),
+}
+
+/// The group that has a subject's name or id.
+#[derive(Clone, Copy)]
+pub(crate) struct Holder {
+    pub(crate) lineage: Lineage,
+    /// `false` while it is being created.
+    pub(crate) is_live: bool,
+}
+
+impl RestoreTable {
+    /// Whether any group may be reserved. This spares the requests of a calm cluster a look-up.
+    pub(crate) fn has_reservations(&self) -> bool {
+        !self.reservations.is_empty() || !self.doubted.is_empty()
+    }
+
+    pub(crate) fn is_reserved(&self, subject: &Subject) -> bool {
+        let reservation = self.reservations.get(subject);
+        reservation.is_some_and(|it| it.stage != Stage::Released) || self.doubted.contains(subject)
+    }
+
+    pub(crate) fn last_restore(&self, group: Lineage) -> Option<LastRestore> {
+        self.restored.get(&group).copied()
+    }
+
+    /// The reservation by which `restore` may create and load a group. The error is for people.
+    pub(crate) fn held(&self, restore: u64, subject: &Subject) -> Result<&Reservation, String> {
+        let is_sealed = self.restores.get(&restore).is_some_and(|it| it.is_sealed);
+        self.reservations
+            .get(subject)
+            .filter(|it| is_sealed && it.restore == restore && it.stage == Stage::Reserved)
+            .ok_or_else(|| NOT_HELD.to_owned())
+    }
+
+    /// `holder` is that of the change's subject. The error is the reason for a rejection, for people.
+    pub(super) fn apply(
+        &mut self,
+        change: &RestoreChange,
+        holder: Option<Holder>,
+    ) -> Result<(), String> {
+        match change {
+            RestoreChange::Begin(new) => self.begin(new)?,
+            RestoreChange::Seal(id) => self.restores.get_mut(id).ok_or(ENDED)?.is_sealed = true,
+            RestoreChange::End(id) => {
+                if self.unfinished().contains(id) {
+                    return Err("the restore has groups left: repeat it, or cancel it".into());
+                }
+                self.restores.remove(id);
+            }
+            RestoreChange::Group {
+                restore,
+                subject,
+                change,
+            } => self.change_reservation(*restore, subject, *change, holder)?,
+            RestoreChange::Restored(group, last) => {
+                self.restored.insert(*group, *last);
+            }
+            RestoreChange::Inherit { revision, row } => {
+                self.inherit(*revision, row);
+                return Ok(());
+            }
+        }
+
+        self.revision += 1;
+        Ok(())
+    }
+
+    /// The restores that have groups left.
+    fn unfinished(&self) -> BTreeSet<u64> {
+        self.reservations.values().map(|it| it.restore).collect()
+    }
+
+    fn begin(&mut self, new: &RestoreEntry) -> Result<(), String> {
+        let unfinished = self.unfinished();
+        self.restores
+            .retain(|id, it| unfinished.contains(id) || !it.is_outdated(new.active_at));
+
+        if let Some(known) = self.restores.values_mut().find(|it| it.key == new.key) {
+            known.active_at = new.active_at;
+            return Ok(());
+        }
+
+        // A mistyped repetition would discard the writes to the groups that are done.
+        let rival = self
+            .restores
+            .iter()
+            .find(|(id, it)| new.is_whole && it.is_whole && unfinished.contains(id));
+        if let Some((_, rival)) = rival {
+            return Err(format!(
+                "a different restore of the cluster is unfinished: continue it with `{}`, or give it up with `raftctl restore --cancel --yes`",
+                rival.command
+            ));
+        }
+        if self.restores.len() >= RESTORES_MAX {
+            return Err(format!(
+                "the cluster has its limit of {RESTORES_MAX} unfinished restores: continue them, or use `raftctl restore --cancel --yes`"
+            ));
+        }
+
+        self.restores.insert(self.revision + 1, new.clone());
+        Ok(())
+    }
+
+    fn change_reservation(
+        &mut self,
+        restore: u64,
+        subject: &Subject,
+        change: ReservationChange,
+        holder: Option<Holder>,
+    ) -> Result<(), String> {
+        let current = holder.map(|it| it.lineage);
+        let own = self
+            .reservations
+            .get_mut(subject)
+            .filter(|it| it.restore == restore);
+
+        match (change, own) {
+            (ReservationChange::Reserve { backup_time }, _) => {
+                self.reserve(restore, subject, backup_time, holder)?;
+            }
+            (ReservationChange::Load { upload }, Some(own))
+                if own.stage == Stage::Reserved && upload > own.upload =>
+            {
+                own.upload = upload;
+            }
+            (
+                ReservationChange::Finish {
+                    upload,
+                    group,
+                    index,
+                    date,
+                },
+                Some(own),
+            ) if own.stage == Stage::Reserved && own.upload == upload && current == Some(group) => {
+                let entry = self.restores.get_mut(&restore).ok_or(ENDED)?;
+                entry.done += 1;
+                entry.active_at = date;
+
+                let last = LastRestore {
+                    restore,
+                    index,
+                    backup_time: own.backup_time,
+                    is_whole: entry.is_whole,
+                };
+                self.restored.insert(group, last);
+                self.reservations.remove(subject);
+            }
+            (ReservationChange::Load { .. } | ReservationChange::Finish { .. }, _) => {
+                return Err("a different upload or a cancellation came first".into());
+            }
+            (ReservationChange::Release, Some(own)) => {
+                if current.is_some() && current == own.former {
+                    own.stage = Stage::Released;
+                }
+            }
+            (ReservationChange::Cancel, Some(own)) => {
+                let is_empty =
+                    own.stage != Stage::Released && current.is_some() && current != own.former;
+                if is_empty {
+                    own.stage = Stage::Cancelled;
+                } else {
+                    self.reservations.remove(subject);
+                }
+            }
+            // The group is done, or a different restore has taken it over.
+            (ReservationChange::Release | ReservationChange::Cancel, None) => {}
+        }
+
+        Ok(())
+    }
+
+    fn reserve(
+        &mut self,
+        restore: u64,
+        subject: &Subject,
+        backup_time: u64,
+        holder: Option<Holder>,
+    ) -> Result<(), String> {
+        let is_sealed = self.restores.get(&restore).ok_or(ENDED)?.is_sealed;
+        let known = self.reservations.get(subject);
+        if is_sealed && known.is_none_or(|it| it.restore != restore) {
+            // The group may be done, and have new writes.
+            return Ok(());
+        }
+        if known.is_none() && self.reservations.len() >= RESERVATIONS_MAX {
+            return Err(format!(
+                "the cluster has its limit of {RESERVATIONS_MAX} reserved groups: restore fewer at a time"
+            ));
+        }
+
+        let former = match known.filter(|it| it.stage != Stage::Released) {
+            Some(known) => known.former,
+            None => holder.filter(|it| it.is_live).map(|it| it.lineage),
+        };
+        // An empty group that is about to be destroyed must not get a backup, and then writes.
+        let is_doomed = known.is_some_and(|it| it.stage == Stage::Cancelled)
+            && holder.is_some()
+            && matches!(subject, Subject::Name(_));
+        let reservation = Reservation {
+            restore,
+            backup_time,
+            former,
+            stage: if is_doomed {
+                Stage::Cancelled
+            } else {
+                Stage::Reserved
+            },
+            upload: known.map_or(0, |it| it.upload),
+        };
+
+        self.reservations.insert(subject.clone(), reservation);
+        Ok(())
+    }
+
+    /// The latest copy replaces all others, because a row that it lacks may be a reservation that has ended.
+    fn inherit(&mut self, revision: u64, row: &Row) {
+        if let Row::Reservation(subject, reservation) = row
+            && reservation.stage != Stage::Released
+        {
+            self.doubted.insert(subject.clone());
+        }
+
+        if revision > self.revision {
+            *self = Self {
+                revision,
+                doubted: std::mem::take(&mut self.doubted),
+                ..Self::default()
+            };
+        }
+        if revision == self.revision {
+            self.insert(row.clone());
+        }
+    }
+
+    pub(super) fn end_census(&mut self) {
+        self.doubted.clear();
+    }
+
+    /// The whole table. It has no rows if the cluster has never restored a group.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row> {
+        let revision = (self.revision > 0).then_some(Row::Revision(self.revision));
+        let restores = self
+            .restores
+            .iter()
+            .map(|(id, it)| Row::Restore(*id, it.clone()));
+        let reservations = self
+            .reservations
+            .iter()
+            .map(|(subject, it)| Row::Reservation(subject.clone(), it.clone()));
+        let restored = self
+            .restored
+            .iter()
+            .map(|(group, it)| Row::Restored(*group, *it));
+
+        revision
+            .into_iter()
+            .chain(restores)
+            .chain(reservations)
+            .chain(restored)
+            .chain(self.doubted.iter().cloned().map(Row::Doubted))
+    }
+
+    pub(super) fn insert(&mut self, row: Row) {
+        match row {
+            Row::Revision(revision) => self.revision = revision,
+            Row::Restore(id, entry) => {
+                self.restores.insert(id, entry);
+            }
+            Row::Reservation(subject, reservation) => {
+                self.reservations.insert(subject, reservation);
+            }
+            Row::Restored(group, last) => {
+                self.restored.insert(group, last);
+            }
+            Row::Doubted(subject) => {
+                self.doubted.insert(subject);
+            }
+        }
+    }
+}
+
+impl RestoreEntry {
+    /// Whether the restore is forgotten at this date, provided that it has no groups left.
+    pub(crate) fn is_outdated(&self, date: u64) -> bool {
+        let was_taken_over = self.is_sealed && self.done == 0;
+        was_taken_over || date.abs_diff(self.active_at) >= FINISHED_LASTS_SECONDS
+    }
+}
+
+const ENDED: &str = "the restore has ended, or was cancelled";
+const NOT_HELD: &str =
+    "its restore was cancelled, or a different one has taken it over: see `raftctl status`";

@@ -1,0 +1,28 @@
+//! The restores that have groups left. The cluster cannot tell one that runs from one whose operator is gone.
+
+use super::host_advice::counted;
+use crate::api::directory::DirectoryReport;
+use crate::printable;
+
+/// The number of groups that answer 503 until they are restored.
+pub(super) fn reserved_groups(directory: &DirectoryReport) -> usize {
+    directory
+        .restores
+        .iter()
+        .map(|it| it.reserved)
+        .fold(0, usize::saturating_add)
+}
+
+/// One line for each restore, with its remedy.
+pub(super) fn troubles(directory: &DirectoryReport) -> impl Iterator<Item = String> {
+    directory.restores.iter().filter(|it| it.left > 0).map(|restore| {
+        format!(
+            "a restore is unfinished, with {} done and {} left, of which {} cannot serve: unless it is still running, continue it \
+             with `{}`, or give it up with `raftctl restore --cancel --yes`",
+            counted(restore.done, "group"),
+            restore.left,
+            restore.reserved,
+            printable::line(&restore.command)
+        )
+    })
+}
