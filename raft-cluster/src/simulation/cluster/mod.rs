@@ -10,6 +10,7 @@ mod clients;
 mod machine;
 mod network;
 mod operator;
+mod restores;
 mod scenarios;
 mod troubles;
 mod world;
@@ -46,6 +47,8 @@ fn run(seed: u64, episodes: usize) -> Run {
             checks::only_requested_changes(world);
             checks::nothing_moves(world).await;
         }
+        restores::interrupt(world).await;
+
         Run {
             time: world.elapsed(),
             digest: world.network.digest(),
