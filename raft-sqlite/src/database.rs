@@ -12,10 +12,10 @@ use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
 
 use crate::command::Command;
 use crate::error::{Error, Rejection};
-use crate::files::Files;
+use crate::open::files::Files;
+use crate::open::writer::Writer;
 use crate::options::Options;
 use crate::reader::Reader;
-use crate::writer::Writer;
 use crate::{check, digest, staged};
 
 const CANNOT_LOAD: &str = "cannot load the new database";

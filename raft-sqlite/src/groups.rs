@@ -15,7 +15,7 @@ use raft_core::{StateMachine, StateMachineError};
 use crate::command::Command;
 use crate::database::Database;
 use crate::error::Error;
-use crate::files::ignore_missing;
+use crate::open::files::ignore_missing;
 use crate::options::Options;
 use crate::reader::Reader;
 

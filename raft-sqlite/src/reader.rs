@@ -9,8 +9,8 @@ use rusqlite::{Connection, InterruptHandle};
 
 use crate::connection;
 use crate::error::Error;
-use crate::files::Files;
 use crate::guard::Guard;
+use crate::open::files::Files;
 use crate::options::Options;
 use crate::read_queue::ReadQueue;
 

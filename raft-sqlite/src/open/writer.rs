@@ -8,11 +8,11 @@ use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
 use raft_core::typed::{Batch, DurableStateMachine};
 use rusqlite::Connection;
 
+use super::files::{Files, Lock};
+use super::frozen::{Frozen, MainFile};
 use crate::command::Command;
 use crate::error::{Error, Rejection};
 use crate::execution::Executor;
-use crate::files::{Files, Lock};
-use crate::frozen::{Frozen, MainFile};
 use crate::options::Options;
 use crate::reader::Reader;
 use crate::{connection, records};

@@ -1,0 +1,5 @@
+//! The files of a database, and its connections.
+
+pub(crate) mod files;
+pub(crate) mod frozen;
+pub(crate) mod writer;
