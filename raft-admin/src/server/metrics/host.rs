@@ -13,8 +13,11 @@ use crate::health::Fault;
 use crate::server::host_state::HostShared;
 
 pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason> {
-    let (status, host) = (api.host.status().await?, api.host.clone());
-    let stored_bytes = api.measure_files(move || host.stored_bytes()).await;
+    let status = api.host.status().await?;
+    let stored_bytes = api
+        .usage
+        .stored_bytes(&api.host, api, status.groups.total())
+        .await;
     let verdict = api.verdict(&status);
     let directory = api.directory_report().await.unwrap_or_default();
     let all = [

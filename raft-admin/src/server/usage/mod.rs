@@ -1,5 +1,7 @@
 //! Ranks the groups that a host leads by size and by load. It measures only on request, so idle groups cost nothing.
 
+mod sizes;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use serde::Serialize;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
+use self::sizes::{GroupSizes, TotalSize};
 use super::endpoint::Endpoint;
 use super::options::StateBytes;
 
@@ -27,7 +30,8 @@ const RATE_PERIOD_MIN: Duration = Duration::from_secs(1);
 pub(super) struct UsageMeter {
     state_bytes: Option<StateBytes>,
     /// The last result of that function for each group. It serves while a slow disk delays the next one.
-    sizes: Arc<Mutex<BTreeMap<u64, u64>>>,
+    sizes: Arc<Mutex<Arc<GroupSizes>>>,
+    total: Arc<Mutex<TotalSize>>,
     last: Mutex<Option<(Progress, UsageReport)>>,
 }
 
@@ -63,6 +67,7 @@ impl UsageMeter {
         Self {
             state_bytes,
             sizes: Arc::default(),
+            total: Arc::default(),
             last: Mutex::default(),
         }
     }
@@ -92,14 +97,15 @@ impl UsageMeter {
         let progress = Progress::of(&groups);
         let seconds = (progress.at - before.at).as_secs_f64();
 
-        let stored_bytes = self.measure_files(host, endpoint, &groups).await;
+        let replicas = host.status().await?.groups.total();
+        self.measure_states(endpoint, &progress).await;
+        let stored_bytes = self.stored_bytes(host, endpoint, replicas).await;
+
         let sizes = self.sizes.lock().await;
         for group in &mut groups {
             let earlier = before.committed.get(&group.id).unwrap_or(&group.committed);
             group.entries_per_second = group.committed.saturating_sub(*earlier) as f64 / seconds;
-            group.size_bytes = group
-                .size_bytes
-                .max(sizes.get(&group.id).copied().unwrap_or(0));
+            group.size_bytes = group.size_bytes.max(sizes.of(group.id));
         }
 
         groups.sort_by_key(|group| Reverse(group.size_bytes));
@@ -118,28 +124,40 @@ impl UsageMeter {
         Ok(report)
     }
 
-    /// Updates the sizes of the groups' states, and returns that of the host's files.
-    async fn measure_files(
+    /// The size of the files of a host with this many replicas. `None` if it is not known.
+    pub(super) async fn stored_bytes(
         &self,
         host: &Host,
         endpoint: &Endpoint,
-        groups: &[GroupUsage],
+        replicas: usize,
     ) -> Option<u64> {
         let host = host.clone();
-        let state_bytes = self.state_bytes.clone();
-        let sizes = Arc::clone(&self.sizes);
-        let ids = Vec::from_iter(groups.iter().map(|group| group.id));
+        let total = Arc::clone(&self.total);
+        let now = Instant::now();
+
         let measure = move || {
-            if let Some(StateBytes(size_of)) = state_bytes {
-                let measured = ids
-                    .into_iter()
-                    .map(|id| (id, size_of(GroupId::new(id))))
-                    .collect();
-                *sizes.blocking_lock() = measured;
-            }
-            host.stored_bytes()
+            total
+                .blocking_lock()
+                .get(replicas, now, || host.stored_bytes())
         };
         endpoint.measure_files(measure).await
+    }
+
+    async fn measure_states(&self, endpoint: &Endpoint, progress: &Progress) {
+        let Some(StateBytes(size_of)) = self.state_bytes.clone() else {
+            return;
+        };
+        let sizes = Arc::clone(&self.sizes);
+        let committed = progress.committed.clone();
+        let now = progress.at;
+
+        let measure = move || {
+            let known = Arc::clone(&sizes.blocking_lock());
+            let updated = known.updated(&committed, now, |group| size_of(GroupId::new(group)));
+            *sizes.blocking_lock() = Arc::new(updated);
+            Ok(None)
+        };
+        endpoint.measure_files(measure).await;
     }
 }
 
