@@ -40,6 +40,7 @@ pub mod group_name {
 #[cfg(feature = "server")]
 pub mod health {
     pub use crate::health::advice::{SNAPSHOT_UNLOADABLE, TLS_REJECTED, days_of_old_certificate};
+    pub use crate::health::engines::compare_engines;
     pub use crate::health::foreign::mark_foreign_disks;
     pub use crate::health::host_probe::{ASK_EVERY, HostProbe};
     pub use crate::health::host_readiness::Answers;

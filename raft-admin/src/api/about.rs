@@ -13,6 +13,9 @@ pub(crate) struct About {
     pub(crate) cluster_name: Option<String>,
     /// The version of the node's program.
     pub(crate) version: Option<String>,
+    /// The library that applies its commands, with its version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) engine: Option<String>,
     /// How far the node's clock is ahead of that of the node that has asked it, in milliseconds. `None` if no difference
     /// was found.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -38,6 +38,7 @@ pub(crate) struct Endpoint {
     pub(super) cluster_name: Option<String>,
     /// The version of this program.
     pub(super) version: String,
+    pub(super) engine: Option<String>,
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
     /// Held while the files are measured, so that a stalled disk blocks only one thread.
@@ -86,6 +87,7 @@ impl Endpoint {
             cluster,
             cluster_name: options.cluster_name.clone(),
             version: options.version.clone(),
+            engine: options.engine.clone(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
             measuring: Arc::default(),
             connections: OnceLock::new(),
@@ -101,6 +103,7 @@ impl Endpoint {
         About {
             cluster_name: self.cluster_name.clone(),
             version: Some(self.version.clone()),
+            engine: self.engine.clone(),
             ..About::default()
         }
     }

@@ -126,6 +126,7 @@ impl HostShared {
         report.verdict = Some(self.verdict(&status));
         report.cluster_name = self.cluster_name.clone();
         report.version = self.version.clone();
+        report.engine = self.engine.clone();
         report.address = self.host.local_address().map(str::to_owned);
         report.certificate = self.certificate();
         report.events = self.recent.all();

@@ -22,6 +22,7 @@ pub struct AdminOptions {
     pub(super) access: Access,
     pub(super) cluster_name: Option<String>,
     pub(super) version: String,
+    pub(super) engine: Option<String>,
     pub(super) url: Option<String>,
     pub(super) others: Vec<String>,
     pub(super) credentials: Option<Arc<Credentials>>,
@@ -47,6 +48,7 @@ impl AdminOptions {
             access,
             cluster_name: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            engine: None,
             url: None,
             others: Vec::new(),
             credentials: None,
@@ -75,6 +77,14 @@ impl AdminOptions {
     #[must_use]
     pub fn version(mut self, version: impl Into<String>) -> Self {
         self.version = version.into();
+        self
+    }
+
+    /// The name and version of a library on which the results of commands depend, such as `SQLite 3.50.4`. Members that
+    /// name different ones are a problem in the cluster's health. The default is none.
+    #[must_use]
+    pub fn engine(mut self, engine: impl Into<String>) -> Self {
+        self.engine = Some(engine.into());
         self
     }
 

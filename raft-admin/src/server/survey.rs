@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use raft_cluster::internal::health::compare_engines;
 use tokio::time::Instant;
 
 use super::replica::Api;
@@ -78,7 +79,9 @@ async fn ask_all(api: &Api) -> ClusterReport {
     let mut views = Vec::from_iter(others.into_iter().chain([own]));
     let abouts = api.abouts().await;
     mark_foreign_disks(&mut views, |id| abouts.get(&id)?.bootstrap_id.as_deref());
-    ClusterReport::new(views)
+    compare_engines(ClusterReport::new(views), |id| {
+        abouts.get(&id)?.engine.as_deref()
+    })
 }
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
@@ -87,7 +90,11 @@ pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
     let last = api.surveys.last.borrow().clone();
     match last.filter(|(at, _)| at.elapsed() < RECENT) {
         Some((_, others)) => {
-            ClusterReport::new(others.into_iter().chain([own_view(api).await]).collect())
+            let views = others.into_iter().chain([own_view(api).await]).collect();
+            let abouts = api.abouts().await;
+            compare_engines(ClusterReport::new(views), |id| {
+                abouts.get(&id)?.engine.as_deref()
+            })
         }
         None => survey(api).await,
     }

@@ -24,6 +24,9 @@ pub struct HostReport {
     pub cluster_name: Option<String>,
     /// The version of the host's program.
     pub version: String,
+    /// The library that applies its commands, with its version, if the service names one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine: Option<String>,
     /// The address at which its transport listens, if it has one.
     pub address: Option<String>,
     /// The number of replicas in each state.

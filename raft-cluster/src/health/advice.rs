@@ -290,7 +290,7 @@ impl Health {
         Self::new(HealthState::Unavailable, 0, troubles)
     }
 
-    fn new(state: HealthState, tolerance: u64, troubles: Vec<String>) -> Self {
+    pub(super) fn new(state: HealthState, tolerance: u64, troubles: Vec<String>) -> Self {
         let can_lose = can_lose(tolerance);
         let summary = match state {
             HealthState::Healthy => format!("healthy, {can_lose}"),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raft_core::host::Finding;
 
 use super::advice::{SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_files};
+use super::engines::of_engines;
 use crate::api::{HostReport, HostVerdict, name};
 
 /// The problems of one host that answers. `all` has the reports of all that do.
@@ -29,6 +30,7 @@ pub(super) fn troubles_of(host: &HostReport, all: &[&HostReport]) -> Vec<String>
     if let Some(reason) = verdict.unready.as_ref().filter(|_| troubles.is_empty()) {
         troubles.push(format!("host {id} is not ready: {reason}"));
     }
+    troubles.extend(of_engines(host, all));
     troubles
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod advice;
 mod cluster;
+pub(crate) mod engines;
 pub(crate) mod foreign;
 mod host_advice;
 pub(crate) mod host_probe;
