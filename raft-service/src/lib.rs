@@ -107,6 +107,8 @@ pub use config::ServiceConfig;
 #[expect(deprecated, reason = "released programs import them from here")]
 pub use deprecated::{DurableReplica, TypedReplica, TypedReplicas};
 pub use dev::DevOptions;
+#[doc(hidden)]
+pub use group::Engine;
 pub use group::{
     Group, Groups, IdempotencyKey, Machine, OnDisk, Opening, Subscription, TypedState,
 };

@@ -352,6 +352,11 @@ impl Parts {
         self.stores.is_none() && self.host_store.is_none()
     }
 
+    /// Whether the log survives a restart. A store of the application is assumed to.
+    pub(crate) fn is_durable(&self, config: &ServiceConfig) -> bool {
+        !self.has_configured_store() || config.raft.store.is_durable()
+    }
+
     pub(crate) fn bind_transport(
         &self,
         config: &ServiceConfig,

@@ -3,7 +3,7 @@
 //! A handle exists before its service starts, and outlasts the restarts by which a node repairs itself.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::http::StatusCode;
 use raft_admin::failure::Failure;
@@ -13,7 +13,9 @@ use raft_core::id::GroupId;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::engine::Engine;
 use super::machines::{Machines, Opener, View};
+use super::outlived::Marker;
 use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::shape::Program;
@@ -24,6 +26,7 @@ pub(crate) struct Link {
     pub(super) is_for_host: bool,
     /// The name of the handles' type, such as `Group<Orders>`.
     pub(crate) handle_type: &'static str,
+    pub(crate) engine: OnceLock<Engine>,
     stage: watch::Sender<Stage>,
 }
 
@@ -52,7 +55,11 @@ pub(super) struct Hosted {
 }
 
 /// The use of a [`Link`] by a service. Its end tells the handles that the service has stopped.
-pub(crate) struct Attachment(Arc<Link>);
+pub(crate) struct Attachment {
+    link: Arc<Link>,
+    /// Set while the log is in memory, and the states are on disk.
+    marker: Option<Marker>,
+}
 
 impl Link {
     pub(super) fn for_node(opener: Opener, handle_type: &'static str) -> Self {
@@ -60,6 +67,7 @@ impl Link {
             opener,
             is_for_host: false,
             handle_type,
+            engine: OnceLock::new(),
             stage: watch::Sender::new(Stage::Unused),
         }
     }
@@ -153,7 +161,7 @@ impl Attachment {
         current: &mut Option<Self>,
         link: Option<Arc<Link>>,
     ) -> Result<(), Failure> {
-        if current.as_ref().map(|it| Arc::as_ptr(&it.0)) != link.as_ref().map(Arc::as_ptr) {
+        if current.as_ref().map(|it| Arc::as_ptr(&it.link)) != link.as_ref().map(Arc::as_ptr) {
             *current = link.map(Self::new).transpose()?;
         }
         Ok(())
@@ -168,25 +176,37 @@ impl Attachment {
             is_free
         });
         match is_taken {
-            true => Ok(Self(link)),
+            true => Ok(Self { link, marker: None }),
             false => Err(Failure::new(
                 "a different node runs with this Group or Groups: make one for each node",
             )),
         }
     }
 
+    /// Records that the log is in memory, if the states are on disk.
+    pub(crate) fn mark_states(&mut self, data_directory: &Path) -> Result<(), Failure> {
+        if self.link.opener.is_on_disk {
+            self.marker = Some(Marker::create(data_directory)?);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn release_states(&mut self) {
+        self.marker = None;
+    }
+
     pub(crate) fn link(&self) -> Arc<Link> {
-        Arc::clone(&self.0)
+        Arc::clone(&self.link)
     }
 
     /// Takes the node or host away from the handles, whose calls wait for the next one.
     pub(crate) fn suspend(&self) {
-        self.0.set(Stage::Starting);
+        self.link.set(Stage::Starting);
     }
 }
 
 impl Drop for Attachment {
     fn drop(&mut self) {
-        self.0.set(Stage::Ended);
+        self.link.set(Stage::Ended);
     }
 }

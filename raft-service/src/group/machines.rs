@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use raft_core::host::{GroupInfo, StateMachines};
@@ -25,6 +26,10 @@ use crate::shape::{Program, Shape};
 pub struct Opening<'a> {
     group: &'a GroupInfo,
     data_directory: &'a Path,
+    /// Whether this start has made the names of the existing directories durable.
+    has_fsynced: &'a AtomicBool,
+    /// Whether this opening has created the directory.
+    has_created: &'a AtomicBool,
 }
 
 /// The part of a state that reads use. [`TypedState`](super::TypedState) knows its type.
@@ -36,6 +41,8 @@ pub(super) struct Opener {
     open: Arc<Open>,
     /// Whether the application opens the machine. It may then create files, and the view is a reader of its own.
     is_custom: bool,
+    /// Whether the machine continues from its own files after a restart.
+    pub(super) is_on_disk: bool,
     pub(super) program: Program,
 }
 
@@ -49,6 +56,7 @@ pub(crate) struct Machines(Arc<Shared>);
 struct Shared {
     opener: Opener,
     data_directory: PathBuf,
+    has_fsynced: AtomicBool,
     views: Mutex<BTreeMap<GroupId, KeptView>>,
 }
 
@@ -59,7 +67,7 @@ enum KeptView {
 }
 
 /// The folder in the data directory that has a folder for each group.
-const STATES: &str = "states";
+pub(super) const STATES: &str = "states";
 
 impl Opening<'_> {
     /// The group. A service with one group has the id 0, and no label.
@@ -73,13 +81,20 @@ impl Opening<'_> {
     /// # Errors
     /// [`StateMachineError`] with the path, if the disk fails.
     pub fn directory(&self) -> Result<PathBuf, StateMachineError> {
-        let directory = self.path();
+        let directory = directory_of(self.data_directory, self.group.id);
+        if matches!(directory.try_exists(), Ok(false)) {
+            self.has_created.store(true, Ordering::Relaxed);
+        } else if self.has_fsynced.load(Ordering::Relaxed) {
+            return Ok(directory);
+        }
+
         fs::create_dir_all(&directory).map_err(|error| {
             StateMachineError::new(format!("cannot create {}: {error}", directory.display()))
         })?;
-        // Also if it existed: a killed process may have left that undone on the disk.
-        self.fsync_states()?;
+        // Once also if it existed: a killed process may have left that undone on the disk.
+        fsync_states(self.data_directory)?;
         sync_directory(self.data_directory).map_err(StateMachineError::new)?;
+        self.has_fsynced.store(true, Ordering::Relaxed);
         Ok(directory)
     }
 
@@ -89,26 +104,10 @@ impl Opening<'_> {
         self.data_directory
     }
 
-    fn path(&self) -> PathBuf {
-        directory_of(self.data_directory, self.group.id)
-    }
-
-    fn remove_directory(&self) -> Result<(), StateMachineError> {
-        let directory = self.path();
-        match fs::remove_dir_all(&directory) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(StateMachineError::new(
-                format!("cannot remove {}: {error}", directory.display()),
-            )),
-            Ok(()) | Err(_) => self.fsync_states(),
-        }
-    }
-
-    fn fsync_states(&self) -> Result<(), StateMachineError> {
-        let states = self.data_directory.join(STATES);
-        if states.try_exists()? {
-            sync_directory(&states).map_err(StateMachineError::new)?;
-        }
-        Ok(())
+    /// The parent of [`Opening::directory`]. Touches no file.
+    #[doc(hidden)]
+    pub fn states_directory(&self) -> PathBuf {
+        self.data_directory.join(STATES)
     }
 }
 
@@ -123,6 +122,7 @@ impl Opener {
                 Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
             }),
             is_custom: false,
+            is_on_disk: false,
             program: Program::new(
                 Shape::of::<S::Command, S::Response>(),
                 Some(S::COMMAND_VERSION),
@@ -140,6 +140,7 @@ impl Opener {
                 Ok((Box::new(machine), Arc::new(reader)))
             }),
             is_custom: true,
+            is_on_disk: false,
             program: Program::new(
                 Shape::of::<M::Command, M::Response>(),
                 Some(M::COMMAND_VERSION),
@@ -156,6 +157,7 @@ impl Opener {
                 Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
             }),
             is_custom: true,
+            is_on_disk: true,
             program: Program::new(
                 Shape::of::<M::Command, M::Response>(),
                 Some(M::COMMAND_VERSION),
@@ -167,6 +169,7 @@ impl Opener {
         Machines(Arc::new(Shared {
             opener: self.clone(),
             data_directory: data_directory.to_owned(),
+            has_fsynced: AtomicBool::new(false),
             views: Mutex::default(),
         }))
     }
@@ -193,13 +196,6 @@ impl Machines {
         drop(views);
     }
 
-    fn opening<'a>(&'a self, group: &'a GroupInfo) -> Opening<'a> {
-        Opening {
-            group,
-            data_directory: &self.0.data_directory,
-        }
-    }
-
     fn views(&self) -> MutexGuard<'_, BTreeMap<GroupId, KeptView>> {
         self.0.views.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -209,12 +205,20 @@ impl StateMachines for Machines {
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
         self.close_view(group.id);
         let opener = &self.0.opener;
-        let opening = self.opening(group);
-        let is_new = opener.is_custom && matches!(opening.path().try_exists(), Ok(false));
+        let data_directory = &self.0.data_directory;
+        let has_created = AtomicBool::new(false);
+        let opening = Opening {
+            group,
+            data_directory,
+            has_fsynced: &self.0.has_fsynced,
+            has_created: &has_created,
+        };
 
         let (machine, view) = (opener.open)(opening).inspect_err(|_| {
             // A host declines such a replica, and so never deletes it.
-            if is_new && let Err(error) = opening.remove_directory() {
+            if has_created.load(Ordering::Relaxed)
+                && let Err(error) = remove_directory(data_directory, group.id)
+            {
                 tracing::warn!(group = %group.id, %error, "failed to remove an unused directory");
             }
         })?;
@@ -231,7 +235,7 @@ impl StateMachines for Machines {
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
         self.close_view(group.id);
         if self.0.opener.is_custom {
-            self.opening(group).remove_directory()?;
+            remove_directory(&self.0.data_directory, group.id)?;
         }
         Ok(())
     }
@@ -255,6 +259,25 @@ fn bytes_within(directory: &Path) -> u64 {
     sizes.sum()
 }
 
+fn remove_directory(data_directory: &Path, group: GroupId) -> Result<(), StateMachineError> {
+    let directory = directory_of(data_directory, group);
+    match fs::remove_dir_all(&directory) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(StateMachineError::new(format!(
+            "cannot remove {}: {error}",
+            directory.display()
+        ))),
+        Ok(()) | Err(_) => fsync_states(data_directory),
+    }
+}
+
+fn fsync_states(data_directory: &Path) -> Result<(), StateMachineError> {
+    let states = data_directory.join(STATES);
+    if states.try_exists()? {
+        sync_directory(&states).map_err(StateMachineError::new)?;
+    }
+    Ok(())
+}
+
 fn directory_of(data_directory: &Path, group: GroupId) -> PathBuf {
     data_directory.join(STATES).join(group.get().to_string())
 }
@@ -273,6 +296,7 @@ mod tests {
                     .and(Err(StateMachineError::new("no space")))
             }),
             is_custom: true,
+            is_on_disk: true,
             program: Program::new(Shape::of::<(), ()>(), None),
         };
         let machines = opener.machines(place.path());

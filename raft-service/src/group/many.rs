@@ -15,6 +15,7 @@ use raft_core::id::GroupId;
 use raft_core::typed::{DurableError, DurableStateMachine, TypedStateMachine};
 use tokio::time::timeout;
 
+use super::engine::Engine;
 use super::link::Link;
 use super::machines::{Opener, Opening};
 use super::one::Group;
@@ -168,6 +169,12 @@ impl<S> Groups<S> {
             timeout: Retry::TIMEOUT,
             state: PhantomData,
         }
+    }
+
+    #[doc(hidden)]
+    pub fn with_engine(self, engine: Engine) -> Self {
+        self.link.engine.get_or_init(|| engine);
+        self
     }
 
     pub(crate) fn link(&self) -> Arc<Link> {

@@ -13,6 +13,7 @@ use raft_core::node::{Node, ReadMode, ReadPoint};
 use raft_core::sessions::NamedLimits;
 use raft_core::typed::{DurableError, DurableStateMachine, TypedStateMachine};
 
+use super::engine::Engine;
 use super::key::IdempotencyKey;
 use super::leader::{LeaderTask, Work};
 use super::link::{Link, Local};
@@ -313,6 +314,14 @@ impl<S> Group<S> {
             target,
             state: PhantomData,
         }
+    }
+
+    #[doc(hidden)]
+    pub fn with_engine(self, engine: Engine) -> Self {
+        if let Some(link) = self.link() {
+            link.engine.get_or_init(|| engine);
+        }
+        self
     }
 
     /// `None` unless the handle was made for a service with one group.

@@ -1,6 +1,6 @@
 //! The HTTP API of a node or host: the application's routes, and the admin API.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
@@ -15,7 +15,7 @@ use super::guard::guard_host;
 use super::process::connections_max;
 use super::tuning::Tuning;
 use crate::config::ServiceConfig;
-use crate::group::{remote_routes, state_bytes};
+use crate::group::{Engine, remote_routes, state_bytes};
 use crate::replica::Replica;
 use crate::replicas::Replicas;
 use crate::service::Parts;
@@ -27,6 +27,8 @@ pub(super) struct Api {
     is_https: bool,
     access: CurrentAccess,
     limits: watch::Sender<HttpLimits>,
+    /// Known once the application is open.
+    engine: OnceLock<Engine>,
 }
 
 impl Api {
@@ -37,19 +39,26 @@ impl Api {
         credentials: Option<Arc<Credentials>>,
         limits: watch::Sender<HttpLimits>,
     ) -> Self {
-        limits.send_replace(limits_of(config));
+        limits.send_replace(limits_of(config, None));
         Self {
             credentials,
             is_https: config.https,
             access: CurrentAccess::new(access_of(parts, config)),
             limits,
+            engine: OnceLock::new(),
         }
+    }
+
+    pub(super) fn set_engine(&self, engine: &Engine, config: &ServiceConfig) {
+        self.engine.get_or_init(|| engine.clone());
+        self.limits.send_replace(limits_of(config, Some(engine)));
     }
 
     /// Takes the settings that may change while the API is served.
     pub(super) fn reload(&self, parts: &Parts, config: &ServiceConfig) {
         self.access.set(access_of(parts, config));
-        self.limits.send_replace(limits_of(config));
+        self.limits
+            .send_replace(limits_of(config, self.engine.get()));
     }
 
     pub(super) fn http_server(&self, listener: TcpListener) -> HttpServer {
@@ -127,7 +136,12 @@ impl Api {
 
     fn admin_options(&self, parts: &Parts, config: &ServiceConfig) -> AdminOptions {
         let admin = |url: String| format!("{url}/raft");
-        AdminOptions::new(Access::Current(self.access.clone()))
+        let mut options = AdminOptions::new(Access::Current(self.access.clone()));
+        if let Some(engine) = self.engine.get() {
+            options = options.engine(&engine.name);
+        }
+
+        options
             .cluster_name(&config.cluster)
             .version(parts.version.unwrap_or(env!("CARGO_PKG_VERSION")))
             .others(config.other_urls().map(admin))
@@ -151,9 +165,10 @@ fn access_of(parts: &Parts, config: &ServiceConfig) -> Access {
     }
 }
 
-fn limits_of(config: &ServiceConfig) -> HttpLimits {
+fn limits_of(config: &ServiceConfig, engine: Option<&Engine>) -> HttpLimits {
+    let of_states = engine.map_or(0, |engine| (engine.open_files)());
     let mut limits = config.limits.clone();
-    limits.connections_max = connections_max(limits.connections_max);
+    limits.connections_max = connections_max(limits.connections_max, of_states);
     limits
 }
 

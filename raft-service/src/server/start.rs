@@ -21,7 +21,7 @@ use super::repair::{End, corrupt_state_or, corrupt_stores_or};
 use super::tuning::Tuning;
 use crate::app::App;
 use crate::config::ServiceConfig;
-use crate::group::Attachment;
+use crate::group::{Attachment, Link, set_aside_outlived};
 use crate::host_app::HostApp;
 use crate::replica::Replica;
 use crate::service::{Open, Parts};
@@ -61,6 +61,7 @@ impl Start<'_> {
         let started = match open {
             Open::Node(open) => {
                 let stores = self.open_stores()?;
+                self.prepare_states()?;
                 let app = match self.bad_state.take() {
                     Some(fault) => Ok(App::stand_in(fault)),
                     None => open(config, settings),
@@ -69,6 +70,7 @@ impl Start<'_> {
             }
             Open::Host(open) => {
                 let store = self.open_host_store()?;
+                self.prepare_states()?;
                 self.host(store, transport, open(config, settings), is_new)
                     .await
             }
@@ -80,6 +82,31 @@ impl Start<'_> {
             unused.restore();
         }
         started
+    }
+
+    fn prepare_states(&mut self) -> Result<(), Failure> {
+        if let Some(handles) = self.handles {
+            handles.release_states();
+        }
+        set_aside_outlived(
+            &self.config.raft.directory,
+            self.parts.is_durable(self.config),
+        )
+    }
+
+    /// Takes the application's handles, if it has any.
+    fn attach(&mut self, link: Option<Arc<Link>>) -> Result<(), Failure> {
+        if let Some(engine) = link.as_ref().and_then(|link| link.engine.get()) {
+            self.api.set_engine(engine, self.config);
+        }
+        Attachment::renew(self.handles, link)?;
+
+        if let Some(handles) = self.handles
+            && !self.parts.is_durable(self.config)
+        {
+            handles.mark_states(&self.config.raft.directory)?;
+        }
+        Ok(())
     }
 
     fn open_stores(&self) -> Result<Stores, End> {
@@ -123,7 +150,7 @@ impl Start<'_> {
         let mut exchange = None;
         // The handles wait for the application's next start.
         if !app.machine.is_stand_in() {
-            Attachment::renew(self.handles, app.link)?;
+            self.attach(app.link)?;
             let versions = app.machine.command_versions();
             exchange = self.compare(Program::of_machine(&versions, self.parts.shape.clone()))?;
         }
@@ -181,7 +208,7 @@ impl Start<'_> {
     ) -> Result<Started, End> {
         let config = self.config;
         let app = app?;
-        Attachment::renew(self.handles, app.link)?;
+        self.attach(app.link)?;
         let declared = || Some(Program::new(self.parts.shape.clone()?, None));
         let mut exchange = self.compare(app.program.or_else(declared))?;
 

@@ -27,8 +27,7 @@ pub(super) fn history<'a>(
     parts: &Parts,
     config: &'a ServiceConfig,
 ) -> Result<History<'a>, Failure> {
-    let is_durable = !parts.has_configured_store() || config.raft.store.is_durable();
-    let history = History::load(config, is_durable)?;
+    let history = History::load(config, parts.is_durable(config))?;
 
     if let Some(shape) = &parts.shape {
         history.check(shape)?;
@@ -83,7 +82,7 @@ pub(super) fn credentials(
 /// Warns of settings that are risky.
 pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
     let id = config.id;
-    if parts.has_configured_store() && !config.raft.store.is_durable() {
+    if !parts.is_durable(config) {
         tracing::warn!("node {id} keeps its log in memory: a restart loses its entries and votes");
     }
     if config.founders.is_some() && config.open {

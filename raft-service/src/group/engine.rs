@@ -1,0 +1,29 @@
+//! The facts that `raft-sqlite` tells a service about its databases.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// The library that applies the commands of a handle. Only `raft-sqlite` of the same version may use this type.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Engine {
+    /// See [`AdminOptions::engine`](crate::AdminOptions::engine).
+    pub(crate) name: String,
+    /// The file descriptors that clients must leave for it. That may depend on the limit, which a start raises.
+    pub(crate) open_files: Arc<dyn Fn() -> usize + Send + Sync>,
+}
+
+impl Engine {
+    pub fn new(name: String, open_files: impl Fn() -> usize + Send + Sync + 'static) -> Self {
+        Self {
+            name,
+            open_files: Arc::new(open_files),
+        }
+    }
+}
+
+impl fmt::Debug for Engine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Engine").field(&self.name).finish()
+    }
+}
