@@ -4,16 +4,18 @@ use std::fmt;
 use std::io::Read;
 use std::marker::PhantomData;
 use std::path::Path;
+use std::sync::Arc;
 
 use raft_core::SnapshotView;
+use raft_core::id::GroupId;
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
 
 use crate::command::Command;
 use crate::error::{Error, Rejection};
-use crate::open::files::Files;
-use crate::open::writer::Writer;
+use crate::open::host::Layout;
+use crate::open::slot::Owner;
 use crate::options::Options;
 use crate::reader::Reader;
 use crate::{check, digest, staged};
@@ -27,7 +29,8 @@ const CANNOT_LOAD: &str = "cannot load the new database";
 ///
 /// The node purges its log behind [placeholders](SnapshotView::placeholder), so the files are the node's only copy of the state.
 pub struct Database<C> {
-    writer: Writer,
+    slot: Owner,
+    reader: Reader,
     commands: PhantomData<fn(C)>,
 }
 
@@ -35,26 +38,39 @@ impl<C: Command> Database<C> {
     /// Opens or creates the database `file`, and its directory. Names that begin with that of `file` and a hyphen belong to
     /// the database too. Blocks, but does not read the whole file.
     ///
+    /// The files stay open. For many groups use [`Databases`](crate::Databases) or `raft_sqlite::groups`, which close idle ones.
+    ///
     /// # Errors
     /// [`Error::Rejected`] for a database that was not made by this crate: import that through a restore. [`Error::Corrupt`]
     /// if the schema cannot be read. [`Error::Failed`] if the database is in use, or the disk fails.
     pub fn open(file: impl AsRef<Path>, options: Options) -> Result<Self, Error> {
-        let file = file.as_ref();
-        let files = Files::of(file).map_err(|error| error.at(file))?;
-        let writer = Writer::open(files.clone(), options).map_err(|error| files.blame(error))?;
-        Ok(Self {
-            writer,
+        Owner::lone(file.as_ref(), options).map(Self::of)
+    }
+
+    /// The database of a group on a host, which is open only while it is used.
+    pub(crate) fn hosted(
+        layout: Layout<'_>,
+        group: GroupId,
+        options: &Arc<Options>,
+    ) -> Result<Self, Error> {
+        Owner::hosted(layout, group, Arc::clone(options)).map(Self::of)
+    }
+
+    fn of(slot: Owner) -> Self {
+        Self {
+            reader: Reader::new(Arc::clone(&slot)),
+            slot,
             commands: PhantomData,
-        })
+        }
     }
 
     /// The handle for reads. It follows restores, and works until this database is dropped.
     pub fn reader(&self) -> Reader {
-        self.writer.reader.clone()
+        self.reader.clone()
     }
 
     fn blame(&self, error: Error) -> DurableError {
-        self.writer.files.blame(error).into()
+        self.slot.files.blame(error).into()
     }
 }
 
@@ -65,21 +81,27 @@ impl<C: Command> DurableStateMachine for Database<C> {
     const COMMAND_VERSION: u16 = C::LATEST_VERSION;
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
-        self.writer.apply(batch).map_err(|error| self.blame(error))
+        let slot = &self.slot;
+        let applied = slot.write(|writer| {
+            slot.pool.check_intact()?;
+            writer.apply(batch)?;
+            writer.limit_wal(&slot.files, &slot.options, &slot.pool)
+        });
+        applied.map_err(|error| self.blame(error))
     }
 
     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
-        self.writer.records().map_err(|error| self.blame(error))
+        self.slot.records().map_err(|error| self.blame(error))
     }
 
     fn snapshot_for_purge(&mut self) -> Result<SnapshotView, DurableError> {
-        self.writer.fsync().map_err(|error| self.blame(error))?;
+        self.slot.fsync().map_err(|error| self.blame(error))?;
         Ok(SnapshotView::placeholder())
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
-        let frozen = self.writer.freeze();
-        let files = self.writer.files.clone();
+        let frozen = self.slot.freeze();
+        let files = Arc::clone(&self.slot.files);
         // An error of the view, such as a lack of file descriptors, fails only this snapshot, unless it is corruption.
         Ok(SnapshotView::new(move |out| {
             let frozen = frozen.map_err(|error| files.blame(error))?;
@@ -89,21 +111,20 @@ impl<C: Command> DurableStateMachine for Database<C> {
     }
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, DurableError> {
-        let frozen = self.writer.freeze().map_err(|error| self.blame(error))?;
-        let files = self.writer.files.clone();
+        let frozen = self.slot.freeze();
+        let files = Arc::clone(&self.slot.files);
         Ok(Some(DigestView::new(move |hasher| {
+            let frozen = frozen.map_err(|error| files.blame(error))?;
             let hashed =
                 check::integrity(&frozen.sql).and_then(|()| digest::add_all(&frozen.sql, hasher));
-            drop(frozen); // Otherwise the closure would own only the connection.
             Ok(hashed.map_err(|error| files.blame(error))?)
         })))
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        let scratch = self.writer.scratch.clone();
-        let options = self.writer.options.clone();
+        let slot = Arc::clone(&self.slot);
         Some(RestoreCheck::new(move |_, from| {
-            let tried = staged::try_out(&scratch, &options, from);
+            let tried = slot.stage(|scratch| staged::try_out(scratch, &slot.options, from));
             Ok(tried.map_err(|error| error.context(CANNOT_LOAD))?)
         }))
     }
@@ -114,10 +135,14 @@ impl<C: Command> DurableStateMachine for Database<C> {
         from: &mut dyn Read,
         records: Records,
     ) -> Result<(), DurableError> {
-        let staged = staged::prepare(&self.writer.scratch, &self.writer.options, from, records);
-        let staged = staged.map_err(|error| error.context(CANNOT_LOAD))?;
-        let switched = self.writer.switch_to(&staged);
-        switched.map_err(|error| self.blame(error))
+        let slot = &self.slot;
+        let restored = slot.stage(|scratch| {
+            let staged = staged::prepare(scratch, &slot.options, from, records)
+                .map_err(|error| error.context(CANNOT_LOAD))?;
+            slot.switch_to(&staged)
+                .map_err(|error| slot.files.blame(error))
+        });
+        Ok(restored?)
     }
 
     fn version_of(command: &C) -> u16 {
@@ -125,14 +150,14 @@ impl<C: Command> DurableStateMachine for Database<C> {
     }
 
     fn backup_kind(&self) -> String {
-        self.writer.options.kind.clone()
+        self.slot.options.kind.clone()
     }
 }
 
 impl<C> fmt::Debug for Database<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Database")
-            .field(&self.writer.files.main)
+            .field(&self.slot.files.main)
             .finish()
     }
 }

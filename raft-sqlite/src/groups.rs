@@ -16,6 +16,7 @@ use crate::command::Command;
 use crate::database::Database;
 use crate::error::Error;
 use crate::open::files::ignore_missing;
+use crate::open::host::{Layout, directory_of};
 use crate::options::Options;
 use crate::reader::Reader;
 
@@ -27,16 +28,16 @@ pub struct Databases<C> {
 
 struct Shared {
     directory: PathBuf,
-    options: Options,
+    options: Arc<Options>,
     readers: Mutex<BTreeMap<GroupId, Reader>>,
 }
 
 impl<C: Command> Databases<C> {
-    /// Keeps the database of group N in `directory/N/sqlite.db`. The limits of `options` hold for each group.
+    /// Keeps the database of group N in `directory/N/sqlite.db`. Only those in use are open: see [`Options::open_files_max`].
     pub fn new(directory: impl Into<PathBuf>, options: Options) -> Self {
         let shared = Shared {
             directory: directory.into(),
-            options,
+            options: Arc::new(options),
             readers: Mutex::default(),
         };
         Self {
@@ -54,29 +55,21 @@ impl<C: Command> Databases<C> {
 
 impl<C: Command> StateMachines for Databases<C> {
     fn open(&self, group: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
-        let directory = self.shared.directory_of(group.id);
-        let is_new = matches!(directory.try_exists(), Ok(false));
-
-        let open = || -> Result<Box<dyn StateMachine>, StateMachineError> {
-            let database =
-                Database::<C>::open(directory.join("sqlite.db"), self.shared.options.clone())?;
-            let reader = database.reader();
-            let machine = Durable::open(database)?;
-            self.shared.readers().insert(group.id, reader);
-            Ok(Box::new(machine))
+        let layout = Layout {
+            home: &self.shared.directory,
+            groups: &self.shared.directory,
         };
+        let database = Database::<C>::hosted(layout, group.id, &self.shared.options)?;
+        let reader = database.reader();
+        let machine = Durable::open(database)?;
 
-        let opened = open();
-        if is_new && opened.is_err() {
-            // A host declines such a replica, and so never deletes it. The first error says more than a second one.
-            let _ = self.delete(group);
-        }
-        opened
+        self.shared.readers().insert(group.id, reader);
+        Ok(Box::new(machine))
     }
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
         self.shared.readers().remove(&group.id);
-        let directory = self.shared.directory_of(group.id);
+        let directory = directory_of(&self.shared.directory, group.id);
         let removed = ignore_missing(fs::remove_dir_all(&directory));
         removed.map_err(|error| Error::from(error).at(&directory))?;
         // Also if the directory was gone: a killed process may have left that undone on the disk.
@@ -88,10 +81,6 @@ impl<C: Command> StateMachines for Databases<C> {
 }
 
 impl Shared {
-    fn directory_of(&self, group: GroupId) -> PathBuf {
-        self.directory.join(group.get().to_string())
-    }
-
     fn readers(&self) -> MutexGuard<'_, BTreeMap<GroupId, Reader>> {
         self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -90,4 +90,4 @@ pub use options::Options;
 pub use reader::Reader;
 pub use rusqlite;
 #[cfg(feature = "service")]
-pub use service::{Query, Sqlite, group, groups};
+pub use service::{Query, Sqlite, engine, group, groups};

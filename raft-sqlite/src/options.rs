@@ -6,7 +6,8 @@ use std::time::Duration;
 use rusqlite::Connection;
 use rusqlite::hooks::AuthContext;
 
-/// The settings of a database. Members may differ only in `readers_max`, `wal_bytes_max` and `read_grace`.
+/// The settings of a database. Members may differ only in `readers_max`, `wal_bytes_max`, `read_grace`,
+/// `open_files_max` and `idle_timeout`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
@@ -22,6 +23,13 @@ pub struct Options {
     pub wal_bytes_max: u64,
     /// How long commands wait for the reads that keep such a WAL in use. Then those reads fail. Default 2 s.
     pub read_grace: Duration,
+    /// The file descriptors for all databases of a host together; at least 64. An open database takes 3, each of its
+    /// connections for reads 2, and a snapshot or a digest 4. The least recently used database is closed to make room.
+    ///
+    /// The default, `None`, is half of the process's limit above 512, and at most 8,192.
+    pub open_files_max: Option<usize>,
+    /// A host closes a database and removes its WAL after one to two times this long without a use. Default 15 s.
+    pub idle_timeout: Duration,
     /// Called for each new connection, to register deterministic functions and collations.
     pub on_connect: fn(&Connection) -> rusqlite::Result<()>,
     /// Further rules for the SQL of commands and reads. Returns the reason if an action is forbidden.
@@ -37,8 +45,36 @@ impl Options {
             readers_max: const { NonZeroUsize::new(8).expect("8 is not zero") },
             wal_bytes_max: 16 << 20,
             read_grace: Duration::from_secs(2),
+            open_files_max: None,
+            idle_timeout: Duration::from_secs(15),
             on_connect: |_| Ok(()),
             forbid: |_| None,
         }
     }
+
+    /// The value of `open_files_max` that is in effect.
+    pub(crate) fn open_files(&self) -> usize {
+        const MIN: usize = 64;
+        const DEFAULT_MAX: usize = 8_192;
+        /// For the log, the peers and the first clients.
+        const KEPT_BACK: usize = 512;
+
+        let spare = process_files_max()
+            .unwrap_or(usize::MAX)
+            .saturating_sub(KEPT_BACK);
+        self.open_files_max
+            .unwrap_or(DEFAULT_MAX.min(spare / 2))
+            .max(MIN)
+    }
+}
+
+/// `None` if the process has no limit of open files.
+fn process_files_max() -> Option<usize> {
+    #[cfg(unix)]
+    {
+        let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+        usize::try_from(limit.current?).ok()
+    }
+    #[cfg(not(unix))]
+    None
 }

@@ -1,13 +1,16 @@
 //! Databases behind the handles of `raft-service`.
 
+use std::sync::Arc;
+
 use axum::http::StatusCode;
-use raft_core::typed::DurableError;
-use raft_service::{Group, Groups, OnDisk, Opening, Problem, ReadMode};
+use raft_service::{Engine, Group, Groups, OnDisk, Problem, ReadMode};
 use rusqlite::Connection;
 
 use crate::command::Command;
 use crate::database::Database;
 use crate::error::{Error, Rejection};
+use crate::open::files::FILE_NAME;
+use crate::open::host::Layout;
 use crate::options::Options;
 use crate::reader::{Reader, Reporter};
 
@@ -16,22 +19,41 @@ pub type Sqlite<C> = OnDisk<Database<C>, Reader>;
 
 /// The handle for a service with one database. Its file is `states/0/sqlite.db` in the data directory.
 pub fn group<C: Command>(options: Options) -> Group<Sqlite<C>> {
-    Group::on_disk(move |replica| open(replica, &options))
+    let group = Group::on_disk(move |replica| {
+        let file = replica.directory()?.join(FILE_NAME);
+        Ok(with_reader(Database::open(file, options.clone())?))
+    });
+    group.with_engine(Engine::new(engine(), || 0))
 }
 
 /// The handle for a service with a database for each group. The file of group N is `states/N/sqlite.db` in the data directory.
-/// The limits of `options` hold for each group.
+/// Only the databases in use are open: see [`Options::open_files_max`].
 pub fn groups<C: Command>(options: Options) -> Groups<Sqlite<C>> {
-    Groups::on_disk(move |replica| open(replica, &options))
+    let options = Arc::new(options);
+    let limits = Arc::clone(&options);
+
+    let groups = Groups::on_disk(move |replica| {
+        let layout = Layout {
+            home: replica.data_directory(),
+            groups: &replica.states_directory(),
+        };
+        Ok(with_reader(Database::hosted(
+            layout,
+            replica.group().id,
+            &options,
+        )?))
+    });
+    groups.with_engine(Engine::new(engine(), move || limits.open_files()))
 }
 
-fn open<C: Command>(
-    replica: Opening<'_>,
-    options: &Options,
-) -> Result<(Database<C>, Reader), DurableError> {
-    let database = Database::open(replica.directory()?.join("sqlite.db"), options.clone())?;
+/// The name and version of this program's SQLite, for `AdminOptions::engine`. [`group`] and [`groups`] report it by themselves.
+pub fn engine() -> String {
+    format!("SQLite {}", rusqlite::version())
+}
+
+fn with_reader<C: Command>(database: Database<C>) -> (Database<C>, Reader) {
     let reader = database.reader();
-    Ok((database, reader))
+    (database, reader)
 }
 
 /// Reads with SQL through a [`Group`].

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! NAME, NAME-wal, NAME-shm   SQLite's files
-//! NAME-lock                  held while the database is open
+//! NAME-lock                  held while a lone database is open
 //! NAME-scratch/              snapshots that are being loaded; emptied at each start
 //! NAME-new                   a complete and durable state that replaces SQLite's files
 //! ```
@@ -22,10 +22,13 @@ use crate::error::Error;
 /// The suffixes of the files that SQLite keeps beside a database.
 const COMPANIONS: [&str; 3] = ["-wal", "-shm", "-journal"];
 
-#[derive(Clone, Debug)]
+/// The name of a database in the directory of its group.
+pub(crate) const FILE_NAME: &str = "sqlite.db";
+
+#[derive(Debug)]
 pub(crate) struct Files {
     pub(crate) main: PathBuf,
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
 }
 
 /// Keeps a second state machine from the files.
@@ -44,6 +47,14 @@ impl Files {
         Ok(Self { main, directory })
     }
 
+    /// The files in the directory of a group, if none is a symbolic link.
+    pub(super) fn within(directory: PathBuf) -> Self {
+        Self {
+            main: directory.join(FILE_NAME),
+            directory,
+        }
+    }
+
     pub(crate) fn wal(&self) -> PathBuf {
         with_suffix(&self.main, "-wal")
     }
@@ -53,22 +64,14 @@ impl Files {
     }
 
     pub(crate) fn lock(&self) -> Result<Lock, Error> {
-        let file = File::create(with_suffix(&self.main, "-lock"))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Lock(file)),
-            Err(TryLockError::WouldBlock) => Err(Error::Failed(
-                "the database is in use: stop the other node, or choose a different directory"
-                    .into(),
-            )),
-            Err(TryLockError::Error(error)) => Err(error.into()),
-        }
+        Lock::take(&with_suffix(&self.main, "-lock"))
     }
 
     /// Finishes a restore that a crash has interrupted.
     pub(crate) fn recover(&self) -> Result<(), Error> {
-        // A killed process may have left a rename undone on the disk.
-        sync_directory(&self.directory)?;
         if self.replacement().try_exists()? {
+            // A killed process may have left the rename undone on the disk.
+            sync_directory(&self.directory)?;
             self.finish_replacement()?;
         }
         Ok(())
@@ -105,11 +108,28 @@ impl Files {
     }
 }
 
+impl Lock {
+    pub(super) fn take(path: &Path) -> Result<Self, Error> {
+        let file = File::create(path)?;
+        match file.try_lock() {
+            Ok(()) => Ok(Self(file)),
+            Err(TryLockError::WouldBlock) => Err(in_use()),
+            Err(TryLockError::Error(error)) => Err(error.into()),
+        }
+    }
+}
+
 impl Drop for Lock {
     fn drop(&mut self) {
         // Closing is not enough while a child process that is starting has the descriptor.
         let _ = self.0.unlock();
     }
+}
+
+pub(super) fn in_use() -> Error {
+    Error::Failed(
+        "the database is in use: stop the other node, or choose a different directory".into(),
+    )
 }
 
 pub(crate) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {

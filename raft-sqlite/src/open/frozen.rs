@@ -18,6 +18,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use raft_core::StateMachineError;
 use rusqlite::Connection;
 
+use super::set::Lease;
+
 const WAL_HEADER_BYTES: u64 = 32;
 const FRAME_HEADER_BYTES: u64 = 24;
 
@@ -31,6 +33,8 @@ pub(crate) struct Frozen {
     pub(crate) wal: File,
     /// The committed frames that the main file may lack, counted from zero.
     pub(crate) frames: Range<u64>,
+    /// Last, so that it outlives the files.
+    pub(super) _lease: Option<Lease>,
 }
 
 impl Frozen {

@@ -1,60 +1,90 @@
-//! The one connection that writes: durability, the size of the WAL, and the switch to a restored state.
+//! The one connection that writes: its durability, and the size of its WAL.
 
 use std::fs::{self, File};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
 use raft_core::typed::{Batch, DurableStateMachine};
-use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, OptionalExtension as _};
 
-use super::files::{Files, Lock};
+use super::files::Files;
 use super::frozen::{Frozen, MainFile};
+use super::pool::Pool;
+use super::set::Lease;
+use super::stamp::Stamp;
 use crate::command::Command;
 use crate::error::{Error, Rejection};
 use crate::execution::Executor;
 use crate::options::Options;
-use crate::reader::Reader;
 use crate::{connection, records};
 
 /// How long a write waits for a lock, which a reader can hold for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// SQLite reads the whole WAL when it opens a database, so a longer one is checkpointed when the database is closed.
+const SHORT_WAL_BYTES_MAX: u64 = 256 << 10;
+
+/// The key of the library's record that changes with every batch.
+pub(super) const POSITION_KEY: u64 = 0;
+
 /// The fields are dropped in this order.
-#[derive(Debug)]
 pub(crate) struct Writer {
-    pub(crate) files: Files,
-    pub(crate) scratch: ScratchDirectory,
-    pub(crate) options: Options,
-    pub(crate) reader: Reader,
     sql: Executor,
-    /// Each frozen state has a clone.
-    main: MainFile,
+    /// Opened for the first frozen state. Each has a clone.
+    main: Option<MainFile>,
+    /// The main file when it was opened.
+    opened: Stamp,
     /// The size of the WAL when it could not be emptied. Not every batch should wait for the same blocked read.
     stuck_wal_bytes: u64,
-    _lock: Lock,
+}
+
+/// The fate of the WAL when a database is closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wal {
+    /// Checkpoint and remove it. That takes fsyncs, and so does the next commit.
+    Remove,
+    KeepIfShort,
 }
 
 impl Writer {
-    pub(crate) fn open(files: Files, options: Options) -> Result<Self, Error> {
-        let lock = files.lock()?;
-        let scratch = ScratchDirectory::open(files.scratch())?;
-        files.recover()?;
-        let sql = Executor::new(connect(&files, &options)?, &options)?;
+    pub(super) fn open(files: &Files, options: &Options) -> Result<Self, Error> {
         Ok(Self {
-            reader: Reader::new(files.clone(), options.clone()),
-            main: Arc::new(Mutex::new(File::open(&files.main)?)),
-            files,
-            scratch,
-            options,
-            sql,
+            sql: Executor::new(connect(files, options)?, options)?,
+            main: None,
+            opened: Stamp::of(&files.main)?,
             stuck_wal_bytes: 0,
-            _lock: lock,
         })
     }
 
-    pub(crate) fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, Error> {
-        records::read(&self.sql)
+    /// Returns the stamp of the file that was open. If that was removed or replaced meanwhile, no file has this stamp.
+    pub(super) fn close(self, files: &Files, wal: Wal) -> Result<Stamp, Error> {
+        if wal == Wal::KeepIfShort
+            && fs::metadata(files.wal()).is_ok_and(|wal| wal.len() <= SHORT_WAL_BYTES_MAX)
+        {
+            self.sql
+                .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        }
+
+        let opened = self.opened;
+        drop(self);
+
+        let found = Stamp::of(&files.main).ok();
+        Ok(found
+            .filter(|found| found.inode == opened.inode)
+            .unwrap_or(opened))
+    }
+
+    pub(super) fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, Error> {
+        records::read(self.committed()?)
+    }
+
+    pub(super) fn position(&self) -> Result<Option<Vec<u8>>, Error> {
+        const SELECT: &str = "SELECT value FROM _raft WHERE key = ?";
+        let position = self
+            .committed()?
+            .query_one(SELECT, [POSITION_KEY], |row| row.get(0));
+        Ok(position.optional()?)
     }
 
     pub(crate) fn apply<C, M>(&mut self, batch: Batch<'_, M>) -> Result<(), Error>
@@ -62,9 +92,7 @@ impl Writer {
         C: Command,
         M: DurableStateMachine<Command = C, Response = Result<C::Response, Rejection>>,
     {
-        self.reader.check_intact()?;
-        self.sql.apply(batch)?;
-        self.limit_wal()
+        self.sql.apply(batch)
     }
 
     /// Makes every commit durable. Unlike a checkpoint, this works whatever the readers do.
@@ -78,65 +106,73 @@ impl Writer {
         Ok(self.sql.pragma_update(None, "synchronous", "NORMAL")?)
     }
 
-    pub(crate) fn freeze(&self) -> Result<Frozen, Error> {
+    pub(super) fn freeze(
+        &mut self,
+        files: &Files,
+        options: &Options,
+        lease: Option<Lease>,
+    ) -> Result<Frozen, Error> {
         // A new connection has no cache that could hide a corrupt page.
-        let sql = connection::for_reads(&self.files.main, &self.options)?;
+        let sql = connection::for_reads(&files.main, options)?;
         sql.execute_batch("BEGIN; PRAGMA schema_version")?;
         let frames = self
             .sql
             .query_one("PRAGMA wal_checkpoint(NOOP)", [], |row| {
                 Ok(row.get("checkpointed")?..row.get("log")?)
             })?;
+
+        let main = match self.main.take() {
+            Some(main) => main,
+            None => Arc::new(Mutex::new(File::open(&files.main)?)),
+        };
         Ok(Frozen {
             sql,
-            main: Arc::clone(&self.main),
-            wal: File::open(self.files.wal())?,
+            main: Arc::clone(self.main.insert(main)),
+            wal: File::open(files.wal())?,
             frames,
+            _lease: lease,
         })
     }
 
-    /// Running reads and frozen states finish on the former files.
-    pub(crate) fn switch_to(&mut self, staged: &ScratchFile) -> Result<(), Error> {
-        self.reader.pause();
-        self.reader.disconnect();
-        self.reopen(staged).inspect_err(|_| self.reader.close())?;
-        self.reader.resume();
-        Ok(())
-    }
-
-    fn reopen(&mut self, staged: &ScratchFile) -> Result<(), Error> {
-        // The connection must close while the WAL of that name is still its own.
-        self.sql = Executor::new(Connection::open_in_memory()?, &self.options)?;
-        self.files.replace_by(staged.path())?;
-        self.sql = Executor::new(connect(&self.files, &self.options)?, &self.options)?;
-        self.main = Arc::new(Mutex::new(File::open(&self.files.main)?));
-        self.stuck_wal_bytes = 0;
-        Ok(())
-    }
-
     /// SQLite reuses its WAL only at a moment without readers, which overlapping reads never leave.
-    fn limit_wal(&mut self) -> Result<(), Error> {
-        let bytes = fs::metadata(self.files.wal())?.len();
+    pub(crate) fn limit_wal(
+        &mut self,
+        files: &Files,
+        options: &Options,
+        pool: &Pool,
+    ) -> Result<(), Error> {
+        let bytes = fs::metadata(files.wal())?.len();
         if bytes < self.stuck_wal_bytes {
             self.stuck_wal_bytes = 0;
         }
-        let is_frozen = Arc::strong_count(&self.main) > 1;
-        if is_frozen || bytes - self.stuck_wal_bytes <= self.options.wal_bytes_max {
+        let is_frozen = self
+            .main
+            .as_ref()
+            .is_some_and(|main| Arc::strong_count(main) > 1);
+        if is_frozen || bytes - self.stuck_wal_bytes <= options.wal_bytes_max {
             return Ok(());
         }
-        self.reader.pause();
-        self.reader.drain();
+        pool.pause();
+        pool.drain();
         let emptied = self.empty_wal();
-        self.reader.resume();
+        pool.resume();
         if !emptied? {
             self.stuck_wal_bytes = bytes;
             tracing::warn!(
-                file = %self.files.wal().display(),
+                file = %files.wal().display(),
                 bytes,
                 "cannot empty SQLite's WAL: end the read that blocks it, which may be in a different process"
             );
         }
         Ok(())
+    }
+
+    /// The connection, without the changes of a batch that has failed.
+    fn committed(&self) -> Result<&Connection, Error> {
+        if !self.sql.is_autocommit() {
+            self.sql.execute_batch("ROLLBACK")?;
+        }
+        Ok(&self.sql)
     }
 
     /// Returns `false` if a reader prevents it.
@@ -147,12 +183,6 @@ impl Writer {
             .query_one("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get("busy"))?;
         self.sql.busy_timeout(LOCK_TIMEOUT)?;
         Ok(!is_busy)
-    }
-}
-
-impl Drop for Writer {
-    fn drop(&mut self) {
-        self.reader.close();
     }
 }
 
@@ -191,9 +221,9 @@ mod tests {
     fn an_fsync_is_one_commit_that_reaches_the_medium_and_changes_nothing() {
         let place = raft_conformance::directory();
         let files = Files::of(&place.path().join("db")).unwrap();
-        let writer = Writer::open(files, Options::new("test")).unwrap();
+        let writer = Writer::open(&files, &Options::new("test")).unwrap();
         writer.sql.execute_batch("PRAGMA user_version = 7").unwrap();
-        let wal_bytes = || writer.files.wal().metadata().unwrap().len();
+        let wal_bytes = || files.wal().metadata().unwrap().len();
         let before = wal_bytes();
         writer.fsync().unwrap();
         assert!(wal_bytes() > before);

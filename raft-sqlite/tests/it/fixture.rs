@@ -75,17 +75,7 @@ impl Member {
         &mut self,
         scripts: &[&str],
     ) -> Result<Vec<Result<(), Rejection>>, StateMachineError> {
-        let first = self.machine.last_applied().map_or(0, |id| id.index.get()) + 1;
-        let entry = |(index, script): (u64, &&str)| Committed {
-            id: LogId::new(Term::new(1), LogIndex::new(index)),
-            time: ClusterTime::ZERO,
-            command: encoded(script).into(),
-        };
-        let batch: Vec<Committed> = (first..).zip(scripts).map(entry).collect();
-        let responses = self.machine.apply(&batch)?.into_iter();
-        Ok(responses
-            .map(|bytes| codec::decode("response", &bytes).unwrap())
-            .collect())
+        apply(&mut self.machine, scripts)
     }
 
     pub(crate) fn run(&mut self, script: &str) {
@@ -111,6 +101,24 @@ impl Member {
         self.check(bytes).unwrap();
         self.machine.restore(&meta(bytes), &mut bytes).unwrap();
     }
+}
+
+/// Applies the scripts as the next batch.
+pub(crate) fn apply(
+    machine: &mut dyn StateMachine,
+    scripts: &[&str],
+) -> Result<Vec<Result<(), Rejection>>, StateMachineError> {
+    let first = machine.last_applied().map_or(0, |id| id.index.get()) + 1;
+    let entry = |(index, script): (u64, &&str)| Committed {
+        id: LogId::new(Term::new(1), LogIndex::new(index)),
+        time: ClusterTime::ZERO,
+        command: encoded(script).into(),
+    };
+    let batch: Vec<Committed> = (first..).zip(scripts).map(entry).collect();
+    let responses = machine.apply(&batch)?.into_iter();
+    Ok(responses
+        .map(|bytes| codec::decode("response", &bytes).unwrap())
+        .collect())
 }
 
 pub(crate) fn options() -> Options {
@@ -154,7 +162,7 @@ pub(crate) fn zero_page(file: &mut [u8], page: usize) {
     file.chunks_mut(4096).nth(page).unwrap().fill(0);
 }
 
-fn meta(bytes: &[u8]) -> SnapshotMeta {
+pub(crate) fn meta(bytes: &[u8]) -> SnapshotMeta {
     let id = LogId::new(Term::new(1), LogIndex::new(1_000));
     SnapshotMeta {
         header: SnapshotHeader {

@@ -4,6 +4,7 @@
 mod clusters;
 mod commands;
 mod fixture;
+mod idle;
 mod reads;
 mod restores;
 mod suites;

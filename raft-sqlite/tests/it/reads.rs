@@ -72,6 +72,31 @@ fn a_read_leaves_nothing_behind_for_the_next_one() {
 }
 
 #[test]
+fn a_pooled_connection_sees_the_current_schema() {
+    let mut member = Member::with("");
+    let reader = member.reader.clone();
+    // Neither call runs a statement.
+    let columns = || {
+        reader.blocking_read(|sql| {
+            if !sql.table_exists(None, "t")? {
+                return Ok(0);
+            }
+            Ok(sql.prepare("SELECT * FROM t")?.column_count())
+        })
+    };
+
+    for (change, expected) in [
+        ("", 0),
+        ("CREATE TABLE t(a)", 1),
+        ("ALTER TABLE t ADD b", 2),
+        ("DROP TABLE t", 0),
+    ] {
+        member.run(change);
+        assert_eq!(columns().unwrap(), expected, "{change}");
+    }
+}
+
+#[test]
 fn a_read_sees_one_state_through_commands_and_restores() {
     let mut member = Member::with(FILL);
     let reader = member.reader.clone();

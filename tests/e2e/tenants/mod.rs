@@ -3,6 +3,7 @@
 #[path = "../../../examples/src/bin/tenants/demo/clients.rs"]
 pub(crate) mod clients;
 mod disasters;
+mod restarts;
 
 use std::process::Command;
 

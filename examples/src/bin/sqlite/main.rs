@@ -39,7 +39,10 @@ async fn main() -> ExitCode {
         .route("/execute", post(execute))
         .route("/query", post(query))
         .with_state(group.clone());
-    Service::one_group("sqlite", group, routes).run().await
+    Service::one_group("sqlite", group, routes)
+        .admin(|options| options.engine(raft_sqlite::engine()))
+        .run()
+        .await
 }
 
 async fn execute(

@@ -1,0 +1,232 @@
+//! The records of a host's idle databases in one file, so that a start need not open them.
+//!
+//! An entry counts only while the database and its directory have the entry's stamps. So nothing here must be durable or
+//! current: after a crash, a rollback of the program or the loss of this file, a start only opens more databases.
+//!
+//! ```text
+//! file:   | "raft-sqlite cache 1\n" | frame | frame | ..
+//! frame:  | length of the body (4) | crc32c of the body (4) | body |
+//! body:   | group (8) | entry, in the codec of raft-core |
+//! ```
+//!
+//! Numbers are little-endian. The last frame of a group counts.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
+use std::path::PathBuf;
+
+use raft_core::codec;
+use raft_core::id::GroupId;
+use serde::{Deserialize, Serialize};
+
+use super::files::{ignore_missing, with_suffix};
+use super::stamp::Stamp;
+
+pub(super) struct Cache {
+    path: PathBuf,
+    file: File,
+    frames: BTreeMap<GroupId, Range<u64>>,
+    /// The end of the last intact frame.
+    end: u64,
+    /// The size of the frames that counted when the file was opened or compacted.
+    live_bytes: u64,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    /// It changes when a WAL, a restored state or a scratch file appears.
+    pub(super) directory: Stamp,
+    pub(super) main: Stamp,
+    pub(super) records: Vec<(u64, Vec<u8>)>,
+}
+
+const HEADER: &[u8] = b"raft-sqlite cache 1\n";
+const FRAME_HEADER_BYTES: u64 = 8;
+/// The codec writes at most half of this.
+const BODY_BYTES_MAX: u32 = 2 << 20;
+/// The file may exceed twice its live bytes by this much.
+const SLACK_BYTES: u64 = 1 << 20;
+
+impl Cache {
+    /// Drops everything from the first byte that it cannot read, and so the whole of a different format.
+    pub(super) fn open(path: PathBuf) -> io::Result<Self> {
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path)?;
+
+        let mut frames = BTreeMap::new();
+        let mut end = HEADER.len() as u64;
+        let mut from = BufReader::new(&file);
+        if read_array::<{ HEADER.len() }>(&mut from).is_some_and(|header| header == HEADER) {
+            while let Some((group, body)) = read_frame(&mut from) {
+                let start = end;
+                end += FRAME_HEADER_BYTES + body.len() as u64;
+                frames.insert(group, start..end);
+            }
+        } else {
+            file.set_len(0)?;
+            file.rewind()?;
+            file.write_all(HEADER)?;
+        }
+        file.set_len(end)?;
+
+        Ok(Self {
+            live_bytes: frames.values().map(|frame| frame.end - frame.start).sum(),
+            path,
+            file,
+            frames,
+            end,
+        })
+    }
+
+    /// `None` also if the entry cannot be read.
+    pub(super) fn get(&mut self, group: GroupId) -> Option<Entry> {
+        let body = self.body(group)?;
+        codec::decode("cache entry", body.get(size_of::<u64>()..)?).ok()
+    }
+
+    /// Fails if the entry exceeds 1 MiB.
+    pub(super) fn insert(&mut self, group: GroupId, entry: &Entry) -> io::Result<()> {
+        let mut body = group.get().to_le_bytes().to_vec();
+        body.extend(codec::encode("cache entry", entry).map_err(io::Error::other)?);
+        self.append(group, &body)
+    }
+
+    /// If the file has grown enough, rewrites it with the last entry of each group that `exists`.
+    pub(super) fn compact(&mut self, exists: impl Fn(GroupId) -> bool) -> io::Result<()> {
+        if self.end <= 2 * self.live_bytes + SLACK_BYTES {
+            return Ok(());
+        }
+
+        let aside = with_suffix(&self.path, "-new");
+        ignore_missing(fs::remove_file(&aside))?;
+        let mut compacted = Self::open(aside)?;
+
+        let groups: Vec<GroupId> = self
+            .frames
+            .keys()
+            .copied()
+            .filter(|group| exists(*group))
+            .collect();
+        for group in groups {
+            if let Some(body) = self.body(group) {
+                compacted.append(group, &body)?;
+            }
+        }
+
+        fs::rename(&compacted.path, &self.path)?;
+        *self = Self {
+            path: self.path.clone(),
+            live_bytes: compacted.end,
+            ..compacted
+        };
+        Ok(())
+    }
+
+    fn body(&mut self, group: GroupId) -> Option<Vec<u8>> {
+        let place = self.frames.get(&group)?;
+        let mut frame = vec![0; usize::try_from(place.end - place.start).ok()?];
+        self.file.seek(SeekFrom::Start(place.start)).ok()?;
+        self.file.read_exact(&mut frame).ok()?;
+
+        read_frame(&mut frame.as_slice()).map(|(_, body)| body)
+    }
+
+    fn append(&mut self, group: GroupId, body: &[u8]) -> io::Result<()> {
+        let length = u32::try_from(body.len()).map_err(io::Error::other)?;
+        let checksum = crc32c::crc32c(body);
+        let frame = [&length.to_le_bytes(), &checksum.to_le_bytes(), body].concat();
+
+        let start = self.end;
+        self.file.seek(SeekFrom::Start(start))?;
+        self.file.write_all(&frame)?;
+
+        self.end += frame.len() as u64;
+        self.frames.insert(group, start..self.end);
+        Ok(())
+    }
+}
+
+/// Returns the group and the body of an intact frame.
+fn read_frame(from: &mut impl Read) -> Option<(GroupId, Vec<u8>)> {
+    let length = u32::from_le_bytes(read_array(from)?);
+    let checksum = u32::from_le_bytes(read_array(from)?);
+    if length > BODY_BYTES_MAX {
+        return None;
+    }
+
+    let mut body = vec![0; length as usize];
+    from.read_exact(&mut body).ok()?;
+    let group = GroupId::new(u64::from_le_bytes(*body.first_chunk()?));
+    (crc32c::crc32c(&body) == checksum).then_some((group, body))
+}
+
+fn read_array<const BYTES: usize>(from: &mut impl Read) -> Option<[u8; BYTES]> {
+    let mut bytes = [0; BYTES];
+    from.read_exact(&mut bytes).ok()?;
+    Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    const ONE: GroupId = GroupId::new(1);
+    const TWO: GroupId = GroupId::new(2);
+
+    fn entry(bytes: usize) -> Entry {
+        let stamp = Stamp {
+            inode: 1,
+            bytes: 2,
+            modified: SystemTime::UNIX_EPOCH,
+        };
+        Entry {
+            directory: stamp,
+            main: stamp,
+            records: vec![(0, vec![7; bytes])],
+        }
+    }
+
+    #[test]
+    fn a_torn_or_altered_file_loses_its_entry_and_takes_new_ones() {
+        let place = raft_conformance::directory();
+        let path = place.path().join("cache");
+        let open = || Cache::open(path.clone()).unwrap();
+        open().insert(ONE, &entry(3)).unwrap();
+        let intact = fs::read(&path).unwrap();
+
+        for at in 0..intact.len() {
+            let mut altered = intact.clone();
+            altered[at] ^= 1;
+
+            for content in [&altered[..], &intact[..at]] {
+                fs::write(&path, content).unwrap();
+                open().insert(TWO, &entry(4)).unwrap();
+                assert_eq!(open().get(ONE), None);
+                assert_eq!(open().get(TWO), Some(entry(4)));
+            }
+        }
+    }
+
+    #[test]
+    fn compaction_keeps_the_last_entry_of_each_existing_group() {
+        let place = raft_conformance::directory();
+        let path = place.path().join("cache");
+        let mut cache = Cache::open(path.clone()).unwrap();
+        for (group, bytes) in [(ONE, 600_000), (TWO, 600_000), (ONE, 5)] {
+            cache.insert(group, &entry(bytes)).unwrap();
+        }
+
+        cache.compact(|group| group == ONE).unwrap();
+        assert!(path.metadata().unwrap().len() < 200);
+        assert_eq!(cache.get(ONE), Some(entry(5)));
+        assert_eq!(Cache::open(path).unwrap().get(ONE), Some(entry(5)));
+    }
+}

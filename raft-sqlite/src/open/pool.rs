@@ -1,0 +1,228 @@
+//! A bounded pool of connections for reads.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rusqlite::{Connection, InterruptHandle};
+
+use super::files::Files;
+use crate::connection;
+use crate::error::Error;
+use crate::guard::Guard;
+use crate::options::Options;
+
+pub(crate) struct Pool {
+    files: Arc<Files>,
+    options: Arc<Options>,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    mode: Mode,
+    idle: Vec<Pooled>,
+    /// The reads in progress. Reads are numbered in the order in which they begin.
+    running: BTreeMap<u64, InterruptHandle>,
+    next_read: u64,
+    /// Earlier reads have connections to a file that was replaced or closed.
+    reusable_from: u64,
+    /// Earlier reads were interrupted, unless they had ended.
+    uninterrupted_from: u64,
+    /// The corruption that a read has found in the current file.
+    corruption: Option<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Mode {
+    #[default]
+    Open,
+    Paused,
+    Closed,
+}
+
+/// The way by which the node learns of corruption that a read finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reporter {
+    /// The next command fails, which stops the node.
+    NextCommand,
+    /// The caller reports it, so the node can first find out whether a different member is intact.
+    #[cfg(feature = "service")]
+    Caller,
+}
+
+struct Pooled {
+    sql: Connection,
+    guard: Guard,
+}
+
+/// A place in the pool, which a panic gives back too.
+struct Place<'a> {
+    pool: &'a Pool,
+    read: u64,
+}
+
+/// An interrupt has no effect between two statements, so it is repeated.
+const INTERRUPTS_MAX: u32 = 20;
+const INTERRUPT_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) const STOPPED: &str = "the replica has stopped: read at a different node";
+
+/// `BEGIN` alone reads nothing. A statement on a table fixes the state, and makes SQLite reload a schema that has changed.
+const BEGIN: &str = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
+
+impl Pool {
+    pub(super) fn new(files: Arc<Files>, options: Arc<Options>) -> Self {
+        Self {
+            files,
+            options,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        }
+    }
+
+    /// Calls `read` in a read-only transaction.
+    pub(crate) fn run<T>(
+        &self,
+        read: impl FnOnce(&mut Connection) -> Result<T, Error>,
+        reporter: Reporter,
+    ) -> Result<T, Error> {
+        let (place, mut pooled) = self.take()?;
+
+        let result = pooled
+            .sql
+            .execute_batch(BEGIN)
+            .map_err(Error::from)
+            .and_then(|()| pooled.guard.run(|| read(&mut pooled.sql)).0)
+            .map_err(|error| place.on_error(error, reporter));
+
+        place.give_back(pooled);
+        result
+    }
+
+    /// Fails if a read has found corruption.
+    pub(crate) fn check_intact(&self) -> Result<(), Error> {
+        match self.lock().corruption.as_deref() {
+            Some(detail) => Err(Error::Corrupt(detail.into())),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes new reads wait.
+    pub(crate) fn pause(&self) {
+        self.lock().mode = Mode::Paused;
+    }
+
+    pub(crate) fn resume(&self) {
+        self.lock().mode = Mode::Open;
+        self.changed.notify_all();
+    }
+
+    /// Makes new reads fail.
+    pub(crate) fn close(&self) {
+        self.lock().mode = Mode::Closed;
+        self.changed.notify_all();
+        self.forget_file();
+    }
+
+    /// Closes the idle connections.
+    pub(crate) fn disconnect(&self) {
+        self.lock().idle = Vec::new();
+    }
+
+    /// Closes each connection as soon as it is idle, because its file is no longer the state.
+    pub(crate) fn forget_file(&self) {
+        let mut state = self.lock();
+        state.idle.clear();
+        state.corruption = None;
+        state.reusable_from = state.next_read;
+    }
+
+    /// Waits for the running reads of a paused pool, and interrupts those that outlast the grace period. A read that blocks
+    /// outside of SQLite may still run afterwards.
+    pub(crate) fn drain(&self) {
+        let mut state = self.lock();
+        let mut timeout = self.options.read_grace;
+        for _ in 0..INTERRUPTS_MAX {
+            let waited = self
+                .changed
+                .wait_timeout_while(state, timeout, |state| !state.running.is_empty());
+            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            if state.running.is_empty() {
+                return;
+            }
+            state.uninterrupted_from = state.next_read;
+            state.running.values().for_each(InterruptHandle::interrupt);
+            timeout = INTERRUPT_INTERVAL;
+        }
+    }
+
+    fn take(&self) -> Result<(Place<'_>, Pooled), Error> {
+        let waited = self
+            .changed
+            .wait_while(self.lock(), |state| match state.mode {
+                Mode::Open => state.running.len() >= self.options.readers_max.get(),
+                Mode::Paused => true,
+                Mode::Closed => false,
+            });
+        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        if state.mode == Mode::Closed {
+            return Err(Error::Failed(STOPPED.into()));
+        }
+        // Under the lock, so that a restore cannot pair the old file with the new WAL.
+        let pooled = state.idle.pop().map_or_else(|| self.connect(), Ok)?;
+        let read = state.next_read;
+        state.next_read += 1;
+        state
+            .running
+            .insert(read, pooled.sql.get_interrupt_handle());
+        Ok((Place { pool: self, read }, pooled))
+    }
+
+    fn connect(&self) -> Result<Pooled, Error> {
+        let mut sql = connection::for_reads(&self.files.main, &self.options)?;
+        let guard = Guard::install(&mut sql, &self.options)?;
+        Ok(Pooled { sql, guard })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Place<'_> {
+    fn on_error(&self, error: Error, reporter: Reporter) -> Error {
+        let mut state = self.pool.lock();
+        match error {
+            // That file is not the state any more.
+            Error::Corrupt(cause) if self.read < state.reusable_from => Error::Failed(cause),
+            Error::Corrupt(cause) if reporter == Reporter::NextCommand => {
+                state.corruption = Some(cause.to_string());
+                Error::Corrupt(cause)
+            }
+            // To SQLite, the pool's interrupt looks like that of a progress handler, which is a rejection.
+            Error::Rejected(_) if self.read < state.uninterrupted_from => Error::Failed(
+                "the read was interrupted to empty the WAL: retry, or raise wal_bytes_max".into(),
+            ),
+            error => error,
+        }
+    }
+
+    fn give_back(self, pooled: Pooled) {
+        let has_ended = pooled.sql.execute_batch("ROLLBACK").is_ok();
+        let mut state = self.pool.lock();
+        if has_ended && self.read >= state.reusable_from {
+            // A later interrupt must not reach the next user of the connection.
+            state.running.remove(&self.read);
+            state.idle.push(pooled);
+        }
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.pool.lock().running.remove(&self.read);
+        self.pool.changed.notify_all();
+    }
+}

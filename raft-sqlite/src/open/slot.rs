@@ -1,0 +1,358 @@
+//! One database, which is opened whenever it is used.
+
+use std::ops::Deref;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fs, io, mem};
+
+use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
+use raft_core::id::GroupId;
+use raft_core::store::sync_directory;
+
+use super::cache::Entry;
+use super::closed::Closed;
+use super::files::{FILE_NAME, Files, Lock, ignore_missing};
+use super::frozen::Frozen;
+use super::host::{Claim, HostLink, Layout, directory_of};
+use super::pool::{Pool, STOPPED};
+use super::set::{Lease, Member, Purpose};
+use super::stamp::Stamp;
+use super::writer::{Wal, Writer};
+use crate::error::Error;
+use crate::options::Options;
+
+/// The state machine's handle. Dropping it closes the database, even if readers still refer to it.
+pub(crate) struct Owner {
+    slot: Arc<Slot>,
+    _lock: Option<Lock>,
+    _claim: Option<Claim>,
+}
+
+pub(crate) struct Slot {
+    pub(crate) files: Arc<Files>,
+    pub(crate) options: Arc<Options>,
+    pub(crate) pool: Pool,
+    /// `None` for a lone database.
+    link: Option<HostLink>,
+    state: Mutex<State>,
+    /// Lets a read begin without the state, which a batch of commands keeps locked.
+    is_readable: AtomicBool,
+    /// Whether this process has fsynced the directories that lead to the files.
+    has_durable_names: AtomicBool,
+    scratch: Mutex<Option<ScratchDirectory>>,
+}
+
+enum State {
+    Open(Box<Writer>),
+    Closed(Closed),
+    /// Closed, and the host's cache has the records.
+    Idle(Closed),
+    /// Every use fails for this reason.
+    Unusable(String),
+}
+
+impl Owner {
+    pub(crate) fn lone(file: &Path, options: Options) -> Result<Self, Error> {
+        let files = Files::of(file).map_err(|error| error.at(file))?;
+        let lock = files.lock().map_err(|error| files.blame(error))?;
+
+        let slot = Slot::new(files, Arc::new(options), None);
+        slot.scratch()
+            .and_then(|_| slot.recover())
+            .map_err(|error| slot.files.blame(error))?;
+
+        Ok(Self {
+            slot,
+            _lock: Some(lock),
+            _claim: None,
+        })
+    }
+
+    /// Opens no file of a database that was idle when the host stopped.
+    pub(crate) fn hosted(
+        layout: Layout<'_>,
+        group: GroupId,
+        options: Arc<Options>,
+    ) -> Result<Self, Error> {
+        let claim =
+            Claim::take(layout, group, &options).map_err(|error| error.at(layout.groups))?;
+        let link = claim.link();
+        let files = Files::within(directory_of(&claim.host.groups_directory, group));
+
+        let slot = match link
+            .cached()
+            .and_then(|entry| Closed::of_entry(entry, &files))
+        {
+            Some(closed) => {
+                let slot = Slot::new(files, options, Some(link));
+                *slot.lock() = State::Idle(closed);
+                slot
+            }
+            None => Slot::open_or_create(&files.directory, options, link)?,
+        };
+
+        Ok(Self {
+            slot,
+            _lock: None,
+            _claim: Some(claim),
+        })
+    }
+}
+
+impl Deref for Owner {
+    type Target = Arc<Slot>;
+
+    fn deref(&self) -> &Arc<Slot> {
+        &self.slot
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.pool.close();
+
+        let must_reopen = matches!(*self.lock(), State::Closed(_));
+        let _lease = must_reopen.then(|| self.lease(Purpose::Write));
+        self.make_idle();
+
+        *self.lock() = State::Unusable(STOPPED.into());
+    }
+}
+
+impl Slot {
+    fn new(files: Files, options: Arc<Options>, link: Option<HostLink>) -> Arc<Self> {
+        let files = Arc::new(files);
+        Arc::new(Self {
+            pool: Pool::new(Arc::clone(&files), Arc::clone(&options)),
+            files,
+            options,
+            link,
+            state: Mutex::new(State::Unusable(STOPPED.into())),
+            is_readable: AtomicBool::new(false),
+            has_durable_names: AtomicBool::new(false),
+            scratch: Mutex::default(),
+        })
+    }
+
+    fn open_or_create(
+        directory: &Path,
+        options: Arc<Options>,
+        link: HostLink,
+    ) -> Result<Arc<Self>, Error> {
+        // `Files::of` reports a failure.
+        let is_new = fs::create_dir(directory).is_ok();
+        let files = Files::of(&directory.join(FILE_NAME)).map_err(|error| error.at(directory))?;
+
+        let slot = Slot::new(files, options, Some(link));
+        if let Err(error) = slot.recover() {
+            if is_new {
+                // A host declines such a replica, and so never deletes it. The first error says more than a second one.
+                let _ = fs::remove_dir_all(directory);
+            }
+            return Err(slot.files.blame(error));
+        }
+        Ok(slot)
+    }
+
+    /// Opens the database in whatever state the last process has left it.
+    fn recover(self: &Arc<Self>) -> Result<(), Error> {
+        let _lease = self.lease(Purpose::Write);
+        if self.link.is_some() {
+            self.remove_scratch()?;
+        }
+
+        self.files.recover()?;
+        *self.lock() = State::Open(Box::new(Writer::open(&self.files, &self.options)?));
+        Ok(())
+    }
+
+    pub(crate) fn records(self: &Arc<Self>) -> Result<Vec<(u64, Vec<u8>)>, Error> {
+        let is_idle = matches!(*self.lock(), State::Idle(_));
+        if is_idle && let Some(entry) = self.link.as_ref().and_then(HostLink::cached) {
+            return Ok(entry.records);
+        }
+        self.write(|writer| writer.records())
+    }
+
+    pub(crate) fn write<T>(
+        self: &Arc<Self>,
+        write: impl FnOnce(&mut Writer) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let _lease = self.lease(Purpose::Write);
+        write(self.opened(&mut self.lock())?)
+    }
+
+    /// The pool may be used until the result is dropped.
+    pub(crate) fn prepare_read(self: &Arc<Self>) -> Result<Option<Lease>, Error> {
+        let lease = self.lease(Purpose::Read);
+        if !self.is_readable.load(Ordering::Acquire) {
+            self.opened(&mut self.lock())?;
+        }
+        Ok(lease)
+    }
+
+    pub(crate) fn freeze(self: &Arc<Self>) -> Result<Frozen, Error> {
+        let lease = self.lease(Purpose::Copy);
+        self.opened(&mut self.lock())?
+            .freeze(&self.files, &self.options, lease)
+    }
+
+    /// Makes every commit durable.
+    pub(crate) fn fsync(self: &Arc<Self>) -> Result<(), Error> {
+        self.write(|writer| {
+            writer.fsync()?;
+            self.fsync_names()
+        })
+    }
+
+    /// Lends the directory in which snapshots are loaded.
+    pub(crate) fn stage<T>(
+        self: &Arc<Self>,
+        load: impl FnOnce(&ScratchDirectory) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let _lease = self.lease(Purpose::Copy);
+        load(&self.scratch()?)
+    }
+
+    /// To be called within [`Slot::stage`]. Running reads and frozen states finish on the former files.
+    pub(crate) fn switch_to(&self, staged: &ScratchFile) -> Result<(), Error> {
+        let mut state = self.lock();
+        self.pool.pause();
+        self.pool.forget_file();
+        // The connection must close while the WAL of that name is still its own.
+        *state = State::Unusable(STOPPED.into());
+
+        let writer = self
+            .fsync_names()
+            .and_then(|()| self.files.replace_by(staged.path()))
+            .and_then(|()| Writer::open(&self.files, &self.options))
+            .inspect_err(|_| self.pool.close())?;
+
+        *state = State::Open(Box::new(writer));
+        self.pool.resume();
+        Ok(())
+    }
+
+    fn lease(self: &Arc<Self>, purpose: Purpose) -> Option<Lease> {
+        let host = self.link.as_ref()?.host.upgrade()?;
+        Some(host.set.lease(Arc::clone(self) as _, purpose))
+    }
+
+    fn opened<'a>(&self, state: &'a mut State) -> Result<&'a mut Writer, Error> {
+        match state {
+            State::Open(writer) => {
+                self.is_readable.store(true, Ordering::Release);
+                Ok(writer)
+            }
+            State::Closed(closed) | State::Idle(closed) => {
+                *state = State::Open(Box::new(closed.reopen(&self.files, &self.options)?));
+                self.opened(state)
+            }
+            State::Unusable(reason) => Err(Error::Failed(reason.as_str().into())),
+        }
+    }
+
+    fn close_files(&self, state: &mut State, wal: Wal) {
+        self.is_readable.store(false, Ordering::Release);
+        // Only the last connection can remove the WAL, and that must be the writer's.
+        self.pool.disconnect();
+
+        *state = match mem::replace(state, State::Unusable(STOPPED.into())) {
+            State::Open(writer) => match Closed::close(*writer, &self.files, wal) {
+                Ok(closed) => State::Closed(closed),
+                Err(error) => State::Unusable(format!("cannot close the database: {error}")),
+            },
+            not_open => not_open,
+        };
+    }
+
+    fn try_make_idle(&self, link: &HostLink) -> Result<(), Error> {
+        let mut state = self.lock();
+        if matches!(*state, State::Idle(_) | State::Unusable(_)) {
+            return Ok(());
+        }
+
+        let records = self.opened(&mut state)?.records();
+        self.close_files(&mut state, Wal::Remove);
+        let records = records?;
+
+        // A reader or a full disk keeps SQLite from removing the WAL.
+        if let State::Closed(closed) = &mut *state
+            && !closed.has_wal
+            && Stamp::of(&self.files.main)? == closed.main
+        {
+            match self.cache(link, closed, records) {
+                Ok(()) => *state = State::Idle(closed.clone()),
+                Err(error) => {
+                    tracing::debug!(group = %link.group, %error, "the next start will open this idle database");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn cache(
+        &self,
+        link: &HostLink,
+        closed: &mut Closed,
+        records: Vec<(u64, Vec<u8>)>,
+    ) -> io::Result<()> {
+        self.remove_scratch()?;
+        closed.main = Stamp::seal(&self.files.main)?;
+
+        link.cache(&Entry {
+            directory: Stamp::seal(&self.files.directory)?,
+            main: closed.main,
+            records,
+        })
+    }
+
+    /// Until the node relies on the files, it can make them again from its log. So a start needs no fsync.
+    fn fsync_names(&self) -> Result<(), Error> {
+        if self.has_durable_names.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+
+        sync_directory(&self.files.directory)?;
+        if let Some(host) = self.link.as_ref().and_then(|link| link.host.upgrade()) {
+            sync_directory(&host.groups_directory)?;
+        }
+        self.has_durable_names.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The directory is opened only once, because that removes the files in it.
+    fn scratch(&self) -> Result<ScratchDirectory, Error> {
+        let mut scratch = self.scratch.lock().unwrap_or_else(PoisonError::into_inner);
+        let directory = match scratch.take() {
+            Some(directory) => directory,
+            None => ScratchDirectory::open(self.files.scratch())?,
+        };
+        Ok(scratch.insert(directory).clone())
+    }
+
+    fn remove_scratch(&self) -> io::Result<()> {
+        *self.scratch.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        ignore_missing(fs::remove_dir_all(self.files.scratch()))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Member for Slot {
+    fn close(&self) {
+        self.close_files(&mut self.lock(), Wal::KeepIfShort);
+    }
+
+    fn make_idle(&self) {
+        if let Some(link) = &self.link
+            && let Err(error) = self.try_make_idle(link)
+        {
+            // The next use meets the error again, and reports it to the node.
+            tracing::warn!(file = %self.files.main.display(), %error, "failed to checkpoint an idle database");
+        }
+    }
+}
