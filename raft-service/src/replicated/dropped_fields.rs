@@ -8,10 +8,11 @@
 //! sees into tagged enums and flattened structs, which serde buffers.
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{self, Read, Write};
 
 use rmp::Marker;
 use rmp::decode::{read_array_len, read_map_len};
+use serde::Serialize;
 use serde::de::IgnoredAny;
 
 /// A stored field with data, which the program skips.
@@ -24,18 +25,27 @@ pub(super) struct DroppedField {
     pub(super) successor: Option<String>,
 }
 
-/// Compares the `stored` state with its `rewritten` form. `loads` tells whether the program accepts a state.
+/// Compares the `stored` state with the one that was `loaded` from it. `loads` tells whether the program accepts a state.
 pub(super) fn dropped_fields(
     stored: &[u8],
-    rewritten: &[u8],
+    loaded: &impl Serialize,
     loads: fn(&mut dyn Read) -> bool,
 ) -> Vec<DroppedField> {
-    let mut comparison = Comparison::default();
-    // Without an edit, only the order in hash collections differs.
-    if byte_counts(stored) != byte_counts(rewritten) {
-        comparison.compare(stored, rewritten);
+    // Without an edit, only the order in hash collections differs. Counting shows that without a second buffer.
+    let mut counts = ByteCounts::of(&[]);
+    if rmp_serde::encode::write_named(&mut counts, loaded).is_ok()
+        && counts == ByteCounts::of(stored)
+    {
+        return Vec::new();
     }
 
+    // A state that cannot be written is reported at its next snapshot.
+    let Ok(rewritten) = rmp_serde::to_vec_named(loaded) else {
+        return Vec::new();
+    };
+
+    let mut comparison = Comparison::default();
+    comparison.compare(stored, &rewritten);
     comparison
         .suspects
         .into_iter()
@@ -202,14 +212,34 @@ fn could_hold(default: &[u8], value: &[u8]) -> bool {
     marker(default) == Marker::Null || kind(default) == kind(value)
 }
 
-fn byte_counts(bytes: &[u8]) -> [usize; 256] {
-    let mut counts = [0; 256];
-    for byte in bytes {
-        *counts
-            .get_mut(usize::from(*byte))
-            .expect("a count for each byte") += 1;
+/// How often each byte has been written.
+#[derive(PartialEq)]
+struct ByteCounts([usize; 256]);
+
+impl ByteCounts {
+    fn of(bytes: &[u8]) -> Self {
+        let mut counts = Self([0; 256]);
+        counts.add(bytes);
+        counts
     }
-    counts
+
+    fn add(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            let count = self.0.get_mut(usize::from(*byte));
+            *count.expect("a count for each byte") += 1;
+        }
+    }
+}
+
+impl Write for ByteCounts {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.add(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Each level reads its part of the state again.
@@ -219,8 +249,8 @@ const SUSPECTS_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize;
     use serde::de::DeserializeOwned;
-    use serde::{Deserialize, Serialize};
     use serde_json::{Value, json};
 
     use super::*;
@@ -238,9 +268,8 @@ mod tests {
     fn dropped<S: Serialize + DeserializeOwned>(stored: &Value) -> Vec<String> {
         let stored = rmp_serde::to_vec_named(stored).unwrap();
         let state: S = rmp_serde::from_slice(&stored).unwrap();
-        let rewritten = rmp_serde::to_vec_named(&state).unwrap();
 
-        dropped_fields(&stored, &rewritten, |from| {
+        dropped_fields(&stored, &state, |from| {
             rmp_serde::from_read::<_, S>(from).is_ok()
         })
         .into_iter()

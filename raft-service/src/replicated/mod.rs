@@ -300,7 +300,7 @@ mod tests {
         machine.write().number = 7;
         let mut bytes = Vec::new();
         snapshot.write(&mut bytes).unwrap();
-        assert_eq!(bytes, b"\xc1\x01\x00");
+        assert_eq!(bytes, b"\xc1\x01\x00\xc1\x01");
 
         let mut plain = InMemory::new(Watched::<false>::default());
         let expected = plain.digest_view().unwrap().unwrap();
@@ -323,9 +323,11 @@ mod tests {
     #[test]
     fn both_formats_are_pinned_and_read_without_a_field_that_was_added() {
         let (packed, json) = (snapshot::<u8, false>(7), snapshot::<u8, true>(7));
-        assert_eq!(packed, b"\xc1\x01\x81\xa5value\x07");
+        assert_eq!(packed, b"\xc1\x01\x81\xa5value\x07\xc1\x01");
         assert_eq!(json, br#"{"value":7}"#);
-        for bytes in [packed, json] {
+
+        let without_revision = b"\xc1\x01\x81\xa5value\x07".to_vec();
+        for bytes in [packed, json, without_revision] {
             let state: State<u8> = load(&mut &*bytes).unwrap();
             assert_eq!((state.value, state.added), (7, None));
         }

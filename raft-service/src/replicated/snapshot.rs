@@ -63,24 +63,31 @@ pub(super) fn streamed_view<S: Serialize + DeserializeOwned + Send + 'static>(
     })
 }
 
-/// Reads a state that a different build may have written. Logs each field whose data this program skips.
+/// Reads a state that a different build may have written. Fails if a field seems renamed, because its data would be lost.
 pub(super) fn load<S: Serialize + DeserializeOwned>(
     from: &mut dyn Read,
 ) -> Result<S, StateMachineError> {
     let mut stored = Vec::new();
     from.read_to_end(&mut stored)?;
-    if !stored.starts_with(&[MARK, FORMAT]) {
+    let Some(body) = stored.strip_prefix(&[MARK, FORMAT]) else {
         return decode(&mut stored.as_slice());
+    };
+
+    let mut trailer = body;
+    let state = deserialize_with_path(&mut rmp_serde::Deserializer::new(&mut trailer))
+        .map_err(|error| unreadable(&error))?;
+    let (body, _) = body.split_at(body.len() - trailer.len());
+
+    let dropped = dropped_fields(body, &state, |body| {
+        check_loads::<S>(&mut [MARK, FORMAT].as_slice().chain(body)).is_ok()
+    });
+    if trailer.starts_with(&[MARK]) {
+        dropped.iter().try_for_each(reject_rename)?;
     }
 
-    let state = decode(&mut stored.as_slice()).map_err(|error| unreadable(&error))?;
-
-    // A state that cannot be written is reported at its next snapshot.
-    let mut rewritten = Vec::with_capacity(stored.len());
-    if encode(&state, Encoding::MessagePack, &mut rewritten).is_ok() {
-        report_dropped_fields(&stored, &rewritten, |body| {
-            check_loads::<S>(&mut [MARK, FORMAT].as_slice().chain(body)).is_ok()
-        });
+    // A removed field must not fail: the rollback of an added one looks the same.
+    for field in dropped {
+        tracing::warn!(field = ?field.path, "dropped a field of the stored state that this program does not have");
     }
     Ok(state)
 }
@@ -92,26 +99,22 @@ fn unreadable(error: &StateMachineError) -> StateMachineError {
     ))
 }
 
-/// Rejects nothing: a program may have replaced a field on purpose, and the data of a release must keep opening.
-fn report_dropped_fields(stored: &[u8], rewritten: &[u8], loads: fn(&mut dyn Read) -> bool) {
-    let [stored, rewritten] =
-        [stored, rewritten].map(|bytes| bytes.strip_prefix(&[MARK, FORMAT]).unwrap_or(bytes));
-
-    for DroppedField {
+fn reject_rename(field: &DroppedField) -> Result<(), StateMachineError> {
+    let DroppedField {
         path,
         name,
-        successor,
-    } in dropped_fields(stored, rewritten, loads)
-    {
-        if let Some(successor) = successor {
-            tracing::warn!(
-                field = ?path,
-                "dropped a field of the stored state: if it was renamed, give {successor:?} #[serde(rename = {name:?})], and repair this node"
-            );
-        } else {
-            tracing::warn!(field = ?path, "dropped a field of the stored state that this program does not have");
-        }
-    }
+        successor: Some(successor),
+    } = field
+    else {
+        return Ok(());
+    };
+
+    Err(StateMachineError::new(format!(
+        "this program would lose the data in `{}` of the stored state, and has `{}` instead. Start the program that wrote it. To \
+         rename the field, give it #[serde(rename = {name:?})]. To delete its data, keep it with #[serde(default, skip_serializing)]",
+        path.escape_debug(),
+        successor.escape_debug()
+    )))
 }
 
 /// Reads a state in either encoding. The error has the path of the value that cannot be read.
@@ -153,7 +156,8 @@ fn encode(
                 // Its own message leaves out the cause, such as a full disk.
                 rmp_serde::encode::Error::InvalidValueWrite(cause) => io::Error::from(cause).into(),
                 error => StateMachineError::new(error),
-            })
+            })?;
+            Ok(out.write_all(&[MARK, REVISION])?)
         }
     }
 }
@@ -183,10 +187,15 @@ impl Write for Tee<'_> {
     }
 }
 
-/// Begins a state that is not JSON, before its [`FORMAT`]. No UTF-8 text has this byte.
+/// Begins a state that is not JSON, before its [`FORMAT`], and ends it, before its [`REVISION`]. No UTF-8 text has this byte.
 const MARK: u8 = 0xc1;
 /// MessagePack, with structs as maps.
 const FORMAT: u8 = 1;
+/// A version of [`FORMAT`] that earlier releases still read, because they ignore the bytes after the state.
+///
+/// From revision 1, a renamed field is rejected. A state without a revision is from a release in which programs could replace a field
+/// on purpose, so it must keep opening.
+const REVISION: u8 = 1;
 /// The usual capacity of a pipe.
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -259,6 +268,27 @@ mod tests {
 
         for written in write_both(Unfinished, Encoding::MessagePack) {
             assert!(written.unwrap_err().contains("panicked"));
+        }
+    }
+
+    #[test]
+    fn a_renamed_field_is_rejected_unless_the_state_is_from_an_earlier_release() {
+        #[derive(Debug, Serialize, Deserialize)]
+        struct Order {
+            comment: Option<u16>,
+        }
+
+        // The number has the bytes of a revision.
+        let released = b"\xc1\x01\x81\xa4note\xcd\xc1\x01";
+        let order: Order = load(&mut released.as_slice()).unwrap();
+        assert_eq!(order.comment, None);
+
+        for written in write_both(
+            BTreeMap::from([("note".to_owned(), 7)]),
+            Encoding::MessagePack,
+        ) {
+            let error = load::<Order>(&mut written.unwrap().as_slice()).unwrap_err();
+            assert!(error.to_string().contains(r#"rename = "note""#), "{error}");
         }
     }
 

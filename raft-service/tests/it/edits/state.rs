@@ -21,6 +21,7 @@ pub(super) fn edits() -> Vec<Edit> {
         reorder_and_widen(),
         insert_variant(),
         rename_field_in_code(),
+        rename_field_with_alias(),
         remove_field(),
         rename_field(),
         rename_field_of_variant(),
@@ -91,6 +92,23 @@ fn rename_field_in_code() -> Edit {
     )
 }
 
+fn rename_field_with_alias() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Details {
+        quantity: u32,
+        #[serde(alias = "note")]
+        comment: Option<String>,
+        coupon: String,
+        holds: HashSet<Uuid>,
+        payment: Payment,
+    }
+
+    Edit::new::<With<Details>>(
+        "rename a field of the state, with `#[serde(alias)]`",
+        Outcome::NoRollback(["details.comment", "the program that wrote"]),
+    )
+}
+
 fn remove_field() -> Edit {
     #[derive(Serialize, Deserialize)]
     struct Details {
@@ -108,7 +126,6 @@ fn remove_field() -> Edit {
 
 fn rename_field() -> Edit {
     #[derive(Serialize, Deserialize)]
-    #[serde(deny_unknown_fields)]
     struct Details {
         quantity: u32,
         comment: Option<String>,
@@ -118,8 +135,8 @@ fn rename_field() -> Edit {
     }
 
     Edit::new::<With<Details>>(
-        "rename an optional field of the state, with `#[serde(deny_unknown_fields)]`",
-        Outcome::Rejected(["unknown field `note`", KEEP_THE_NAME]),
+        "rename a field of the state",
+        Outcome::Rejected(["orders.*.details.note", KEEP_THE_NAME]),
     )
 }
 
@@ -128,12 +145,12 @@ fn rename_field_of_variant() -> Edit {
     #[serde(tag = "type")]
     enum Payment {
         Cash,
-        Card { owner: String },
+        Card { owner: Option<String> },
     }
 
     Edit::new::<With<Details<Payment>>>(
-        "rename a required field of a tagged enum in the state",
-        Outcome::Rejected(["missing field `owner`", KEEP_THE_NAME]),
+        "rename a field of a tagged enum in the state",
+        Outcome::Rejected(["payment.holder", KEEP_THE_NAME]),
     )
 }
 
