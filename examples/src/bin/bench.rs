@@ -43,6 +43,10 @@ enum Command {
     Compare(CompareOptions),
 }
 
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let Arguments {
         options,

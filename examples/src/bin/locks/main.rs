@@ -201,6 +201,10 @@ fn routes(group: Group<Locks>) -> Router {
         .with_state(group)
 }
 
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[tokio::main]
 async fn main() -> ExitCode {
     let group = Group::in_memory(Locks::default);

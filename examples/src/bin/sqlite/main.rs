@@ -27,6 +27,10 @@ use self::machine::Transaction;
 
 type Database = State<Group<Sqlite<Transaction>>>;
 
+#[cfg(feature = "mimalloc")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[tokio::main]
 async fn main() -> ExitCode {
     // Release 0.1.2 has put the file into the data directory itself. A new service calls `raft_sqlite::group`.
