@@ -14,6 +14,7 @@ use crate::entry::{Entry, HEADER_BYTES, SHORT_HEADER_BYTES};
 use crate::hard_state::{HardState, Identity};
 use crate::id::GroupId;
 use crate::store::error::is_unreadable;
+use crate::store::salvage::Salvage;
 use crate::store::support::records;
 use crate::store::{LogBounds, StableRecord, StoreError};
 
@@ -72,6 +73,27 @@ impl Records {
         }
         None
     }
+}
+
+/// Adds the intact records in `files` to `salvage`. The files belong to a corrupt store of one group, in any format.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn scan_files(files: &[PathBuf], mut salvage: Salvage) -> Result<Salvage, StoreError> {
+    let mut found = Records::default();
+    for path in files {
+        found.add(&read_what_is_left(path)?);
+    }
+
+    if let Some(identity) = found.identity {
+        salvage.records.insert(Identity::KEY, identity.to_record()?);
+    }
+    if let Some(vote) = found.hard_state {
+        salvage.records.insert(HardState::KEY, vote.to_record()?);
+    }
+    salvage.bounds = found.bounds;
+    salvage.entries = found.entries;
+    Ok(salvage)
 }
 
 /// Passes the content of each file of the database in `directory` to `see`, in the order of their names.

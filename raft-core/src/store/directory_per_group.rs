@@ -176,6 +176,27 @@ impl fmt::Debug for DirectoryPerGroup {
     }
 }
 
+/// Durably replaces each corrupt record in the catalog with `replacement`. Returns the errors of those records.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn replace_corrupt_records(
+    store: &mut DirectoryPerGroup,
+    replacement: &[u8],
+) -> Result<Vec<StoreError>, StoreError> {
+    let mut corruptions = Vec::new();
+    for group in store.groups_in(CATALOG)? {
+        match store.record(group) {
+            Err(error) if error.is_damage() => {
+                store.put(group, replacement)?;
+                corruptions.push(error);
+            }
+            read => drop(read?),
+        }
+    }
+    Ok(corruptions)
+}
+
 /// Covers the id, so that the record of a different group is noticed.
 fn checksum(group: GroupId, record: &[u8]) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&group.get().to_le_bytes()), record).to_le_bytes()

@@ -3,7 +3,7 @@
 //! A new store is a crate that implements [`LogStore`] and [`StableStore`]. `docs/build/backends.md` has the steps. For
 //! many groups in one store, also implement [`HostStore`].
 
-mod directory_per_group;
+pub(crate) mod directory_per_group;
 pub(crate) mod error;
 pub(crate) mod file_snapshot;
 mod host;
