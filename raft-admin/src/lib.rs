@@ -22,6 +22,7 @@
 //! raftctl settings snapshot_entries=1000000 --all      changes a setting of all nodes while they run
 //! ```
 //!
+//! `Raftctl::main` is that whole program, for a build with your own stores.
 //! A service that has a command line of its own gets the commands for stopped nodes by [`OfflineCommand`], which is
 //! a [`clap::Subcommand`], and the others by `OnlineCommand`, `HostCommand`, `CanStop`, `Wait`, `Verify` and `DebugBundle`:
 //!
@@ -69,6 +70,8 @@ pub use cli::offline::certs;
 pub use cli::offline::{DescribeCommand, OfflineCommand, inspect, migrate, recover};
 #[cfg(feature = "client")]
 pub use cli::online;
+#[cfg(feature = "client")]
+pub use cli::raftctl::Raftctl;
 pub use cli::{failure, terminal};
 use raft_cluster::internal::{group_name, printable};
 #[cfg(feature = "server")]

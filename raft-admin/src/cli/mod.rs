@@ -10,4 +10,6 @@ pub(crate) mod offline;
 pub mod online;
 #[cfg(any(feature = "certs", feature = "client"))]
 mod private_file;
+#[cfg(feature = "client")]
+pub(crate) mod raftctl;
 pub mod terminal;

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory as _, FromArgMatches as _};
-
-use crate::Options;
+use raft_admin::Raftctl;
 
 /// The changelog describes the commands of earlier releases.
 const SKIPPED: [&str; 3] = ["CHANGELOG.md", "node_modules", "target"];
@@ -62,9 +61,9 @@ struct Printed {
 
 impl Printed {
     fn parse(&self) -> Result<(), clap::Error> {
-        let parsed = with_nodes(Options::command())
+        let parsed = with_nodes(Raftctl::command())
             .try_get_matches_from(&self.words)
-            .and_then(|matches| Options::from_arg_matches(&matches));
+            .and_then(|matches| Raftctl::from_arg_matches(&matches));
         let Err(error) = parsed else {
             return Ok(());
         };

@@ -3,10 +3,8 @@
 use std::fs;
 
 use clap::{Arg, Args as _, Command, CommandFactory as _};
+use raft_admin::Raftctl;
 use raft_admin::online::AdminClient;
-
-use crate::Options;
-use crate::help::SECTIONS;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/raftctl.md");
 /// The page's introduction, which is not generated, ends with this line.
@@ -28,7 +26,7 @@ fn the_reference_page_is_current() {
 
 /// The generated headings, paragraphs and tables.
 fn blocks() -> Vec<String> {
-    let mut parser = Options::command()
+    let mut parser = Raftctl::command()
         .disable_help_flag(true)
         .disable_help_subcommand(true);
     parser.build();
@@ -42,7 +40,7 @@ fn blocks() -> Vec<String> {
         "Every command for running nodes takes these options.".to_owned(),
         table(common.get_arguments()),
     ];
-    for (heading, names) in SECTIONS {
+    for (heading, names) in Raftctl::SECTIONS {
         blocks.push(format!("## {heading}"));
         for name in names {
             blocks.extend(describe(
@@ -56,7 +54,7 @@ fn blocks() -> Vec<String> {
 }
 
 fn index() -> String {
-    let lines = SECTIONS.map(|(heading, names)| {
+    let lines = Raftctl::SECTIONS.map(|(heading, names)| {
         let links = Vec::from_iter(names.iter().map(|name| format!("[`{name}`](#{name})")));
         format!("- {heading}: {}", links.join(", "))
     });

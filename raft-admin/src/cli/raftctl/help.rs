@@ -4,7 +4,7 @@ use clap::Command;
 use clap::builder::Styles;
 
 /// The commands by task, in the order of the help and of the reference.
-pub(crate) const SECTIONS: [(&str, &[&str]); 7] = [
+pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
     (
         "Everyday commands",
         &[
@@ -67,7 +67,7 @@ Offline commands take the data directory of a stopped node or host:
 `raftctl help COMMAND` describes a command and its options.";
 
 /// Replaces the list of commands in the parser's help with the [`SECTIONS`].
-pub(crate) fn with_headings(parser: Command) -> Command {
+pub(super) fn with_headings(parser: Command) -> Command {
     let styles = parser.get_styles();
     let header = styles.get_header();
     let name_width = parser
@@ -108,17 +108,17 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-    use crate::Options;
+    use crate::cli::raftctl::Raftctl;
 
     #[test]
     fn the_help_lists_every_command_once_on_a_short_line() {
-        let help = with_headings(Options::command()).render_help().to_string();
+        let help = with_headings(Raftctl::command()).render_help().to_string();
 
         assert!(
             help.contains("<COMMAND>\n\nEveryday commands:\n  status "),
             "{help}"
         );
-        for command in Options::command().get_subcommands() {
+        for command in Raftctl::command().get_subcommands() {
             let name = command.get_name();
             let count = help.matches(&format!("\n  {name} ")).count();
             assert_eq!(count, 1, "list {name} in one of the SECTIONS");

@@ -1,0 +1,89 @@
+//! The whole command line of `raftctl`.
+
+mod help;
+
+use std::io::stdout;
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap_complete::{Shell, generate};
+
+use crate::cli::failure::Failure;
+use crate::cli::offline::OfflineCommand;
+use crate::cli::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Verify, Wait};
+use crate::cli::terminal::complain;
+
+/// Tools for the nodes of a service that is built on raft-core.
+///
+/// Exit codes: 0 done; 1 not done, or the group is not available; 2 wrong command line.
+#[derive(Debug, Parser)]
+#[command(name = "raftctl", version)]
+pub struct Raftctl {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    #[command(flatten)]
+    Online(OnlineCommand),
+    #[command(flatten)]
+    Host(HostCommand),
+    CanStop(CanStop),
+    Wait(Wait),
+    Verify(Verify),
+    Debug(DebugBundle),
+    #[command(flatten)]
+    Offline(OfflineCommand),
+    /// Print a script that completes these commands in a shell.
+    ///
+    /// For bash: `source <(raftctl completions bash)`
+    Completions {
+        /// The shell.
+        shell: Shell,
+    },
+}
+
+impl Raftctl {
+    /// The commands by task, for the generator of the manual's reference.
+    #[doc(hidden)]
+    pub const SECTIONS: [(&str, &[&str]); help::SECTIONS.len()] = help::SECTIONS;
+
+    /// Carries out the command line of this process, as the program `name`. The offline commands open every store that the
+    /// process has registered. Blocks, so do not call it in an async task.
+    ///
+    /// Ends the process after `--help`, and with the exit code 2 for an invalid command line.
+    pub fn main(name: &'static str) -> ExitCode {
+        let mut parser = help::with_headings(Self::command().name(name));
+        let options = Self::from_arg_matches(&parser.get_matches_mut())
+            .unwrap_or_else(|error| error.format(&mut parser).exit());
+
+        match options.run(name) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(failure) => {
+                complain(format_args!("{name}: {failure}"));
+                failure.exit_code()
+            }
+        }
+    }
+
+    /// Carries out a command that [`Parser`] has read, as the program `name`. Blocks.
+    ///
+    /// # Errors
+    /// [`Failure`] says what was not done, and gives the remedy.
+    pub fn run(self, name: &str) -> Result<(), Failure> {
+        match self.command {
+            Command::Online(command) => command.run(),
+            Command::Host(command) => command.run(),
+            Command::CanStop(command) => command.run(),
+            Command::Wait(command) => command.run(),
+            Command::Verify(command) => command.run(),
+            Command::Debug(command) => command.run(),
+            Command::Offline(command) => command.run(|_| None),
+            Command::Completions { shell } => {
+                generate(shell, &mut Self::command(), name, &mut stdout());
+                Ok(())
+            }
+        }
+    }
+}
