@@ -8,6 +8,8 @@ use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 
 /// `HOST:PORT`. The host may be a name, which is looked up when the address is used.
+///
+/// The address for other nodes may instead have the [form of a registered transport](crate::TransportName::address).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address(String);
 
@@ -20,6 +22,11 @@ pub struct InvalidAddress {
 }
 
 impl Address {
+    /// An address that its transport has accepted.
+    pub(crate) fn checked(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+
     /// The text.
     pub fn as_str(&self) -> &str {
         &self.0

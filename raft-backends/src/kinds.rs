@@ -1,4 +1,4 @@
-//! The names that select the backends, in configuration files and on command lines.
+//! The names that select the built-in backends, in configuration files and on command lines.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::ser::{Serialize, Serializer};
 
-/// A store: it keeps a node's log, votes and snapshots.
+/// A built-in store. A [`StoreName`](crate::StoreName) also names a registered one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StoreKind {
     /// `wal`: a write-ahead log in segments and a directory of snapshots; durable.
@@ -20,7 +20,7 @@ pub enum StoreKind {
     Memory,
 }
 
-/// A transport: it carries messages between the nodes.
+/// A built-in transport. A [`TransportName`](crate::TransportName) also names a registered one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TransportKind {
     /// `tls`: TCP with mutual TLS 1.3.

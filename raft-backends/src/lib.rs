@@ -51,6 +51,11 @@
 //! For many groups in one process, pass [`BackendConfig::open_host`] to
 //! [`Host::builder_boxed`](raft_core::host::Host::builder_boxed).
 //!
+//! # Your own backends
+//!
+//! Implement [`StoreProvider`] or [`TransportProvider`], as the built-in backends do, and call [`register_store`] or
+//! [`register_transport`] at the start of `main`. A configuration can then name the backend, and have a section for it.
+//!
 //! # Features
 //!
 //! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic` and
@@ -59,10 +64,15 @@
 //! line and the key that was probably meant.
 
 mod address;
+mod built_in;
 mod config;
 mod deprecated;
 mod kinds;
+mod names;
+mod provider;
+mod registry;
 mod sections;
+mod settings;
 mod store;
 #[cfg(feature = "toml")]
 mod toml_file;
@@ -71,6 +81,9 @@ mod transport;
 pub use address::{Address, InvalidAddress};
 pub use config::BackendConfig;
 pub use kinds::{NotCompiled, StoreKind, TransportKind, UnknownWord};
+pub use names::{StoreName, TransportName, register_store, register_transport};
+pub use provider::{BindOptions, StoreProvider, TransportProvider};
+pub use registry::RegisterError;
 pub use sections::{RedbSection, RocksdbSection, TlsSection, WalSection};
 pub use store::{OpenError, StoreConfig};
 #[cfg(feature = "toml")]

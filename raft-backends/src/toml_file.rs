@@ -9,6 +9,8 @@ use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
 
+use crate::settings::without_found;
+
 /// The reason why a configuration was not read.
 #[derive(Debug)]
 pub struct TomlError {
@@ -280,17 +282,6 @@ fn without_value(line: &str) -> String {
         }
         None if line.starts_with('[') && !line.contains(['"', '#']) => line.to_owned(),
         Some(_) | None => "...".to_owned(),
-    }
-}
-
-/// The message without the value that serde quotes in "invalid type: string "x", expected a table".
-fn without_found(message: &str) -> String {
-    let kind = message.split_once(": ").map(|(kind, _)| kind);
-    match (kind, message.rsplit_once(", expected ")) {
-        (Some(kind @ ("invalid type" | "invalid value")), Some((_, expected))) => {
-            format!("{kind}, expected {expected}")
-        }
-        _ => message.to_owned(),
     }
 }
 

@@ -1,16 +1,19 @@
-//! Binds the configured transport.
+//! The reasons why a transport cannot be bound.
 
 use std::io;
 use std::path::PathBuf;
 
-use raft_core::transport::Transport;
-use raft_transport_stream::TransportConfig;
 #[cfg(any(feature = "tls", feature = "quic"))]
 use raft_transport_stream::tls::{Credentials, TlsError};
 
 use crate::address::Address;
 use crate::kinds::{NotCompiled, TransportKind};
+use crate::names::TransportName;
+use crate::provider::TransportProvider;
 use crate::sections::TlsSection;
+
+const NEEDS_CERTIFICATE: &str =
+    "needs a section [tls] with certificate, key and authorities (`raftctl certs` makes them)";
 
 /// The reason why a transport was not bound.
 #[derive(Debug, thiserror::Error)]
@@ -25,10 +28,7 @@ pub enum BindError {
         source: io::Error,
     },
     /// The transport needs a certificate to prove the node's identity, and none is configured.
-    #[error(
-        "transport = \"{0}\" needs a section [tls] with certificate, key and authorities (`raftctl certs` \
-         makes them)"
-    )]
+    #[error("transport = \"{0}\" {NEEDS_CERTIFICATE}")]
     NoCertificates(TransportKind),
     /// The node's certificate has expired, so every other node would refuse this one.
     #[error(
@@ -44,65 +44,31 @@ pub enum BindError {
     /// This build lacks the transport.
     #[error(transparent)]
     NotCompiled(#[from] NotCompiled),
+    /// The settings of a registered transport are invalid or incomplete.
+    #[error("{0}")]
+    Settings(String),
 }
 
-/// The part of a configuration that concerns the transport.
-#[cfg_attr(
-    not(any(feature = "tls", feature = "quic")),
-    expect(dead_code, reason = "no secure transport is compiled")
-)]
-pub(crate) struct TransportSettings<'a> {
-    pub(crate) transport: TransportKind,
-    pub(crate) listen: &'a Address,
-    pub(crate) network: &'a TransportConfig,
-    pub(crate) tls: Option<&'a TlsSection>,
-}
-
-/// Binds the address where the node listens for the others.
-pub(crate) fn bind(config: &TransportSettings<'_>) -> Result<Box<dyn Transport>, BindError> {
-    match config.transport {
-        #[cfg(feature = "tls")]
-        TransportKind::Tls => {
-            let tls = certificates(config)?;
-            boxed(config, |listen, network| {
-                raft_transport_tcp::TcpTransport::bind(listen, network, tls)
-            })
-        }
-        #[cfg(feature = "quic")]
-        TransportKind::Quic => {
-            let tls = certificates(config)?;
-            boxed(config, |listen, network| {
-                raft_transport_quic::QuicTransport::bind(listen, network, tls)
-            })
-        }
-        #[cfg(feature = "tcp")]
-        TransportKind::Tcp => boxed(config, raft_transport_tcp::TcpTransport::bind_plaintext),
-        #[cfg(not(all(feature = "tls", feature = "quic")))]
-        other => Err(NotCompiled::new(other.as_str()).into()),
+/// Fails if the transport needs a certificate, and there is none.
+pub(crate) fn require_certificate(
+    name: TransportName,
+    provider: &dyn TransportProvider,
+    tls: Option<&TlsSection>,
+) -> Result<(), BindError> {
+    if tls.is_some() || !provider.needs_certificate() {
+        return Ok(());
     }
+    Err(match name.kind() {
+        Some(kind) => BindError::NoCertificates(kind),
+        None => BindError::Settings(format!("transport = \"{name}\" {NEEDS_CERTIFICATE}")),
+    })
 }
 
 #[cfg(any(feature = "tls", feature = "quic"))]
-fn certificates(config: &TransportSettings<'_>) -> Result<TlsSection, BindError> {
-    let missing = BindError::NoCertificates(config.transport);
-    let tls = config.tls.cloned().ok_or(missing)?;
+pub(crate) fn reject_expired(tls: &TlsSection) -> Result<(), BindError> {
     // The transport reads the files again, and names one that cannot be used.
     match Credentials::load(tls.clone()).and_then(|credentials| credentials.verify()) {
         Err(TlsError::Expired { path, days }) => Err(BindError::Expired { path, days }),
-        Ok(()) | Err(_) => Ok(tls),
-    }
-}
-
-#[cfg(any(feature = "tcp", feature = "quic"))]
-fn boxed<T: Transport>(
-    config: &TransportSettings<'_>,
-    bind: impl FnOnce(&str, TransportConfig) -> io::Result<T>,
-) -> Result<Box<dyn Transport>, BindError> {
-    match bind(config.listen.as_str(), config.network.clone()) {
-        Ok(transport) => Ok(Box::new(transport)),
-        Err(source) => Err(BindError::Listen {
-            address: config.listen.clone(),
-            source,
-        }),
+        Ok(()) | Err(_) => Ok(()),
     }
 }

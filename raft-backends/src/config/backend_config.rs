@@ -1,7 +1,7 @@
-//! The section of a program's configuration that chooses its backends.
+//! The choice of backends and their settings.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-#[cfg(any(feature = "tls", feature = "quic"))]
 use std::sync::Arc;
 
 use raft_core::config::Config;
@@ -11,56 +11,57 @@ use raft_core::transport::Transport;
 use raft_transport_stream::TransportConfig;
 #[cfg(any(feature = "tls", feature = "quic"))]
 use raft_transport_stream::tls::{Credentials, TlsError};
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::address::Address;
 use crate::kinds::{StoreKind, TransportKind};
+use crate::names::{StoreName, TransportName, check_address};
+use crate::provider::{BindOptions, TransportProvider};
+use crate::registry;
 use crate::sections::{RedbSection, RocksdbSection, TlsSection, WalSection};
+use crate::settings::Settings;
 use crate::store::{OpenError, StoreConfig};
-use crate::transport::{BindError, TransportSettings, bind};
+use crate::transport::{BindError, require_certificate};
 
 /// The backends of one node, and how they and the node behave.
 ///
 /// A configuration from a file is checked as a whole: unknown keys, settings that contradict each other and
-/// backends that this build lacks are rejected, with what to write instead.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(remote = "Self", deny_unknown_fields)]
+/// backends that this build lacks are rejected, with what to write instead. Each [registered](crate::register_store) backend
+/// may have a section of its name, even if it is not chosen.
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct BackendConfig {
     /// The store of the node's log, votes and snapshots. Default `"wal"`. The nodes of a group may differ.
-    #[serde(default)]
+    ///
+    /// Has no meaning while a registered store is chosen: see [`Self::store_name`] and [`Self::set_store`].
     pub store: StoreKind,
     /// The directory of the store. Created if it is missing. A relative path starts at the working
     /// directory of the process.
     pub directory: PathBuf,
     /// The transport of messages between the nodes, the same on all of them. Default `"tls"`.
-    #[serde(default)]
+    ///
+    /// Has no meaning while a registered transport is chosen: see [`Self::transport_name`] and [`Self::set_transport`].
     pub transport: TransportKind,
     /// The address where the node listens for the other nodes.
     pub listen: Address,
     /// The node's certificate, and the CAs that it trusts. Required by `"tls"` and `"quic"`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsSection>,
     /// The settings of the protocol.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: Config,
     /// The limits of a [`Host`](raft_core::host::Host). A lone node has none.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub host: HostLimits,
     /// The settings of the transport. They apply to every kind.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub network: TransportConfig,
     /// The settings of the store `"redb"`. This section and the next two may be present even if another
     /// store is chosen.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub redb: RedbSection,
     /// The settings of the store `"wal"`.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub wal: WalSection,
     /// The settings of the store `"rocksdb"`.
-    #[serde(default, skip_serializing_if = "is_default")]
     pub rocksdb: RocksdbSection,
+    registered_store: Option<StoreName>,
+    registered_transport: Option<TransportName>,
+    /// The sections of registered backends, by name.
+    pub(super) sections: BTreeMap<&'static str, Settings>,
 }
 
 impl BackendConfig {
@@ -93,7 +94,70 @@ impl BackendConfig {
             redb: RedbSection::default(),
             wal: WalSection::default(),
             rocksdb: RocksdbSection::default(),
+            registered_store: None,
+            registered_transport: None,
+            sections: BTreeMap::new(),
         }
+    }
+
+    /// The chosen store, built in or registered.
+    pub fn store_name(&self) -> StoreName {
+        self.registered_store.unwrap_or(self.store.into())
+    }
+
+    /// Chooses a store, built in or registered.
+    pub fn set_store(&mut self, name: StoreName) {
+        self.store = name.kind().unwrap_or_default();
+        self.registered_store = name.kind().is_none().then_some(name);
+    }
+
+    /// The chosen transport, built in or registered.
+    pub fn transport_name(&self) -> TransportName {
+        self.registered_transport.unwrap_or(self.transport.into())
+    }
+
+    /// Chooses a transport, built in or registered.
+    pub fn set_transport(&mut self, name: TransportName) {
+        self.transport = name.kind().unwrap_or_default();
+        self.registered_transport = name.kind().is_none().then_some(name);
+    }
+
+    /// The provider of the chosen transport, with the settings of its section.
+    ///
+    /// # Errors
+    /// [`BindError::NotCompiled`], [`BindError::Settings`].
+    pub fn transport_provider(&self) -> Result<Arc<dyn TransportProvider>, BindError> {
+        let name = self.transport_name();
+        match registry::transport(name.as_str()) {
+            Some(factory) => factory
+                .provider(self.sections.get(name.as_str()))
+                .map_err(BindError::Settings),
+            None => Ok(name.provider()?),
+        }
+    }
+
+    /// Checks that the address of a node has the form that the chosen transport dials.
+    ///
+    /// # Errors
+    /// A sentence that says what to write instead.
+    pub fn check_address(&self, address: &str) -> Result<(), String> {
+        match self.transport_provider() {
+            Ok(provider) => check_address(provider.as_ref(), address),
+            // A program may bring its own transport in place of the default one.
+            Err(BindError::NotCompiled(_)) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// The section `network` as `raft-transport-stream` accepts it, which knows only `HOST:PORT`.
+    fn stream_settings(&self) -> TransportConfig {
+        let mut network = self.network.clone();
+        if network.advertise.parse::<Address>().is_err()
+            && self.check_address(&network.advertise).is_ok()
+        {
+            network.advertise.clear();
+        }
+        network
     }
 
     /// Opens the node's stores, and creates them if the directory is empty.
@@ -118,11 +182,23 @@ impl BackendConfig {
     /// # Errors
     /// [`BindError`] if the address or a certificate cannot be used.
     pub fn bind_transport(&self) -> Result<Box<dyn Transport>, BindError> {
-        bind(&TransportSettings {
-            transport: self.transport,
-            listen: &self.listen,
-            network: &self.network,
-            tls: self.tls.as_ref(),
+        let provider = self.transport_provider()?;
+        let tls = self.tls.as_ref();
+        require_certificate(self.transport_name(), provider.as_ref(), tls)?;
+        #[cfg(any(feature = "tls", feature = "quic"))]
+        if let Some(tls) = tls.filter(|_| provider.needs_certificate()) {
+            crate::transport::reject_expired(tls)?;
+        }
+
+        let options = BindOptions {
+            listen: self.listen.as_str(),
+            advertise: &self.network.advertise,
+            network: &self.stream_settings(),
+            tls,
+        };
+        provider.bind(&options).map_err(|source| BindError::Listen {
+            address: self.listen.clone(),
+            source,
         })
     }
 
@@ -138,7 +214,8 @@ impl BackendConfig {
 
     /// The settings of the store alone, which can also [rebuild](StoreConfig::rebuild) it.
     pub fn store_config(&self) -> StoreConfig {
-        let mut config = StoreConfig::new(self.store, &self.directory);
+        let mut config = StoreConfig::named(self.store_name(), &self.directory);
+        config.settings = self.sections.get(self.store_name().as_str()).cloned();
         config.redb.clone_from(&self.redb);
         config.wal.clone_from(&self.wal);
         config.rocksdb.clone_from(&self.rocksdb);
@@ -154,33 +231,18 @@ impl BackendConfig {
         if self.directory.as_os_str().is_empty() {
             return Err("directory is empty: set it to this node's data directory".into());
         }
-        if self.transport.is_secure() && self.tls.is_none() {
-            return Err(BindError::NoCertificates(self.transport).to_string());
+        if let Ok(provider) = self.transport_provider() {
+            require_certificate(self.transport_name(), provider.as_ref(), self.tls.as_ref())
+                .map_err(|error| error.to_string())?;
         }
-        let network = self.network.validate();
+        self.check_address(self.listen.as_str())
+            .map_err(|error| format!("listen: {error}"))?;
+
+        let network = self.stream_settings().validate();
         network.map_err(|error| format!("[network]: {error}"))?;
         let host = self.host.validate();
         host.map_err(|error| format!("[host]: {error}"))?;
         let tuning = self.tuning.validate();
         tuning.map_err(|error| format!("[tuning]: {error}"))
     }
-}
-
-impl<'de> Deserialize<'de> for BackendConfig {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // Calls the derived function, which is no trait method because of `remote`.
-        let config = Self::deserialize(deserializer)?;
-        config.validate().map_err(D::Error::custom)?;
-        Ok(config)
-    }
-}
-
-impl Serialize for BackendConfig {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(self, serializer)
-    }
-}
-
-fn is_default<T: Default + PartialEq>(section: &T) -> bool {
-    *section == T::default()
 }

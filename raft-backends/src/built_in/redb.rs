@@ -1,0 +1,45 @@
+//! The store `redb`.
+
+use std::path::Path;
+
+use raft_core::store::{HostStore, ReadOnlyHostStore, ReadOnlyStores, StoreError, Stores};
+
+use crate::provider::StoreProvider;
+
+#[derive(Clone)]
+pub(super) struct Redb(pub(super) raft_store_redb::RedbConfig);
+
+impl StoreProvider for Redb {
+    fn open(&self, directory: &Path) -> Result<Stores, StoreError> {
+        raft_store_redb::open_with(directory, &self.0)
+    }
+
+    fn owns(&self, file_name: &str) -> bool {
+        file_name.starts_with("raft.redb")
+    }
+
+    fn open_host(&self, directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+        Ok(Box::new(raft_store_redb::open_host(directory, &self.0)?))
+    }
+
+    fn rebuild(&self, directory: &Path, reason: &str) -> Result<Stores, StoreError> {
+        raft_store_redb::rebuild(directory, &self.0, reason)
+    }
+
+    fn open_or_rebuild_host(&self, directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+        let store = raft_store_redb::open_host_or_rebuild(directory, &self.0)?;
+        Ok(Box::new(store))
+    }
+
+    fn open_read_only(&self, directory: &Path) -> Result<ReadOnlyStores, StoreError> {
+        raft_store_redb::open_read_only(directory, &self.0)
+    }
+
+    fn open_host_read_only(&self, directory: &Path) -> Result<ReadOnlyHostStore, StoreError> {
+        raft_store_redb::open_host_read_only(directory, &self.0)
+    }
+
+    fn salvage_host(&self, directory: &Path) -> Result<ReadOnlyHostStore, StoreError> {
+        raft_store_redb::salvage_host(directory, &self.0)
+    }
+}

@@ -1,0 +1,151 @@
+//! Tells a store's files from the others in a data directory.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use raft_core::store::{DirectoryPerGroup, StoreError, sync_directory};
+
+pub(crate) const LOCK: &str = "lock";
+pub(crate) const WATERMARK: &str = "floor";
+pub(crate) const SNAPSHOTS: &str = "snapshots";
+/// The two folders of a [`DirectoryPerGroup`].
+pub(crate) const CATALOG: &str = "catalog";
+pub(crate) const GROUPS: &str = "groups";
+/// The beginning of the name of the file that records the store.
+pub(crate) const RECORD_PREFIX: &str = "raft-store-";
+pub(crate) const FORMAT_PREFIX: &str = "raft-format-";
+/// The folder with the new store, while a rebuild replaces the files.
+pub(crate) const REPLACING: &str = "raft-replacing";
+
+/// Opens a store in a directory.
+pub(crate) type Open<'a, T> = &'a dyn Fn(&Path) -> Result<T, StoreError>;
+
+type Owns = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// The files of one kind of store in one directory.
+#[derive(Clone)]
+pub(crate) struct StoreFiles {
+    pub(crate) directory: PathBuf,
+    owns: Owns,
+}
+
+impl StoreFiles {
+    pub(super) fn new(directory: &Path, owns: Owns) -> Self {
+        let directory = directory.to_owned();
+        Self { directory, owns }
+    }
+
+    /// The same kind of store in a different directory.
+    pub(crate) fn at(&self, directory: &Path) -> Self {
+        Self::new(directory, Arc::clone(&self.owns))
+    }
+
+    /// Whether the file or folder holds data of the store.
+    pub(crate) fn is_data(&self, name: &str) -> bool {
+        if [CATALOG, GROUPS].contains(&name) && DirectoryPerGroup::is_in(&self.directory) {
+            return true;
+        }
+        is_common(name) || self.is_own(name)
+    }
+
+    /// Whether the name is particular to this kind of store.
+    fn is_own(&self, name: &str) -> bool {
+        let is_set_aside = name.starts_with("damaged-");
+        !is_common(name) && !is_bookkeeping(name) && !is_set_aside && (self.owns)(name)
+    }
+
+    pub(crate) fn has_own_file(&self) -> Result<bool, StoreError> {
+        let names = names_in(&self.directory)?;
+        Ok(names.iter().any(|name| self.is_own(name)))
+    }
+
+    /// The names of the files and folders that hold the store's data.
+    pub(crate) fn data(&self) -> Result<Vec<String>, StoreError> {
+        let mut names = names_in(&self.directory)?;
+        names.retain(|name| self.is_data(name));
+        Ok(names)
+    }
+
+    /// Checks a directory that only the store has written to. A file that passes for the application's would outlast a repair.
+    pub(crate) fn check_owns_all(&self) -> Result<(), StoreError> {
+        let unowned = names_in(&self.directory)?
+            .into_iter()
+            .find(|name| !self.is_data(name) && !is_bookkeeping(name));
+
+        match unowned {
+            Some(name) => Err(StoreError::Misuse {
+                place: place(&self.directory),
+                detail: format!(
+                    "the store has created {name:?}: make its `StoreProvider::owns` accept that name"
+                ),
+            }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Whether any kind of store may keep data under this name.
+pub(crate) fn is_common(name: &str) -> bool {
+    [WATERMARK, "floor.tmp", SNAPSHOTS].contains(&name) || name.starts_with(FORMAT_PREFIX)
+}
+
+/// Whether the library keeps this file for the data directory as a whole.
+pub(crate) fn is_bookkeeping(name: &str) -> bool {
+    [LOCK, "reserve"].contains(&name)
+        || name.starts_with(RECORD_PREFIX)
+        || name.starts_with(REPLACING)
+}
+
+pub(crate) fn is_snapshot(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|extension| extension == "snap")
+}
+
+/// The sorted names in a directory. There are none if it is missing or is not a directory.
+pub(crate) fn names_in(directory: &Path) -> Result<Vec<String>, StoreError> {
+    let failed = || StoreError::io(place(directory), "list");
+    let items = match fs::read_dir(directory) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(Vec::new());
+        }
+        listed => listed.map_err(failed())?,
+    };
+
+    let mut names = Vec::new();
+    for item in items {
+        let name = item.map_err(failed())?.file_name();
+        names.push(name.to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
+}
+
+pub(crate) fn exists(path: &Path) -> Result<bool, StoreError> {
+    path.try_exists()
+        .map_err(StoreError::io(place(path), "look for"))
+}
+
+/// Durably creates an empty file.
+pub(crate) fn create_empty(directory: &Path, name: &str) -> Result<(), StoreError> {
+    let path = directory.join(name);
+    fs::File::create(&path)
+        .and_then(|file| file.sync_all())
+        .map_err(StoreError::io(place(&path), "create"))?;
+    sync_directory(directory)
+}
+
+/// Durably moves a file or a folder.
+pub(crate) fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
+    fs::rename(from, to).map_err(StoreError::io(place(from), "move"))?;
+    [to, from]
+        .into_iter()
+        .filter_map(Path::parent)
+        .try_for_each(sync_directory)
+}
+
+/// The name of a path in errors.
+pub(crate) fn place(path: &Path) -> String {
+    path.display().to_string()
+}
