@@ -4,8 +4,8 @@ use std::fmt::Display;
 use std::path::Path;
 
 use bytes::Bytes;
-use raft_backends::StoreConfig;
-use raft_core::host::{StoredGroup, StoredState};
+use raft_backends::{OpenError, StoreConfig};
+use raft_core::host::{ReplicaCopy, StoredGroup, StoredState};
 use raft_core::id::GroupId;
 use raft_core::internal::stores::LOST_RECORD;
 use raft_core::recover::Remains;
@@ -29,16 +29,19 @@ pub(super) const REPAIR: &str = "keep a copy of the directory. With `self_repair
                                  affected groups from their other members when it starts. If no member has an intact \
                                  replica, `recover --group N --from` joins the intact parts of several directories";
 
-/// Fails for a directory that has no store of its own, but one for each group.
-pub(super) fn reject_directory_per_group(directory: &Path) -> Result<(), Failure> {
-    if StoreConfig::detect(directory).is_some() || !DirectoryPerGroup::is_in(directory) {
-        return Ok(());
+/// Fails for a directory with a store that this program cannot open as a whole.
+pub(super) fn reject_unknown_store(directory: &Path) -> Result<(), Failure> {
+    match StoreConfig::try_detect(directory) {
+        Ok(None) | Err(OpenError::Unnamed { .. }) if DirectoryPerGroup::is_in(directory) => {
+            Err(Failure::new(format!(
+                "{} has a directory for each group: name that of one group, {}",
+                directory.display(),
+                directory.join("groups").join("ID").display()
+            )))
+        }
+        Err(error) if !ReplicaCopy::is_in(directory) => Err(Failure::of(&error)),
+        Ok(_) | Err(_) => Ok(()),
     }
-    Err(Failure::new(format!(
-        "{} has a directory for each group: name that of one group, {}",
-        directory.display(),
-        directory.join("groups").join("ID").display()
-    )))
 }
 
 /// Whether this is the store of a host, or one that a host has set aside.

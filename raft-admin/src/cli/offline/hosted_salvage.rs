@@ -188,6 +188,6 @@ impl<'a> Survivor<'a> {
         while path(number).exists() {
             number += 1;
         }
-        StoreConfig::new(self.store.kind, path(number))
+        StoreConfig::named(self.store.name(), path(number))
     }
 }

@@ -51,7 +51,7 @@ pub(crate) fn join(own: Vec<Remains>, others: &[PathBuf]) -> Result<JoinedLog, F
     let owner = owner.ok_or(RecoverError::NoIdentity).or_fail(cannot)?;
     let mut remains = Vec::new();
     for directory in others {
-        hosted::reject_directory_per_group(directory)?;
+        hosted::reject_unknown_store(directory)?;
         match StoreConfig::detect(directory) {
             Some(store) if hosted::is_of_host(&store) => {
                 remains.extend(read_hosted(&store, owner.group)?.remains);
@@ -118,12 +118,10 @@ fn read_group(store: &StoreConfig, group: GroupId) -> Result<(Remains, Option<By
 }
 
 fn read(directory: &Path) -> Result<Remains, Failure> {
-    let stores = match StoreConfig::detect(directory).map(|store| store.open_read_only()) {
-        Some(Ok(stores)) => Some(stores),
-        Some(Err(error)) if !error.is_damage() => return Err(Failure::of(&error)),
-        Some(Err(_)) | None => None,
-    };
-    Remains::read(directory, stores).or_fail(|| cannot_read(directory))
+    match StoreConfig::detect(directory) {
+        Some(store) => store.salvage().map_err(|error| Failure::of(&error)),
+        None => Remains::read(directory, None).or_fail(|| cannot_read(directory)),
+    }
 }
 
 fn cannot_read(directory: &Path) -> String {

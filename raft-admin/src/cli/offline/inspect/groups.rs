@@ -73,7 +73,7 @@ impl HostReport {
     ) -> Result<Self, StoreError> {
         let mut report = Self {
             directory: store.directory.clone(),
-            store: store.kind.as_str(),
+            store: store.name().as_str(),
             host: None,
             groups: Vec::with_capacity(host.catalog().len()),
             verified: verify,

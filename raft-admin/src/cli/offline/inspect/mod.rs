@@ -38,7 +38,7 @@ pub struct InspectOptions {
     /// while this runs. Or a backup file or folder, which is verified; - reads a file from standard input. Or the copy of a
     /// deleted replica (`set-aside/7-1`), also while its host runs.
     pub directory: PathBuf,
-    /// The store backend. Default: detected from the directory's files.
+    /// A built-in store backend. Default: the store that the directory records, which may also be a registered one.
     #[arg(long)]
     pub store: Option<StoreKind>,
     /// The id or the name of a group, in the directory of a host or of nodes that share a log. For a host, the default lists
@@ -82,7 +82,7 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
         return inspect_copy(options, describe);
     }
 
-    hosted::reject_directory_per_group(directory)?;
+    hosted::reject_unknown_store(directory)?;
     let named = options.store.map(|kind| StoreConfig::new(kind, directory));
     let Some(store) = named.or_else(|| StoreConfig::detect(directory)) else {
         return Err(Failure::new(format!(
@@ -100,8 +100,8 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     let mut stores = match store.open_group_read_only(GroupId::new(options.group)) {
         Err(OpenError::Store { source, .. }) if source.is_damage() && options.group == 0 => {
             damage.push(Damage::of(&source));
-            let remains = Remains::read(directory, None).and_then(Remains::into_stores);
-            remains.or_fail(|| source.to_string())?
+            let remains = store.salvage().or_fail(|| source.to_string())?;
+            remains.into_stores().or_fail(|| source.to_string())?
         }
         opened => opened.map_err(|error| Failure::of(&error))?,
     };
@@ -284,7 +284,7 @@ fn look(
 
     Ok(Report {
         directory: options.directory.clone(),
-        store: store.map_or("copy", |it| it.kind.as_str()),
+        store: store.map_or("copy", |it| it.name().as_str()),
         label: None,
         whose: identity.map(Whose::of),
         term: vote.map(|vote| vote.term.get()),

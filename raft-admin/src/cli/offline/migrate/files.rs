@@ -5,14 +5,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use raft_backends::StoreConfig;
 use raft_core::store::{publish, sync_directory};
 
 /// A mark before it is renamed.
 const MARK_ASIDE: &str = "migration-mark.tmp";
 /// The names that say nothing about the use of a directory.
 const IGNORED: [&str; 2] = ["lost+found", MARK_ASIDE];
-const OF_STORES: [&str; 5] = ["floor", "lock", "reserve", "snapshots", "host-snapshots"];
-const PREFIXES_OF_STORES: [&str; 4] = ["raft.wal", "raft.redb", "raft.rocksdb", "raft-format-"];
 
 /// An absolute path without links, of which the end need not exist.
 pub(super) fn resolve(path: &Path) -> io::Result<PathBuf> {
@@ -47,24 +46,46 @@ pub(super) fn is_unused(directory: &Path) -> io::Result<bool> {
     Ok(!directory.try_exists()? || names_in(directory)?.iter().all(|name| is_ignored(name)))
 }
 
-/// Durably replaces the files of `to` that no store owns with those of `from`, such as state machines and copies of deleted
-/// replicas.
-pub(super) fn copy_others(from: &Path, to: &Path) -> io::Result<()> {
-    for name in others_in(to)? {
-        let outdated = to.join(name);
+/// Removes the files that an earlier attempt has [copied](copy_others).
+pub(super) fn remove_others(store: &StoreConfig) -> io::Result<()> {
+    if !store.directory.try_exists()? {
+        return Ok(());
+    }
+
+    for name in others_in(store)? {
+        let outdated = store.directory.join(name);
         if outdated.symlink_metadata()?.is_dir() {
             fs::remove_dir_all(outdated)?;
         } else {
             fs::remove_file(outdated)?;
         }
     }
+    Ok(())
+}
+
+/// Durably copies the files that the store of `from` does not own, such as state machines and copies of deleted replicas.
+pub(super) fn copy_others(from: &StoreConfig, to: &StoreConfig) -> io::Result<()> {
+    let store = to.name();
+    if let Some(name) = others_in(to)?.first() {
+        return Err(io::Error::other(format!(
+            "the {store} store has created {name:?}: make its `StoreProvider::owns` accept that name"
+        )));
+    }
+
     for name in others_in(from)? {
-        let original = from.join(&name);
+        let original = from.directory.join(&name);
+        if to.owns(&name.to_string_lossy()) {
+            return Err(io::Error::other(format!(
+                "the {store} store needs the name of {}: move that out of the data directory",
+                original.display()
+            )));
+        }
+
         let named =
             |error| io::Error::other(format!("cannot copy {}: {error}", original.display()));
-        copy(&original, &to.join(&name)).map_err(named)?;
+        copy(&original, &to.directory.join(&name)).map_err(named)?;
     }
-    sync(to)
+    sync(&to.directory)
 }
 
 /// Durably moves the contents of `folder` into `parent`, and removes the folder.
@@ -105,12 +126,9 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn others_in(directory: &Path) -> io::Result<Vec<OsString>> {
-    let is_of_store = |name: &str| {
-        OF_STORES.contains(&name) || PREFIXES_OF_STORES.iter().any(|it| name.starts_with(it))
-    };
-    let mut names = names_in(directory)?;
-    names.retain(|name| !is_ignored(name) && !is_of_store(&name.to_string_lossy()));
+fn others_in(store: &StoreConfig) -> io::Result<Vec<OsString>> {
+    let mut names = names_in(&store.directory)?;
+    names.retain(|name| !is_ignored(name) && !store.owns(&name.to_string_lossy()));
     Ok(names)
 }
 

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use bytes::Bytes;
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::{StoreConfig, StoreName};
 use raft_core::Identity;
 use raft_core::host::{StoredGroup, StoredState};
 use raft_core::id::{ChainLink, GroupId};
@@ -37,7 +37,7 @@ pub(super) struct HostMigration<'a> {
     /// Both directories are [resolved](files::resolve), because the marks are compared with them.
     pub(super) source: &'a StoreConfig,
     pub(super) to: &'a Path,
-    pub(super) kind: StoreKind,
+    pub(super) store: StoreName,
 }
 
 impl HostMigration<'_> {
@@ -50,7 +50,7 @@ impl HostMigration<'_> {
         }
         let tally = Tally::new(TITLE, host.catalog().len());
         for group in host.catalog().keys() {
-            let planned = Outcome::Planned(format!("would be copied to a {} store", self.kind));
+            let planned = Outcome::Planned(format!("would be copied to a {} store", self.store));
             let opened = host.open(*group).map_err(|error| Failure::of(&error));
             tally.record(group.get(), opened.map(|_| planned));
         }
@@ -70,16 +70,19 @@ impl HostMigration<'_> {
         let mut source = self.source.open_host().or_fail(cannot)?;
         create_directory(self.to).or_fail(cannot)?;
         files::mark(self.to, UNFINISHED_FILE, from).or_fail(cannot)?;
-        let staging = StoreConfig::new(self.kind, self.to.join(STAGING));
-        if StoreConfig::detect(&staging.directory).is_some_and(|it| it.kind != self.kind) {
+
+        let staging = StoreConfig::named(self.store, self.to.join(STAGING));
+        if StoreConfig::detect(&staging.directory).is_some_and(|it| it.name() != self.store) {
             // The operator has corrected --to-store.
             fs::remove_dir_all(&staging.directory).or_fail(cannot)?;
         }
+        files::remove_others(&staging).or_fail(cannot)?;
         let mut target = staging.open_host().or_fail(cannot)?;
         let summary = copy_groups(source.as_mut(), target.as_mut()).or_fail(cannot)?;
         drop(target);
+
         if summary.failed.is_empty() {
-            files::copy_others(from, &staging.directory).or_fail(cannot)?;
+            files::copy_others(self.source, &staging).or_fail(cannot)?;
             files::mark(from, MIGRATED_FILE, self.to).or_fail(cannot)?;
             self.complete().or_fail(cannot)?;
         }
@@ -112,9 +115,9 @@ impl HostMigration<'_> {
             files::move_up(&self.to.join(STAGING), self.to)?;
         }
         match StoreConfig::detect(self.to) {
-            Some(found) if found.kind != self.kind => Err(io::Error::other(format!(
+            Some(found) if found.name() != self.store => Err(io::Error::other(format!(
                 "the host was moved to a {} store: name that in --to-store",
-                found.kind
+                found.name()
             ))),
             Some(_) if is_unfinished => files::unmark(self.to, UNFINISHED_FILE),
             Some(_) => Ok(()),

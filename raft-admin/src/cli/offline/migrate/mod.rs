@@ -11,10 +11,10 @@ use raft_core::migrate::{MigrationPaths, Progress, Stage, migrate};
 use serde::Serialize;
 
 use self::host::HostMigration;
-use super::hosted::reject_directory_per_group;
+use super::hosted::reject_unknown_store;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{progress, say, say_json};
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::{StoreConfig, StoreName};
 
 /// The data to move, and its new place.
 #[derive(Clone, Debug, Args)]
@@ -27,7 +27,7 @@ pub struct MigrateOptions {
     to: PathBuf,
     /// The new store backend.
     #[arg(long)]
-    to_store: StoreKind,
+    to_store: StoreName,
     /// For a host: only check the directories and the groups.
     #[arg(long)]
     dry_run: bool,
@@ -69,13 +69,14 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
             "--from and --to are the same directory: move into a new one, and rename it afterwards";
         return Err(Failure::new(text));
     }
-    if !options.to_store.is_durable() {
+    let target = StoreConfig::named(options.to_store, &to);
+    if !target.is_durable() {
         return Err(Failure::new(
             "a store in memory is gone with its process: move to a durable one",
         ));
     }
     for directory in [&from, &to] {
-        reject_directory_per_group(directory)?;
+        reject_unknown_store(directory)?;
     }
 
     let host_in = |it: &Path| StoreConfig::detect(it).filter(StoreConfig::is_of_host);
@@ -102,7 +103,6 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
             from.display()
         )));
     };
-    let target = StoreConfig::new(options.to_store, &to);
     let open = |store: &StoreConfig| store.open().map_err(|error| Failure::of(&error));
     let mut source = open(&source)?;
     let mut target = open(&target)?;
@@ -168,7 +168,7 @@ fn move_host(options: &MigrateOptions, mut source: StoreConfig, to: &Path) -> Re
     let migration = HostMigration {
         source: &source,
         to: &resolve(to)?,
-        kind: options.to_store,
+        store: options.to_store,
     };
     if options.dry_run {
         return migration.preview()?.conclude(options.json);

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::{StoreConfig, StoreName};
 use raft_core::address::AddressForm;
 use raft_core::id::{GroupId, LogIndex, NodeId};
 use raft_core::membership::Membership;
@@ -70,7 +70,7 @@ pub struct RecoverOptions {
     node: Option<u64>,
     /// With --follow and an empty directory: the store of the new node, as in its configuration.
     #[arg(long, requires = "follow")]
-    store: Option<StoreKind>,
+    store: Option<StoreName>,
     /// The node had stopped to protect its data, and the cause is fixed: let it start again on its current
     /// data.
     #[arg(long, conflicts_with_all = ["membership", "new_disks", "follow"])]
@@ -101,7 +101,7 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
             options.directory.display()
         )));
     }
-    hosted::reject_directory_per_group(&options.directory)?;
+    hosted::reject_unknown_store(&options.directory)?;
 
     match StoreConfig::detect(&options.directory).filter(StoreConfig::is_of_host) {
         Some(store) if options.many.is_given() => {
@@ -333,6 +333,7 @@ fn open_joined(
 ) -> Result<Stores, Failure> {
     check_complete(options, joined)?;
     if joined.needs_rebuild() {
+        joined.close_own_store();
         let rebuilt = store.rebuild("a recovery has found the store corrupt");
         drop(rebuilt.map_err(|error| Failure::of(&error))?);
         let own = salvage::read_with_set_aside(&store.directory)?;
@@ -362,7 +363,7 @@ fn carry_out(
     let name = format!("recovery-{}.json", plan.epoch);
     let file = force(options, &mut stores, &plan, &name)?;
     print(&plan, joined.as_ref(), options.json)?;
-    told(options.json, &next_steps(&plan, &file, store.kind))
+    told(options.json, &next_steps(&plan, &file, store.name()))
 }
 
 /// Carries out a plan, and returns its file. That is beside the directory, which belongs to the store.
@@ -392,7 +393,7 @@ fn not_recovered() -> String {
 }
 
 /// The next steps for the operator, each with its command.
-fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreKind) -> String {
+fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreName) -> String {
     let own = plan.found.identity.node;
     let epoch = plan.epoch;
     let mut steps = format!("done: node {own} begins recovery epoch {epoch}. Next:\n");
@@ -493,9 +494,12 @@ fn json(plan: &RecoveryPlan, joined: Option<&JoinedLog>) -> Result<Vec<u8>, Fail
 }
 
 fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Failure> {
-    let store = match (StoreConfig::detect(&options.directory), options.store) {
+    let named = options
+        .store
+        .map(|name| StoreConfig::named(name, &options.directory));
+    let store = match (StoreConfig::detect(&options.directory), named) {
         (Some(there), _) => there,
-        (None, Some(kind)) if kind.is_durable() => StoreConfig::new(kind, &options.directory),
+        (None, Some(named)) if named.is_durable() => named,
         (None, _) => {
             return Err(Failure::new(format!(
                 "{} holds no store: say with --node and --store which node begins there, and on which store",
