@@ -1,10 +1,12 @@
 //! The command line of a service.
 
+use std::ffi::OsString;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use raft_admin::Raftctl;
 use raft_admin::terminal::say;
 use serde::de::DeserializeOwned;
 
@@ -13,7 +15,7 @@ use crate::dev::DevOptions;
 use crate::logging::{Log, LogFormat};
 use crate::service::Service;
 
-/// One node of a replicated service. Use `raftctl` to operate the cluster.
+/// One node of a replicated service.
 #[derive(Parser)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct Options {
@@ -53,13 +55,23 @@ impl<A: DeserializeOwned> Service<A> {
     /// NAME serve --config FILE [--log-format json]    runs a node, and prints its URL when it is up
     /// NAME FILE                                       the same; the file need not name other nodes
     /// NAME check --config FILE                        validates the file
+    /// NAME status, NAME inspect DIRECTORY, ...        every command of `raftctl`, with the stores of this program
     /// ```
     ///
     /// The exit code is 0 after a signal to stop, 1 after an error, and 2 for an invalid command line.
     pub async fn run(mut self) -> ExitCode {
         let own = concat!("(raft-service ", env!("CARGO_PKG_VERSION"), ")");
         let (name, version) = (self.parts.name, self.parts.version.unwrap_or(own));
-        let parser = Options::command().name(name).version(version);
+
+        let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
+        if is_for_raftctl(&arguments) {
+            return run_raftctl(name).await;
+        }
+
+        let parser = Options::command()
+            .name(name)
+            .version(version)
+            .after_help(raftctl_help(name));
         let options = Options::from_arg_matches(&parser.get_matches());
         let Options {
             mut file,
@@ -67,7 +79,7 @@ impl<A: DeserializeOwned> Service<A> {
         } = options.unwrap_or_else(|error| error.exit());
 
         // A node whose file has this name must not start with empty, temporary data.
-        if std::env::args_os().skip(1).eq(["dev"]) && Path::new("dev").is_file() {
+        if arguments == ["dev"] && Path::new("dev").is_file() {
             file = Some("dev".into());
             command = None;
         }
@@ -98,4 +110,36 @@ impl<A: DeserializeOwned> Service<A> {
         };
         log.finish(name, done.map(|()| ExitCode::SUCCESS))
     }
+}
+
+fn is_for_raftctl(arguments: &[OsString]) -> bool {
+    let command = match arguments {
+        // `NAME FILE` runs a node, whatever the name of the file.
+        [file] if Path::new(file).is_file() => return false,
+        [help, command, ..] if help == "help" => command,
+        [command, ..] => command,
+        [] => return false,
+    };
+    Raftctl::command().find_subcommand(command).is_some()
+}
+
+/// The commands block, and those for running nodes start a runtime of their own.
+async fn run_raftctl(name: &'static str) -> ExitCode {
+    tokio::task::spawn_blocking(move || Raftctl::main(name))
+        .await
+        .unwrap_or(ExitCode::FAILURE)
+}
+
+fn raftctl_help(name: &str) -> String {
+    let parser = Raftctl::command();
+    let commands: Vec<&str> = parser
+        .get_subcommands()
+        .map(clap::Command::get_name)
+        .collect();
+    let lines: Vec<String> = commands.chunks(6).map(|line| line.join(", ")).collect();
+
+    format!(
+        "The commands of raftctl, which `{name} help COMMAND` describes:\n  {}",
+        lines.join(",\n  ")
+    )
 }

@@ -64,10 +64,10 @@
 //!
 //! | part | default | to replace it |
 //! |---|---|---|
-//! | command line | `dev`, `serve`, `check`, `--help`, `--version` | call [`Service::dev`], [`Service::serve`] and [`Service::check`] instead of [`Service::run`] |
+//! | command line | `dev`, `serve`, `check`, and the commands of `raftctl` | call [`Service::dev`], [`Service::serve`] and [`Service::check`] instead of [`Service::run`] |
 //! | configuration | [a TOML file and environment variables](config::ServiceConfig); SIGHUP reloads it | [`Service::configuration`] |
-//! | stores | those of `[raft]`; a node with corrupt data repairs itself | [`Service::stores`], [`Service::host_store`] |
-//! | transport | that of `[raft]`, with mTLS | [`Service::transport`] |
+//! | stores | those of `[raft]`; a node with corrupt data repairs itself | [`backends::register_store`] |
+//! | transport | that of `[raft]`, with mTLS | [`backends::register_transport`] |
 //! | authentication | certificates and tokens of `[access]`, for all routes | [`Service::access`] |
 //! | permissions | read for `GET` and `HEAD`, write for requests that change something | [`Service::permission`] |
 //! | commands and reads | retried through elections, and applied exactly once | [`Service::sessions`], [`Group::node`] |
@@ -79,9 +79,10 @@
 //! # Features
 //!
 //! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic` and `tcp`. The
-//! defaults are `wal`, `tls` and `tcp`.
+//! defaults are `wal`, `tls` and `tcp`. The feature `certs` adds the command `certs`.
 
 mod app;
+pub mod backends;
 mod cli;
 pub mod config;
 mod deprecated;

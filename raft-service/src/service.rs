@@ -207,8 +207,10 @@ impl<A> Service<A> {
         self
     }
 
-    /// Opens stores of your own instead of `raft.store`. The node then stops if they are corrupt, and does not repair
-    /// itself.
+    /// Opens stores of your own instead of `raft.store`. Prefer to [register](crate::backends::register_store) them: without a
+    /// name, the node does not repair itself, and the offline commands cannot open its data.
+    ///
+    /// The start fails if these stores are empty while the data directory has the data of a different store.
     pub fn stores(
         mut self,
         open: impl Fn(&ServiceConfig) -> Result<Stores, Failure> + Send + Sync + 'static,
@@ -227,7 +229,7 @@ impl<A> Service<A> {
     }
 
     /// Binds a transport of your own instead of `raft.transport`. Files without `[raft.tls]` still need
-    /// `transport = "tcp"`.
+    /// `transport = "tcp"`. Prefer to [register](crate::backends::register_transport) it, so that a file can name it.
     pub fn transport(
         mut self,
         bind: impl Fn(&ServiceConfig) -> Result<Box<dyn Transport>, Failure> + Send + Sync + 'static,
@@ -354,7 +356,7 @@ impl Parts {
 
     /// Whether the log survives a restart. A store of the application is assumed to.
     pub(crate) fn is_durable(&self, config: &ServiceConfig) -> bool {
-        !self.has_configured_store() || config.raft.store.is_durable()
+        !self.has_configured_store() || config.raft.store_config().is_durable()
     }
 
     pub(crate) fn bind_transport(

@@ -74,7 +74,8 @@ pub struct ServerConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerConfig {
-    /// The address for the other nodes.
+    /// The address for the other nodes, in the form of the transport.
+    #[serde(deserialize_with = "Address::deserialize_any_form")]
     pub raft: Address,
     /// The address for clients.
     pub http: Address,
@@ -281,6 +282,10 @@ impl ServerConfig {
     fn check_peers(&self) -> Result<(), String> {
         let mut taken = BTreeSet::new();
         for (name, peer) in &self.peers {
+            self.raft
+                .check_address(peer.raft.as_str())
+                .map_err(|error| format!("[peers.{}] raft: {error}", name.0))?;
+
             for address in [&peer.raft, &peer.http] {
                 if !taken.insert(address) {
                     return Err(format!(

@@ -94,6 +94,12 @@ impl From<Failure> for End {
     }
 }
 
+impl From<OpenError> for End {
+    fn from(error: OpenError) -> Self {
+        Self::Failed(Failure::of(&error))
+    }
+}
+
 /// A repair of the stores if they are corrupt and the node repairs itself, and otherwise the failure.
 pub(super) fn corrupt_stores_or(
     parts: &Parts,

@@ -112,7 +112,10 @@ impl Start<'_> {
     fn open_stores(&self) -> Result<Stores, End> {
         let config = self.config;
         match &self.parts.stores {
-            Some(open) => Ok(open(config)?),
+            Some(open) => config
+                .raft
+                .store_config()
+                .open_unnamed(|| Ok(open(config)?)),
             None => config.raft.open_stores().map_err(|error| {
                 let named = Failure::new(format!("node {}: {}", config.id, Failure::of(&error)));
                 corrupt_stores_or(self.parts, config, error.is_damage(), named)
@@ -120,15 +123,15 @@ impl Start<'_> {
         }
     }
 
-    fn open_host_store(&self) -> Result<Box<dyn HostStore>, Failure> {
+    fn open_host_store(&self) -> Result<Box<dyn HostStore>, End> {
         let config = self.config;
         let store = config.raft.store_config();
         let opened = match &self.parts.host_store {
-            Some(open) => return open(config),
+            Some(open) => return store.open_unnamed_host(|| Ok(open(config)?)),
             None if config.repairs_itself() => store.open_or_rebuild_host(),
             None => store.open_host(),
         };
-        opened.or_fail(|| format!("node {}", config.id))
+        Ok(opened.or_fail(|| format!("node {}", config.id))?)
     }
 
     async fn node(

@@ -68,10 +68,15 @@ pub(super) fn credentials(
     let cannot = || format!("node {} cannot use its certificate", config.id);
     let credentials = Credentials::load(files.clone()).or_fail(cannot)?;
     let named = credentials.check_node(config.id.into(), ClusterId::from_name(&config.cluster));
+    let is_for_peers = config
+        .raft
+        .transport_provider()
+        .is_ok_and(|transport| transport.needs_certificate());
+
     match credentials.verify().and(named).or_fail(cannot) {
-        Err(failure) if strict && config.raft.transport.is_secure() => return Err(failure),
+        Err(failure) if strict && is_for_peers => return Err(failure),
         // Clients may accept a certificate that the other nodes reject.
-        Err(failure) if config.https && !config.raft.transport.is_secure() => {
+        Err(failure) if config.https && !is_for_peers => {
             tracing::warn!("{failure}; the admin API cannot reach other nodes with it");
         }
         Err(_) | Ok(()) => {}
@@ -92,7 +97,9 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
             config.http
         );
     }
-    if parts.transport.is_none() && !config.raft.transport.is_secure() {
+
+    let transport = config.raft.transport_provider();
+    if parts.transport.is_none() && transport.is_ok_and(|transport| !transport.is_secure()) {
         let unused = match config.raft.tls {
             Some(_) => ", and [raft.tls] is not used",
             None => "",
@@ -100,7 +107,7 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
         tracing::warn!(
             "node {id} talks to its peers in plain text (transport = \"{}\"){unused}: anyone with access to \
              the network can read and forge its messages",
-            config.raft.transport
+            config.raft.transport_name()
         );
     }
 }
