@@ -201,6 +201,12 @@ async fn a_search_pages_through_the_groups_of_all_hosts_and_lists_each_once() {
         ("limit=2", vec![0, 1], json!(1)),
         ("limit=3&after=1", vec![2, 3, 4], json!(4)),
         ("limit=3&after=4", vec![6, u64::MAX], Value::Null),
+        ("order=label&limit=3", vec![0, 1, 2], json!(2)),
+        (
+            "order=label&after_label=Shard+4&after=4",
+            vec![6, u64::MAX],
+            Value::Null,
+        ),
         ("label=shard+2", vec![2], Value::Null),
         ("host=2&member=1", vec![3], Value::Null),
     ] {
@@ -213,6 +219,8 @@ async fn a_search_pages_through_the_groups_of_all_hosts_and_lists_each_once() {
         "problem=lost",
         "state=lost",
         "name=a",
+        "order=size",
+        "after_label=a",
         "limit=x",
         "problem=unavailable&state=leader",
     ] {
@@ -222,6 +230,26 @@ async fn a_search_pages_through_the_groups_of_all_hosts_and_lists_each_once() {
             "{query}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_search_sorts_by_name_across_hosts_and_pages() {
+    let hosts = Hosts::in_zones(&[""; 2]).await;
+    let directory = hosts.admin(1).directory().unwrap();
+    let names = ["acme", "Bolt", "shop-9", "shop-10", "zeta"];
+    for name in names {
+        let group = NewPlacedGroup::named(name).replicas(1);
+        directory.create(group).await.unwrap();
+    }
+
+    let mut after = String::new();
+    for name in names {
+        let path = format!("/search?order=label&limit=1{after}");
+        let page = shows(&hosts, &path, r#""silent":[]"#).await;
+        assert_eq!(page["groups"][0]["label"], name);
+        after = format!("&after_label={name}&after={}", page["next"]);
+    }
+    assert!(after.ends_with("null"), "{after}");
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 
 use super::loss::check_discard;
+use super::order::Order;
 use super::parameters::{ACCEPT_LOSS, ERASE, IF_ABSENT, invalid, is_set, pairs, parse};
 use crate::api::{Deleted, GroupList, GroupReport, NewGroup, NewMember, Problem};
 use crate::server::host_state::{HostApi, HostShared};
@@ -35,8 +36,33 @@ pub(super) async fn find_replica(
 }
 
 pub(super) async fn list(State(api): State<HostApi>, uri: Uri) -> Result<Json<GroupList>, Problem> {
-    let query = query(&uri)?;
-    Ok(Json(GroupList::of(&api.host.groups(query).await?)))
+    Ok(Json(page(&api, &uri).await?))
+}
+
+/// The page of this host's replicas that the query of `uri` selects.
+pub(super) async fn page(api: &HostShared, uri: &Uri) -> Result<GroupList, Problem> {
+    const LIMIT_MAX: usize = 10_000;
+
+    let mut query = query(uri)?;
+    let order = Order::of(uri)?;
+    if !order.is_by_label {
+        return Ok(GroupList::of(&api.host.groups(query).await?));
+    }
+
+    // The host lists by id, so any of its pages may have the first labels.
+    let limit = query.limit.clamp(1, LIMIT_MAX);
+    query.limit = GroupQuery::default().limit;
+    query.after = None;
+
+    let mut page = GroupList::default();
+    loop {
+        let part = api.host.groups(query.clone()).await?;
+        order.extend(&mut page, GroupList::of(&part).groups, limit);
+        query.after = part.next;
+        if query.after.is_none() {
+            return Ok(page);
+        }
+    }
 }
 
 pub(super) async fn create(
@@ -170,10 +196,11 @@ pub(super) fn query(uri: &Uri) -> Result<GroupQuery, Problem> {
                 let state = serde_json::from_value(value.into());
                 query.state = Some(state.map_err(|error| invalid(&format!("state: {error}")))?);
             }
-            "node" => {} // The request has reached that host.
+            "order" | "after_label" => {} // `Order` reads these.
+            "node" => {}                  // The request has reached that host.
             _ => {
                 return Err(invalid(&format!(
-                    "unknown parameter {name:?}: use after, limit, state, finding, behind, label, member, leader or node"
+                    "unknown parameter {name:?}: use after, limit, state, finding, behind, label, member, leader, order, after_label or node"
                 )));
             }
         }

@@ -10,6 +10,7 @@ mod host;
 mod lent_body;
 mod loss;
 mod openapi;
+mod order;
 mod page;
 mod parameters;
 mod probes;

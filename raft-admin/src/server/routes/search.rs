@@ -11,7 +11,8 @@ use raft_core::host::GroupQuery;
 use raft_core::id::GroupId;
 use serde::Serialize;
 
-use super::groups::query;
+use super::groups::{page, query};
+use super::order::{Order, Position};
 use super::parameters::{check_query, invalid, pairs, value};
 use crate::api::{GroupList, GroupReport, MemberReport, Problem};
 use crate::cluster::{GroupRecord, Shortfall};
@@ -46,17 +47,18 @@ struct Search {
     /// The path of the list at each host.
     path: String,
     query: GroupQuery,
+    order: Order,
     problem: Option<Shortfall>,
     host: Option<u64>,
     filters_replicas: bool,
 }
 
-/// The union of several pages that begin at the same id.
+/// The union of several pages that begin at the same position.
 #[derive(Default)]
 struct Merged {
     groups: BTreeMap<u64, FoundGroup>,
-    /// The id after which some page is incomplete.
-    end: Option<u64>,
+    /// The position after which some page is incomplete.
+    end: Option<Position>,
 }
 
 pub(super) async fn search(
@@ -84,22 +86,21 @@ pub(super) async fn search(
     let mut silent = BTreeSet::new();
     for (host, page) in join_all(asked).await {
         match page {
-            Some(page) => merged.add(Some(host), page),
+            Some(page) => merged.add(&search.order, Some(host), page),
             None => {
                 silent.insert(host);
             }
         }
     }
 
-    merged.add(None, search.in_directory(&api).await);
-    Ok(Json(merged.into_result(search.query.limit, silent)))
+    merged.add(&search.order, None, search.in_directory(&api).await);
+    Ok(Json(merged.into_result(&search, silent)))
 }
 
 async fn list_at(api: &HostShared, host: u64, path: String) -> (u64, Option<GroupList>) {
     let page = async {
         if host == api.id.get() {
-            let query = query(&path.parse().ok()?).ok()?;
-            return Some(GroupList::of(&api.host.groups(query).await.ok()?));
+            return page(api, &path.parse().ok()?).await.ok();
         }
         let url = Location::from(api.url_of_host(host)?);
         api.ask(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
@@ -114,7 +115,12 @@ impl Search {
         const OWN: [&str; 3] = ["limit", "problem", "host"];
         check_query(
             uri,
-            &[OWN.as_slice(), &["after", "label"], &OF_REPLICAS].concat(),
+            &[
+                OWN.as_slice(),
+                &["after", "after_label", "order", "label"],
+                &OF_REPLICAS,
+            ]
+            .concat(),
         )?;
 
         let limit = value(uri, "limit", "a number from 1 to 1000")?.unwrap_or(LIMIT_DEFAULT);
@@ -144,6 +150,7 @@ impl Search {
         Ok(Self {
             path,
             query,
+            order: Order::of(uri)?,
             problem,
             host: value(uri, "host", "the id of a host")?,
             filters_replicas: pairs(uri).any(|(name, _)| OF_REPLICAS.contains(&name)),
@@ -168,18 +175,26 @@ impl Search {
             return GroupList::default();
         };
         let wanted = self.problem.unwrap_or(Shortfall::Unreachable);
-        let after = self.query.after.map(GroupId::get);
         let label = self.query.label.as_deref().unwrap_or_default();
-        let records = directory
-            .select(after, self.query.limit, label, wanted)
-            .await;
+        let limit = self.query.limit;
 
         let mut page = GroupList::default();
-        page.next = records.get(self.query.limit - 1).map(|last| last.id);
-        page.groups = records
-            .into_iter()
-            .map(|record| describe(record, wanted))
-            .collect();
+        let mut after = self
+            .query
+            .after
+            .filter(|_| !self.order.is_by_label)
+            .map(GroupId::get);
+        loop {
+            let records = directory.select(after, LIMIT_MAX, label, wanted).await;
+            after = records.get(LIMIT_MAX - 1).map(|last| last.id);
+            let groups = records.into_iter().map(|record| describe(record, wanted));
+            self.order.extend(&mut page, groups.collect(), limit);
+
+            // The directory lists by id, so any of its records may have the first label.
+            if after.is_none() || (page.next.is_some() && !self.order.is_by_label) {
+                break;
+            }
+        }
         page
     }
 }
@@ -204,8 +219,8 @@ fn describe(record: GroupRecord, shortfall: Shortfall) -> GroupReport {
 }
 
 impl Merged {
-    fn add(&mut self, host: Option<u64>, page: GroupList) {
-        self.end = self.end.into_iter().chain(page.next).min();
+    fn add(&mut self, order: &Order, host: Option<u64>, page: GroupList) {
+        self.end = self.end.take().into_iter().chain(order.end_of(&page)).min();
         for report in page.groups {
             let known = self.groups.get(&report.id);
             if known.is_none_or(|known| report.authority() > known.report.authority()) {
@@ -214,10 +229,14 @@ impl Merged {
         }
     }
 
-    fn into_result(self, limit: usize, silent: BTreeSet<u64>) -> SearchResult {
+    fn into_result(self, search: &Search, silent: BTreeSet<u64>) -> SearchResult {
+        let position = |group: &FoundGroup| search.order.position(&group.report);
         let mut groups = Vec::from_iter(self.groups.into_values());
-        groups.retain(|group| self.end.is_none_or(|end| group.report.id <= end));
-        let mut next = self.end;
+        groups.retain(|group| self.end.as_ref().is_none_or(|end| position(group) <= *end));
+        groups.sort_by_cached_key(position);
+
+        let limit = search.query.limit;
+        let mut next = self.end.map(|end| end.id);
         if groups.len() > limit {
             groups.truncate(limit);
             next = groups.last().map(|group| group.report.id);
