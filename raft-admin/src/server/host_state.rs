@@ -17,7 +17,7 @@ use super::options::AdminOptions;
 use super::replica::Api;
 use super::state::Admin;
 use super::usage::UsageMeter;
-use crate::api::{HostReport, HostVerdict, Problem};
+use crate::api::{HostReport, HostVerdict, Problem, now};
 use crate::cluster::{Directory, DirectoryReport, HostRecord, HostState};
 use crate::health::{Answers, HostProbe};
 use crate::replicas::Replicas;
@@ -137,12 +137,17 @@ impl HostShared {
     pub(super) fn verdict(&self, status: &HostStatus) -> HostVerdict {
         let mut verdict = HostVerdict::of(status);
         verdict.without_backup = self.backups.borrow().without_backup(status.groups.leader);
+        verdict.backup_age = self.backups.borrow().age(now() / 1000);
         verdict.unnamed_loss = self
             .unnamed_loss
             .borrow()
             .as_ref()
             .map(|file| file.display().to_string());
         verdict.tls_rejection = self.tls_rejection().map(|event| event.text);
+        if let Some(directory) = &self.directory {
+            directory.complete_verdict(status, &mut verdict);
+        }
+
         let mut fenced_with_leader = 0;
         for node in self
             .recoveries

@@ -128,6 +128,13 @@ impl std::ops::Deref for Admin {
 }
 
 impl BackupMeter {
+    /// The greatest possible age of a host's backups at the time `now`, in seconds. A round accepts any backup of its interval.
+    pub(super) fn age(&self, now: u64) -> Option<u64> {
+        let round = self.newest?;
+        let interval_began = round - round % self.every?.as_secs().max(1);
+        Some(now.saturating_sub(interval_began))
+    }
+
     /// How many of the `led` groups lack a recent backup. `None` without a schedule.
     pub(super) fn without_backup(&self, led: usize) -> Option<usize> {
         let every = self.every?;
@@ -141,3 +148,18 @@ impl BackupMeter {
 
 /// A round of backups is overdue after 1.5 intervals, but not before this time.
 const BACKUPS_OVERDUE_MIN: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_round_of_the_same_interval_makes_no_backup_younger() {
+        let meter = BackupMeter {
+            every: Some(Duration::from_secs(1_000)),
+            newest: Some(5_900),
+            ..BackupMeter::default()
+        };
+        assert_eq!(meter.age(5_910), Some(910));
+    }
+}

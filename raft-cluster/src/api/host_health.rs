@@ -42,6 +42,17 @@ pub struct HostVerdict {
     /// The number of groups that the host leads and whose scheduled backup has failed or is overdue, at least. `None` if the
     /// host has no schedule.
     pub without_backup: Option<usize>,
+    /// The greatest possible age of the newest backup of a group that the host leads, in seconds. The backup of an unchanged
+    /// group counts as new. `None` without a schedule, and until a round has succeeded.
+    pub backup_age: Option<u64>,
+    /// Whether the host's program takes part in a cluster directory. Always `false` before version 0.1.4.
+    pub keeps_directory: bool,
+    /// The reason why the host cannot use that directory, or lacks its vote there.
+    pub directory_problem: Option<String>,
+    /// The number of replicas without a leader whose group that directory has forgotten.
+    pub forgotten: usize,
+    /// Whether that directory can place no further replica on the host, because of `groups_max`.
+    pub has_groups_max: bool,
     /// The reason why the host rejects its changed TLS files. `None` if it uses them.
     pub tls_rejection: Option<String>,
     /// The number of replicas that the host has set aside.

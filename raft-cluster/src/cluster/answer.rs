@@ -7,6 +7,7 @@ use super::creation::{bootstrap, has_room};
 use super::local::{Local, SLICE};
 use super::messages::{Answer, Claim, Hello, Question, Request};
 use super::permits::Room;
+use super::readmission::readmit;
 use super::report::own_waits;
 use super::restore;
 use super::state::{Command, GroupChange, HostChange, Profile, lock};
@@ -39,6 +40,8 @@ pub(super) async fn answer(local: &Local, request: Request) -> Answer {
         Question::Waits(groups) => Ok(Answer::Waits(own_waits(local, &groups))),
         Question::Observation => observe(local).await.map(Answer::Observation),
         Question::Restore(question) => restore::answer(local, question).await,
+        Question::Readmit(votes) => readmit(local, request.from, &votes).await,
+        Question::Rebalance => Ok(rebalance(local)),
     };
     answered.unwrap_or_else(|problem| Answer::Failed(problem.message))
 }
@@ -83,6 +86,13 @@ pub(super) async fn destroy_here(local: &Local, group: u64) -> Result<Answer, Pr
     let commands = report.map(|it| Command::Group(group, it)).collect();
     local.current()?.update(commands).await?;
     Ok(Answer::Done)
+}
+
+/// The transfers may take longer than the sender waits.
+fn rebalance(local: &Local) -> Answer {
+    let host = local.host.clone();
+    tokio::spawn(async move { host.rebalance().await });
+    Answer::Done
 }
 
 pub(super) async fn observe(local: &Local) -> Result<HostObservation, Problem> {

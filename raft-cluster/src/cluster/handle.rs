@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use futures_util::future::{BoxFuture, join_all};
-use raft_core::host::Host;
+use raft_core::host::{Host, HostStatus};
 use raft_core::id::{GroupId, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -22,13 +22,13 @@ use super::reserved;
 use super::restore::Restores;
 use super::search::{Shortfall, select};
 use super::state::{Command, GroupChange, HostChange, Note, lock};
-use super::tasks;
-use crate::api::Problem;
+use super::{tasks, verdict};
 use crate::api::directory::{
     DirectoryReport, GroupRecord, HostRecord, MoveList, NewHost, NewPlacedGroup, RecordList,
     RecordState,
 };
 use crate::api::restore::RestoreStep;
+use crate::api::{HostVerdict, Problem};
 use crate::autopilot::Autopilot;
 
 /// The directory of a cluster's hosts and groups, from `raft_admin::server::HostAdmin::directory`. A clone is
@@ -465,6 +465,19 @@ impl Directory {
         wanted: Shortfall,
     ) -> Vec<GroupRecord> {
         select(&self.local, after, limit, label, wanted).await
+    }
+
+    /// Adds the facts to this host's verdict that only the directory knows.
+    #[doc(hidden)]
+    pub fn complete_verdict(&self, status: &HostStatus, verdict: &mut HostVerdict) {
+        verdict::complete(&self.local, status, verdict);
+    }
+
+    /// Whether the records show that this host again has every replica that it had at `lost_at`, in seconds since 1970.
+    #[doc(hidden)]
+    pub async fn is_loss_repaired(&self, lost_at: u64) -> bool {
+        let check: BoxFuture<'_, _> = Box::pin(verdict::is_loss_repaired(&self.local, lost_at));
+        check.await.unwrap_or(false)
     }
 
     /// Whether placement decides the members of this group.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -35,6 +36,10 @@ pub(super) struct Local {
     pub(super) full_hosts: Mutex<BTreeMap<u64, (Instant, String)>>,
     /// The groups into which this host is loading a backup.
     pub(super) loading: Mutex<BTreeSet<u64>>,
+    /// The forgotten groups of which this host keeps a replica without a leader.
+    pub(super) forgotten: Mutex<BTreeSet<u64>>,
+    /// Whether this process has told a directory all its groups, because it has joined or because of a census.
+    pub(super) has_told_groups: AtomicBool,
     pub(super) inboxes: Inboxes,
 }
 
@@ -66,6 +71,7 @@ pub(super) struct Inboxes {
     pub(super) moves: Inbox,
     pub(super) orphans: Inbox,
     pub(super) snapshots: Inbox,
+    pub(super) votes: Inbox,
 }
 
 #[derive(Default)]
@@ -104,6 +110,8 @@ impl Local {
             waits: Mutex::default(),
             full_hosts: Mutex::default(),
             loading: Mutex::default(),
+            forgotten: Mutex::default(),
+            has_told_groups: AtomicBool::new(false),
             inboxes: Inboxes::default(),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use raft_core::id::{FoundingId, GroupId};
+use raft_core::id::{FoundingId, GroupId, LogId};
 use serde::{Deserialize, Serialize};
 
 use super::state::{Lineage, Profile};
@@ -73,6 +73,10 @@ pub(super) enum Question {
     /// Why do the host's moves wait? With the groups whose own reasons are needed.
     Waits(Vec<u64>),
     Observation,
+    /// Give the sender its votes in these groups, which the receiver leads.
+    Readmit(Vec<LostVote>),
+    /// Begin to transfer each leadership to its preferred voter.
+    Rebalance,
     Restore(RestoreQuestion),
 }
 
@@ -123,6 +127,16 @@ pub struct Hello {
     pub(super) is_led: bool,
     /// Whether every host that it knows has answered it.
     pub(super) reaches_all: bool,
+}
+
+/// A replica whose vote a different disk of its host holds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct LostVote {
+    pub(super) group: u64,
+    pub(super) bootstrap: Option<FoundingId>,
+    pub(super) epoch: u64,
+    /// The entry of the membership that says so. A late request therefore has no effect.
+    pub(super) membership_at: LogId,
 }
 
 /// A replica that is to move to the receiver.

@@ -215,7 +215,7 @@ pub(super) fn lacks_voters(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap)
 }
 
 /// Whether a quorum of the voters is heard, and has its replica.
-pub(super) fn is_reachable(hosts: &[HostRecord], group: &GroupRecord) -> bool {
+pub fn is_reachable(hosts: &[HostRecord], group: &GroupRecord) -> bool {
     usable_voters(hosts, group).len() > group.voters.len() / 2
 }
 
@@ -226,7 +226,7 @@ fn planned_move(hosts: &[HostRecord], group: &GroupRecord, gap: &Gap) -> Option<
     }
     let waits = match is_reachable(hosts, group) {
         true => gap.obstacle(hosts).filter(|_| !gap.has_steps()),
-        false => Some("the group has no quorum: start its hosts, recover it, or give it up with `raftctl forget-group`".to_owned()),
+        false => Some("the group has no quorum: start its hosts, recover it, or give it up with `raftctl forget-group --unreachable`".to_owned()),
     };
     let from = gap.outgoing.iter().chain(&gap.surplus).chain(&gap.stranded);
     Some(MoveReport {

@@ -286,3 +286,9 @@ fn directory_id(former: Option<GroupId>, date: u64, host: u64) -> GroupId {
     let age = u64::from(u32::MAX).saturating_sub(date);
     GroupId::new(generation | age << DATE_SHIFT | mix(host) >> (u64::BITS - DATE_SHIFT))
 }
+
+/// The time at which a directory was begun, in seconds since 1970.
+pub(in crate::cluster) fn date_of_directory(id: GroupId) -> u64 {
+    let age_max = u64::from(u32::MAX);
+    age_max - ((id.get() >> DATE_SHIFT) & age_max)
+}

@@ -1,10 +1,11 @@
 //! Compares this host's replicas with their records, and tells the directory the differences.
 //!
-//! A group without a record is adopted. A replica is set aside only if no caller was ever given its group, or if that group has
-//! committed its destruction.
+//! A group without a record is adopted. A replica is set aside only if no caller was ever given its group, if that group has
+//! committed its destruction, or if it was forgotten and cannot return.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -68,6 +69,7 @@ impl Task for Records {
 
         let reports = must_report();
         if reports {
+            local.has_told_groups.store(true, Ordering::Relaxed);
             tell_former_knowledge(local, &current).await?;
         }
         if reports || self.backlog.has_all {
@@ -190,6 +192,14 @@ impl Records {
                 self.doubted.insert(id, since);
             }
 
+            if is_forgotten_without_leader(&state, id, &holding) {
+                lock(&local.forgotten).insert(id);
+                // Neither a retirement nor a successor signals a change of this group.
+                self.doubted.insert(id, since);
+            } else {
+                lock(&local.forgotten).remove(&id);
+            }
+
             let Some(duty) = duty(&state, id, local.id, &holding) else {
                 continue;
             };
@@ -247,7 +257,7 @@ enum Duty {
     Start,
     /// The replica is of a creation that was given up.
     DiscardUnused,
-    /// The replica has missed the destruction of its group, or is empty and of a forgotten creation.
+    /// The replica has missed the destruction of its group, or is of a forgotten group that cannot return.
     DiscardRemains,
 }
 
@@ -260,6 +270,18 @@ fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
         (_, Holding::Replica(view)) if view.state == GroupState::Deleting => return None,
         (Phase::Abandoned, Holding::Replica(view)) => {
             return is_of_attempt(view, entry).then_some(Duty::DiscardUnused);
+        }
+        (Phase::Forgotten, Holding::Replica(view))
+            if view.bootstrap.is_some() && view.bootstrap == entry.bootstrap =>
+        {
+            if is_left_behind(state, entry, own, view) {
+                return Some(Duty::DiscardRemains);
+            }
+            None
+        }
+        // The other members learn from this note that the group cannot return.
+        (Phase::Forgotten, Holding::Nothing) if entry.bootstrap.is_some() => {
+            is_member.then_some(Note::Missing)
         }
         (Phase::Forgotten, Holding::Replica(view)) => {
             let was_never_live = entry.is_named && entry.bootstrap.is_none();
@@ -286,6 +308,29 @@ fn duty(state: &State, id: u64, own: u64, holding: &Holding) -> Option<Duty> {
     };
 
     (entry.notes.get(&own).copied() != note).then_some(Duty::Note(note))
+}
+
+fn is_forgotten_without_leader(state: &State, id: u64, holding: &Holding) -> bool {
+    let Holding::Replica(view) = holding else {
+        return false;
+    };
+    let is_forgotten = |entry: &GroupEntry| entry.phase == Phase::Forgotten;
+    view.state == GroupState::Leaderless && state.groups.get(&id).is_some_and(is_forgotten)
+}
+
+/// Whether the replica of a forgotten group waits in vain: its name has a successor, or too few voters are left for a quorum.
+fn is_left_behind(state: &State, entry: &GroupEntry, own: u64, view: &ReplicaView) -> bool {
+    // An operator has brought this replica back, or has recovered it.
+    let is_wanted = view.is_revived || view.epoch.get() > entry.members.as_of.epoch;
+    if is_wanted || !matches!(view.state, GroupState::Leaderless | GroupState::Stopped) {
+        return false;
+    }
+
+    let voters = &entry.members.voters;
+    let is_gone = |id: u64| state.is_retired(id) || entry.notes.contains_key(&id);
+    let left = voters.iter().filter(|id| **id == own || !is_gone(**id));
+    let has_successor = entry.is_named && state.named(&entry.label).is_some();
+    has_successor || left.count() <= voters.len() / 2
 }
 
 /// A name has the same ids in every cluster, so a host that joins may bring a group in use with the id of a failed attempt.

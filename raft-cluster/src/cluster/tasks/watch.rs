@@ -72,7 +72,12 @@ pub(super) async fn run(local: Arc<Local>) {
         news.groups.extend(survey.changed.iter().map(|it| it.get()));
         inboxes.records.add(&news);
         inboxes.moves.add(&news);
-        for inbox in [&inboxes.roster, &inboxes.orphans, &inboxes.snapshots] {
+        for inbox in [
+            &inboxes.roster,
+            &inboxes.orphans,
+            &inboxes.snapshots,
+            &inboxes.votes,
+        ] {
             inbox.wake();
         }
 

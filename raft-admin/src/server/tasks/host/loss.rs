@@ -1,0 +1,57 @@
+//! Watches the file in which a rebuilt store has recorded that it may have lost whole groups, and retires it once none is missing.
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Weak;
+use std::time::UNIX_EPOCH;
+
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::autopilot::LOOK_EVERY;
+use crate::server::host_state::HostShared;
+
+/// Runs until no record of a loss is left, the API is dropped or the host has stopped.
+pub(crate) async fn watch_loss(api: Weak<HostShared>) {
+    while let Some(api) = api.upgrade() {
+        let Some(record) = api.unnamed_loss.borrow().clone() else {
+            return;
+        };
+        let cleared = api.while_running(Box::pin(clear_if_repaired(&api, record)));
+        if let Some(Err(error)) = cleared.await {
+            // The status goes on naming the file.
+            tracing::debug!(node = %api.id, %error, "failed to clear the record of a loss");
+        }
+
+        let host = api.host.clone();
+        let look = spawn_blocking(move || host.unnamed_loss());
+        let Some(Ok(record)) = api.while_running(look).await else {
+            return;
+        };
+        api.unnamed_loss.send_replace(record);
+
+        drop(api);
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn clear_if_repaired(api: &HostShared, record: PathBuf) -> io::Result<()> {
+    let Some(directory) = &api.directory else {
+        return Ok(());
+    };
+
+    let path = record.clone();
+    let written = spawn_blocking(move || fs::metadata(path)?.modified()).await??;
+    let lost_at = written.duration_since(UNIX_EPOCH).unwrap_or_default();
+    if !directory.is_loss_repaired(lost_at.as_secs()).await {
+        return Ok(());
+    }
+
+    // This needs no fsync: if a crash undoes it, the check runs again.
+    spawn_blocking(move || fs::rename(&record, record.with_extension("repaired"))).await??;
+    let text = "every group of this host is back after the corruption of its store: check the disk";
+    tracing::info!(node = %api.id, "{text}");
+    api.recent.add(api.id.get(), "directory", text.to_owned());
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! Gives a vote back to a replica whose host has run on a different disk meanwhile, as when its volume was mounted late.
+//!
+//! The leader removes the member and adds it again in one change. That deletes nothing: the replica keeps its log, and gets the
+//! vote when it has caught up. A quorum without the other disk must commit the change, so no write depends on that disk afterwards.
+
+use futures_util::future::join_all;
+use raft_core::MembershipChange;
+use raft_core::id::NodeId;
+use raft_core::internal::cluster::{Holding, ReplicaView};
+use tokio::time::timeout;
+
+use super::local::{Local, SLICE};
+use super::messages::{Answer, LostVote};
+use crate::api::Problem;
+
+/// Whether the membership gives the vote of this running replica to a different incarnation.
+pub(super) fn is_superseded(local: &Local, view: &ReplicaView) -> bool {
+    let Some(node) = local.layer.node(view.info.id) else {
+        return false;
+    };
+
+    view.membership
+        .as_ref()
+        .and_then(|membership| membership.incarnation(node.id()))
+        .is_some_and(|recorded| recorded != node.identity().incarnation)
+}
+
+/// Answers the request of `host` for its votes. It asks again for those that it does not get.
+pub(super) async fn readmit(
+    local: &Local,
+    host: u64,
+    votes: &[LostVote],
+) -> Result<Answer, Problem> {
+    let groups = Vec::from_iter(votes.iter().take(SLICE).map(|vote| vote.group));
+
+    let mut changes = Vec::new();
+    for (vote, holding) in votes.iter().zip(local.holdings(&groups).await?) {
+        if let Holding::Replica(view) = holding
+            && let Some(change) = readmission(&view, NodeId::new(host), vote)
+            && let Some(node) = local.layer.node(view.info.id)
+        {
+            changes.push(async move { node.change_membership(change).await });
+        }
+    }
+
+    // A change goes on without its caller.
+    drop(timeout(local.quorum_within(), join_all(changes)).await);
+    Ok(Answer::Done)
+}
+
+/// `None` unless the replica leads the group that `host` means, and cannot count on that voter.
+fn readmission(view: &ReplicaView, host: NodeId, vote: &LostVote) -> Option<MembershipChange> {
+    let membership = view.membership.as_ref()?;
+    let member = membership.members().get(&host)?;
+    let is_same_group = view.bootstrap == vote.bootstrap && view.epoch.get() == vote.epoch;
+    if !is_same_group || !membership.is_voter(host) || !view.unreliable.contains(&host) {
+        return None;
+    }
+
+    let change = MembershipChange::new()
+        .remove(host)
+        .add_voter(host, &member.address)
+        .set_priority(host, member.priority)
+        .if_unchanged_since(vote.membership_at);
+    Some(change)
+}

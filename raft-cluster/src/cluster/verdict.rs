@@ -1,0 +1,62 @@
+//! Judges this host against the directory's records.
+
+use std::sync::atomic::Ordering;
+
+use raft_core::host::HostStatus;
+use raft_core::internal::cluster::Holding;
+
+use super::local::{Local, SLICE};
+use super::readmission::is_superseded;
+use super::report::{condition, scan};
+use super::state::{Phase, lock};
+use super::tasks::date_of_directory;
+use crate::api::{HostVerdict, Problem};
+
+/// Adds the facts that only the directory's layer knows.
+pub(super) fn complete(local: &Local, status: &HostStatus, verdict: &mut HostVerdict) {
+    let (_, problem) = condition(local);
+    let view = local.view();
+    let lacks_vote = view.directory.iter().any(|it| is_superseded(local, it));
+
+    verdict.keeps_directory = true;
+    verdict.directory_problem = problem.or_else(|| {
+        lacks_vote.then(|| "it gets its vote back, so wait before you stop another host".to_owned())
+    });
+    verdict.forgotten = lock(&local.forgotten).len();
+    verdict.has_groups_max = status.groups.total() >= local.host.limits().groups_max;
+}
+
+/// Whether the host again has every replica that it may have lost at the time `lost_at`, in seconds since 1970.
+pub(super) async fn is_loss_repaired(local: &Local, lost_at: u64) -> Result<bool, Problem> {
+    let current = local.refreshed().await?;
+    current.check_complete()?;
+
+    // A directory that has learned the host's groups after the loss does not know the lost ones.
+    let has_earlier_records = date_of_directory(current.node.identity().group) <= lost_at
+        && current.epoch() == 0
+        && current.copy.read().is_active(local.id)
+        && !local.has_told_groups.load(Ordering::Relaxed);
+    if !has_earlier_records {
+        return Ok(false);
+    }
+
+    let mut groups = Vec::new();
+    scan(&current.copy, None, |id, entry| {
+        if entry.phase == Phase::Live && entry.members.contains(local.id) {
+            groups.push(id);
+        }
+        true
+    })
+    .await;
+
+    for slice in groups.chunks(SLICE) {
+        if !local.holdings(slice).await?.iter().all(has_data_and_leader) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn has_data_and_leader(holding: &Holding) -> bool {
+    matches!(holding, Holding::Replica(view) if view.bootstrap.is_some() && view.leader.is_some())
+}
