@@ -28,8 +28,8 @@ pub mod cluster {
         NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreStep, RestoreTarget, Subject,
     };
     pub use crate::cluster::{
-        Answer, Environment, Request, Restores, Shortfall, UPGRADE_NEEDED, needs_zone,
-        no_directory, no_group,
+        Answer, Environment, Request, Restores, Shortfall, UPGRADE_NEEDED, is_reachable,
+        needs_zone, no_directory, no_group,
     };
 }
 
@@ -49,6 +49,7 @@ pub mod health {
     pub use crate::health::verdict::{
         Fault, SILENT_MILLIS, Verdict, can_lose, has_vote, readiness,
     };
+    pub use crate::health::zones::has_unclear_zones;
 }
 
 #[cfg(feature = "server")]

@@ -128,7 +128,7 @@ async fn a_host_is_drained_and_stopped_and_the_status_shows_what_is_missing() {
     hosts.stop(3).await;
     says(&run(&hosts, 1, "can-stop 2").await, 1, "do not stop host 2");
     comes_to(&hosts, 1, "hosts", 0, "host 3 does not answer").await;
-    comes_to(&hosts, 1, "status", 0, "groups --behind").await;
+    comes_to(&hosts, 1, "status", 0, "not every group can lose").await;
 
     hosts.stop(2).await;
     comes_to(&hosts, 1, "status", 1, "9 replicas without a leader").await;

@@ -230,9 +230,7 @@ async fn a_host_whose_groups_were_recovered_without_it_is_not_ready() {
     served.probe_says(2, 200, "ready").await;
     announce(json!({ "1": 5, "2": 5, "3": 5 })).await;
     served.probe_says(2, 503, "a recovery").await;
-    served
-        .status_says(0, "--host 2` for these groups: 1, 2, 3")
-        .await;
+    served.status_says(0, "has given up (1, 2, 3)").await;
 }
 
 #[tokio::test]
@@ -313,9 +311,9 @@ async fn a_disk_that_stalls_in_one_group_counts_in_the_idle_ones_too() {
     let served = Served::start(|hosts| hosts.disks[&3].state().may_block = true).await;
     served.hosts.disks[&3].gate.close();
     served.hosts.write(1..=1, 0..1).await;
-    served
-        .status_says(0, "3 groups cannot rely on host 3 (disk_stalled)")
-        .await;
+    served.status_says(0, "the disk of host 3").await;
+    let health = async || served.get(1, "/hosts").await.1;
+    until(health, |it| it.contains(r#""under_replicated_groups":3"#)).await;
     served.probe_says(3, 503, "stalled").await;
     served.hosts.disks[&3].gate.open();
     served.becomes_healthy().await;
@@ -365,4 +363,40 @@ async fn a_loss_of_unknown_groups_is_reported_until_an_operator_deletes_its_reco
     assert!(status().await.contains("may have lost whole groups"));
     std::fs::remove_file(record).unwrap();
     until(status, |it| it.contains(r#""state":"healthy""#)).await;
+}
+
+#[cfg(feature = "wal")]
+#[tokio::test]
+async fn the_record_of_a_loss_is_retired_when_the_cluster_directory_misses_no_group() {
+    use raft_admin::cluster::DirectoryOptions;
+    use raft_admin::server::HostAdmin;
+    use raft_backends::{StoreConfig, StoreKind};
+    use raft_core::host::Host;
+    use raft_core::memory::Network;
+    use raft_test_support::Books;
+
+    let place = tempfile::tempdir().unwrap();
+    let start = async || {
+        let store = StoreConfig::new(StoreKind::Wal, place.path())
+            .open_host()
+            .unwrap();
+        let transport = Box::new(Network::new().transport(1));
+        let builder = Host::builder_boxed(1, store, transport, Box::new(Books::default()));
+        let directory = DirectoryOptions::new("a:1");
+        let host = succeeds(directory.install(builder.config(unhurried())).start()).await;
+        let options = AdminOptions::new(Access::Loopback).directory(directory);
+        (host.clone(), HostAdmin::new(host, options))
+    };
+
+    let (host, admin) = start().await;
+    succeeds(admin.directory().unwrap().get_or_create("acme")).await;
+    succeeds(host.shutdown()).await;
+
+    let record = place.path().join("damaged-1/lost-groups");
+    std::fs::create_dir(record.parent().unwrap()).unwrap();
+    std::fs::write(&record, "").unwrap();
+
+    let (host, _admin) = start().await;
+    until(async || host.unnamed_loss(), Option::is_none).await;
+    assert!(record.with_extension("repaired").exists());
 }

@@ -8,38 +8,58 @@ use super::advice::{SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_file
 use super::engines::of_engines;
 use crate::api::{HostReport, HostVerdict, name};
 
-/// The problems of one host that answers. `all` has the reports of all that do.
-pub(super) fn troubles_of(host: &HostReport, all: &[&HostReport]) -> Vec<String> {
+/// The remedy for all groups that have permanently lost their quorum.
+pub(super) const RECOVER: &str = "stop the hosts, and use `recover DIRECTORY --lost HOSTS`";
+
+/// The problems of the replicas on one host that answers. `all` has the reports of all that do. A different line explains why
+/// `unreachable` groups have no leader.
+pub(super) fn troubles_of(
+    host: &HostReport,
+    all: &[&HostReport],
+    unreachable: usize,
+) -> Vec<String> {
     let id = host.id;
     let of_older_release = HostVerdict::default();
     let verdict = host.verdict.as_ref().unwrap_or(&of_older_release);
+
     let mut troubles = of_replicas(host, verdict, all);
     troubles.extend(of_findings(id, verdict, awaits_leaders(host, all)));
-    troubles.extend(as_member(id, all));
-    troubles.extend(of_machine(host, verdict));
-    troubles.extend(of_backups(host, all));
-    // A host that does not answer has its own line.
-    let down = host.peers.iter().filter(|peer| peer.link == "down");
-    let cut = down.filter(|peer| all.iter().any(|it| it.id == peer.id));
-    troubles.extend(cut.map(|peer| {
-        format!(
-            "the link from host {id} to host {} is down: check the network, and the address {}",
-            peer.id, peer.address
-        )
-    }));
-    if let Some(reason) = verdict.unready.as_ref().filter(|_| troubles.is_empty()) {
-        troubles.push(format!("host {id} is not ready: {reason}"));
+    if without_leader(host, all) > unreachable {
+        troubles.push(lack_of_leaders(host, verdict, all));
     }
+    troubles.extend(as_member(id, all, |fault| {
+        !has_own_line(fault, host, verdict, all)
+    }));
+    troubles.extend(of_backups(host, all));
     troubles.extend(of_engines(host, all));
     troubles
 }
 
-/// The number of the host's replicas whose group may have no leader.
+/// The number of the host's replicas whose group exists, and may have no leader.
 pub(super) fn without_leader(host: &HostReport, all: &[&HostReport]) -> usize {
-    match awaits_leaders(host, all) {
-        true => 0,
-        false => host.groups.leaderless,
+    if awaits_leaders(host, all) {
+        return 0;
     }
+    let forgotten = host.verdict.as_ref().map_or(0, |it| it.forgotten);
+    host.groups.leaderless.saturating_sub(forgotten)
+}
+
+fn lack_of_leaders(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) -> String {
+    let id = host.id;
+    let replicas = counted(without_leader(host, all), "replica");
+    let remedy = if verdict.count(Finding::QuorumLost) > 0 {
+        format!(
+            "it finds too few voters with a running replica. Bring back the old disks or the `copies`. If they are \
+             permanently lost, {RECOVER}"
+        )
+    } else if verdict.count(Finding::Unrepaired) > 0 {
+        format!(
+            "it lacks its data or its vote, so start the other voters. If they have lost their data too, {RECOVER}"
+        )
+    } else {
+        "see `groups --state leaderless`".to_owned()
+    };
+    format!("host {id} has {replicas} without a leader: {remedy}")
 }
 
 /// Whether the host's replicas that know no leader are empty ones, for each of which a leader elsewhere waits. A replica
@@ -75,11 +95,8 @@ fn of_replicas(host: &HostReport, verdict: &HostVerdict, all: &[&HostReport]) ->
     let behind = some(groups.behind, "group").filter(|_| host.verdict.is_none());
     let each = [
         given_up(id, verdict),
-        some(without_leader(host, all), "replica").map(|it| {
-            format!("host {id} has {it} without a leader: see `groups --state leaderless`")
-        }),
         some(groups.stopped, "stopped replica").map(|it| {
-            format!("host {id} has {it}: see `groups --state stopped`, and `restart-group`")
+            format!("host {id} has {it}: fix the cause that `groups --state stopped` shows, and restart the host")
         }),
         some(groups.starting, "replica").map(|it| {
             format!("host {id} is starting {it}: if that lasts, check its disk, and see `groups --state starting`")
@@ -117,9 +134,14 @@ fn given_up(id: u64, verdict: &HostVerdict) -> Option<String> {
     if verdict.given_up > groups.len() {
         groups.push("...".into());
     }
+    let remedy = match groups.as_slice() {
+        [only] => format!("use `discard-group {only} --host {id}`"),
+        _ => format!(
+            "restart the host on an empty data directory once `can-stop {id}` agrees. Keep the old one"
+        ),
+    };
     Some(format!(
-        "host {id} has {replicas} that a recovery has given up, whose state is not the group's: keep clients away, and use \
-         `discard-group ID --host {id}` for these groups: {}",
+        "host {id} has {replicas} that a recovery has given up ({}): keep clients away from this outdated state, and {remedy}",
         groups.join(", ")
     ))
 }
@@ -159,18 +181,11 @@ fn of_findings(
                 "still gets its data or its vote in {groups}: wait for that before you stop another host"
             ),
             Finding::OldDisk => format!(
-                "has no vote in {groups}, because a different disk has it: `remove` and `add` it with `--group ID`"
+                "has no vote in {groups}, because a different disk has it: {}",
+                remedy_for_old_disk(verdict)
             ),
             Finding::Unrepaired if awaits_leaders => format!(
                 "is about to be repaired in {groups}: wait for that before you stop another host"
-            ),
-            Finding::Unrepaired => format!(
-                "lacks its data or its vote in {groups} without a leader: start the other voters. If they have lost their \
-                 data too, use `recover DIRECTORY --group ID`"
-            ),
-            Finding::QuorumLost => format!(
-                "finds too few voters with a running replica in {groups}: restart stopped replicas, or bring back the old \
-                 disks or the `copies`. If they are permanently lost, stop this host, and use `recover DIRECTORY --group ID`"
             ),
             Finding::SlowMachine => format!(
                 "has a slow state machine in {groups}: look for slow commands and CPU contention"
@@ -190,6 +205,14 @@ fn of_findings(
     })
 }
 
+fn remedy_for_old_disk(verdict: &HostVerdict) -> &'static str {
+    if verdict.keeps_directory {
+        "the leaders give it back. If this lasts, use `settings rejoin_with_empty_stores=true`"
+    } else {
+        "once `can-stop` agrees, restart the host on an empty data directory, with `rejoin_with_empty_stores`"
+    }
+}
+
 /// For each fault, the number of groups whose leader finds it in this member.
 pub(super) fn faults_of<'a>(member: u64, all: &[&'a HostReport]) -> BTreeMap<&'a str, usize> {
     let faults = all
@@ -204,28 +227,69 @@ pub(super) fn faults_of<'a>(member: u64, all: &[&'a HostReport]) -> BTreeMap<&'a
     sums
 }
 
-/// The faults that the leaders of its groups find in a host.
-pub(super) fn as_member(id: u64, all: &[&HostReport]) -> Vec<String> {
-    let each = faults_of(id, all).into_iter().map(|(fault, groups)| {
-        let filter = match fault {
-            "silent" | "probing" => "--behind",
-            _ => "--finding degraded",
-        };
-        let groups = counted(groups, "group");
-        format!("{groups} cannot rely on host {id} ({fault}): see `groups {filter} --member {id}`")
-    });
-    each.collect()
+/// Those of the faults that the leaders of its groups find in a host for which `is_wanted` holds.
+pub(super) fn as_member(
+    id: u64,
+    all: &[&HostReport],
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    faults_of(id, all)
+        .into_iter()
+        .filter(|(fault, _)| is_wanted(fault))
+        .map(|(fault, groups)| {
+            let filter = match fault {
+                "silent" | "probing" => "--behind",
+                _ => "--finding degraded",
+            };
+            let groups = counted(groups, "group");
+            format!(
+                "{groups} cannot rely on host {id} ({fault}): see `groups {filter} --member {id}`"
+            )
+        })
+        .collect()
 }
 
-fn of_machine(host: &HostReport, verdict: &HostVerdict) -> Vec<String> {
+/// Whether a fault that the leaders find follows from a problem that the host reports itself.
+fn has_own_line(
+    fault: &str,
+    host: &HostReport,
+    verdict: &HostVerdict,
+    all: &[&HostReport],
+) -> bool {
+    let is_in_repair =
+        verdict.count(Finding::CatchingUp) > 0 || verdict.count(Finding::OldDisk) > 0;
+    let lacks_replicas = verdict.missing > 0 || host.groups.stopped > 0 || host.groups.starting > 0;
+    let lacks_link = host
+        .peers
+        .iter()
+        .any(|peer| peer.link == "down" && all.iter().any(|it| it.id == peer.id));
+
+    match fault {
+        "disk_full" => host.disk_is_full,
+        "disk_stalled" => host.disk_is_stalled || verdict.disk_waits >= SLOW_DISK_MILLIS,
+        "no_vote" | "behind" => is_in_repair,
+        "silent" | "probing" => lacks_replicas || lacks_link,
+        _ => false,
+    }
+}
+
+/// The problems of the host itself, which may cause those of its replicas.
+pub(super) fn of_machine(host: &HostReport) -> Vec<String> {
     let id = host.id;
+    let of_older_release = HostVerdict::default();
+    let verdict = host.verdict.as_ref().unwrap_or(&of_older_release);
     let waits = verdict.disk_waits;
     let mut troubles = Vec::new();
 
     if let Some(file) = &verdict.unnamed_loss {
         troubles.push(format!(
-            "host {id} may have lost whole groups to corruption: check that none is missing, restore missing ones from \
+            "host {id} may have lost whole groups to corruption: if this outlasts its repair, restore missing groups from \
              backups, and then delete {file}"
+        ));
+    }
+    if verdict.has_groups_max {
+        troubles.push(format!(
+            "host {id} takes no further group: raise its `groups_max`, or add a host"
         ));
     }
 
@@ -276,4 +340,11 @@ fn some(count: usize, noun: &str) -> Option<String> {
 
 pub(super) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// For example "host 1", or "hosts 1, 4".
+pub(super) fn named_hosts(ids: &[u64]) -> String {
+    let noun = if ids.len() == 1 { "host" } else { "hosts" };
+    let ids = Vec::from_iter(ids.iter().map(u64::to_string));
+    format!("{noun} {}", ids.join(", "))
 }

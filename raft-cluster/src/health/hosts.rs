@@ -6,10 +6,14 @@ use raft_core::host::Finding;
 use serde::{Deserialize, Serialize};
 
 use super::advice::HealthState;
-use super::host_advice::{as_member, counted, faults_of, last_copies, troubles_of, without_leader};
+use super::connectivity::{broken_links, has_link, silences};
+use super::host_advice::{
+    as_member, counted, faults_of, last_copies, of_machine, troubles_of, without_leader,
+};
 use super::placement::{Placement, expected_hosts};
 use super::restores;
-use crate::api::directory::{DirectoryReport, DirectoryState};
+use super::zones::has_unclear_zones;
+use crate::api::directory::{DirectoryReport, DirectoryState, HostState};
 use crate::api::{HostReport, HostView};
 
 /// The response to `GET /hosts`.
@@ -42,7 +46,7 @@ pub struct HostHealth {
     #[serde(default)]
     under_replicated_groups: usize,
     pub summary: String,
-    /// Each problem, with its remedy.
+    /// Each problem, with its remedy. Causes come before their effects.
     pub troubles: Vec<String>,
 }
 
@@ -111,13 +115,14 @@ impl HostsReport {
             None if not_running > 0 || unready > 0 => {
                 Some(format!("not all replicas of host {id} are ready"))
             }
-            None => as_member(id, &reports).into_iter().next(),
+            None => as_member(id, &reports, |_| true).into_iter().next(),
         }
     }
 }
 
 impl HostHealth {
     fn of(hosts: &[HostView], directory: &DirectoryReport) -> Self {
+        let hosts = &without_retired(hosts, directory);
         let reports = reports_of(hosts);
         let led = reports
             .iter()
@@ -146,17 +151,14 @@ impl HostHealth {
         let has_conflict =
             directory.conflicts.count > 0 || reports.iter().copied().any(leads_conflict);
         let reserved = restores::reserved_groups(directory);
-        let is_unavailable = has_outage || has_conflict || reserved > 0;
+        let is_unavailable =
+            has_outage || has_conflict || reserved > 0 || placement.serves_nothing();
 
-        let mut troubles = placement.urgent_troubles();
-        troubles.extend(restores::troubles(directory));
-        if has_outage {
-            troubles.extend(reports.iter().copied().filter_map(last_copies));
-        }
-        troubles.extend(troubles_of_hosts(hosts, &placement, has_outage));
-        troubles.extend(placement.troubles());
-
+        let troubles = troubles(hosts, &placement, has_outage);
         let (state, word) = match () {
+            () if placement.serves_nothing() && !has_outage => {
+                (HealthState::Unavailable, "UNAVAILABLE")
+            }
             () if is_unavailable => (HealthState::Unavailable, "PARTLY UNAVAILABLE"),
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
             () => (HealthState::Degraded, "works"),
@@ -180,22 +182,18 @@ impl HostHealth {
         let of_zones = match can_lose_zone.filter(|_| tolerance > Some(0)) {
             None => String::new(),
             Some(true) => ", or any zone".to_owned(),
+            Some(false) if has_unclear_zones(&directory.hosts) => {
+                ", but the zones are unclear".to_owned()
+            }
             Some(false) => {
                 let names = Vec::from_iter(needed_zones.iter().map(|name| format!("{name:?}")));
                 format!(", but not zone {}", names.join(" or "))
             }
         };
 
-        let set_aside = match reports
-            .iter()
-            .flat_map(|it| &it.verdict)
-            .any(|it| !it.copy_groups.is_empty())
-        {
-            true => "; replicas are set aside, see `copies`",
-            false => "",
-        };
+        let remarks = remarks(&placement);
         let summary = format!(
-            "{word}: {} of {} hosts answer, and lead {}{can_lose}{of_zones}{set_aside}",
+            "{word}: {} of {} hosts answer, and lead {}{can_lose}{of_zones}{remarks}",
             reports.len(),
             hosts.len(),
             counted(led, "group")
@@ -227,34 +225,61 @@ impl HostHealth {
     }
 }
 
-fn troubles_of_hosts(
-    hosts: &[HostView],
-    placement: &Placement<'_>,
-    has_outage: bool,
-) -> Vec<String> {
+/// A retired host serves no client, so it counts only while it still leads a group.
+fn without_retired(hosts: &[HostView], directory: &DirectoryReport) -> Vec<HostView> {
+    let is_retired = |id| {
+        directory
+            .hosts
+            .iter()
+            .any(|it| it.id == id && it.state == HostState::Retired)
+    };
+    let leads = |host: &HostView| host.report.as_ref().is_some_and(|it| it.groups.leader > 0);
+
+    hosts
+        .iter()
+        .filter(|host| !is_retired(host.id) || leads(host))
+        .cloned()
+        .collect()
+}
+
+/// All problems, the causes before their effects.
+fn troubles(hosts: &[HostView], placement: &Placement<'_>, has_outage: bool) -> Vec<String> {
     let reports = placement.reports;
-    let mut troubles = Vec::new();
-    for host in hosts {
-        let id = host.id;
-        match &host.report {
-            Some(report) => troubles.extend(troubles_of(report, reports)),
-            None if has_link(id, "lone", reports) => troubles.push(format!(
-                "node {id} is still a lone node: see `status --group ID`, and turn it into a host"
-            )),
-            None => {
-                let error = host.error.as_deref().unwrap_or_default();
-                let remedy = match has_outage {
-                    true => {
-                        "start it, because a group without a quorum cannot replace it".to_owned()
-                    }
-                    false => placement.remedy_for_silence(id),
-                };
-                troubles.push(format!("host {id} does not answer ({error}): {remedy}"));
-                troubles.extend(as_member(id, reports));
-            }
-        }
+
+    let mut troubles = placement.urgent_troubles();
+    troubles.extend(restores::troubles(placement.directory));
+    troubles.extend(silences(hosts, placement, has_outage));
+    troubles.extend(broken_links(reports));
+    troubles.extend(reports.iter().copied().flat_map(of_machine));
+
+    if has_outage {
+        troubles.extend(reports.iter().copied().filter_map(last_copies));
+    }
+    troubles.extend(placement.outage());
+    let unreachable = placement.unreachable();
+    for host in reports {
+        troubles.extend(troubles_of(host, reports, unreachable));
+    }
+    troubles.extend(placement.troubles());
+
+    if troubles.is_empty() {
+        return placement.symptoms();
     }
     troubles
+}
+
+/// The end of the summary, with the facts that need no remedy.
+fn remarks(placement: &Placement<'_>) -> String {
+    let mut verdicts = placement.reports.iter().flat_map(|it| &it.verdict);
+
+    let mut remarks = String::new();
+    if verdicts.any(|it| !it.copy_groups.is_empty()) {
+        remarks += "; replicas are set aside, see `copies`";
+    }
+    if placement.awaits_upgrade() && placement.directory.problem.is_some() {
+        remarks += "; no group is created by name until all hosts are upgraded";
+    }
+    remarks
 }
 
 fn sum_of(finding: Finding, all: &[&HostReport]) -> usize {
@@ -266,12 +291,6 @@ fn sum_of(finding: Finding, all: &[&HostReport]) -> usize {
 
 fn reports_of(hosts: &[HostView]) -> Vec<&HostReport> {
     hosts.iter().flat_map(|host| &host.report).collect()
-}
-
-/// Whether any host has a link in this state with the node `id`.
-fn has_link(id: u64, state: &str, all: &[&HostReport]) -> bool {
-    let mut peers = all.iter().flat_map(|it| &it.peers);
-    peers.any(|peer| peer.id == id && peer.link == state)
 }
 
 fn has_outage(host: &HostReport, all: &[&HostReport]) -> bool {
@@ -388,7 +407,8 @@ mod tests {
     }
 
     #[test]
-    fn the_lack_of_a_directory_is_healthy_and_the_loss_of_its_quorum_is_not_an_outage() {
+    fn the_lack_of_a_directory_is_healthy_during_an_upgrade_and_the_loss_of_its_quorum_is_not_an_outage()
+     {
         let (hosts, mut directory) = in_zones();
         directory.problem = Some("a reason".into());
         for (state, health) in [
@@ -398,6 +418,63 @@ mod tests {
             directory.state = state;
             assert_eq!(HostHealth::of(&hosts, &directory).state, health);
         }
+    }
+
+    #[test]
+    fn a_zone_that_is_down_is_one_problem() {
+        let (mut hosts, directory) = in_zones();
+        hosts[0].report = None;
+        hosts[1].report = None;
+        verdict_of(&mut hosts[2]).faults.push(FaultCount {
+            member: 1,
+            fault: "silent".into(),
+            groups: 1,
+        });
+
+        let troubles = HostHealth::of(&hosts, &directory).troubles;
+        assert_eq!(troubles.len(), 1, "{troubles:?}");
+        assert!(troubles[0].starts_with("zone a is down: hosts 1, 2 do not answer"));
+    }
+
+    #[test]
+    fn no_zone_is_promised_while_that_of_a_host_is_unclear() {
+        for (zone, trouble) in [
+            ("", "no zone is set on host 2"),
+            ("A ", "several spellings"),
+        ] {
+            let (hosts, mut directory) = in_zones();
+            directory.hosts[1].zone = zone.into();
+
+            let health = HostHealth::of(&hosts, &directory);
+            assert_eq!(health.can_lose_zone, Some(false));
+            assert!(health.troubles[0].contains(trouble), "{health}");
+        }
+    }
+
+    #[test]
+    fn a_host_without_the_directory_is_a_problem_until_it_is_retired() {
+        let (mut hosts, mut directory) = in_zones();
+        directory.groups = 5;
+        hosts[5].report.as_mut().unwrap().groups.leader = 0;
+        verdict_of(&mut hosts[5]).directory_problem = Some("a reason".into());
+        let health = HostHealth::of(&hosts, &directory);
+        assert!(health.troubles[0].ends_with("a reason"), "{health}");
+
+        directory.hosts[5].state = HostState::Retired;
+        let health = HostHealth::of(&hosts, &directory);
+        assert!(health.summary.starts_with("healthy: 5 of 5"), "{health}");
+    }
+
+    #[test]
+    fn a_recorded_group_that_no_host_leads_is_a_problem() {
+        let (hosts, mut directory) = in_zones();
+        directory.groups += 1;
+        let health = HostHealth::of(&hosts, &directory);
+        assert!(health.troubles[0].starts_with("no host leads 1 group"));
+    }
+
+    fn verdict_of(host: &mut HostView) -> &mut HostVerdict {
+        host.report.as_mut().unwrap().verdict.as_mut().unwrap()
     }
 
     #[test]
@@ -464,7 +541,7 @@ mod tests {
     fn replicas_that_do_not_finish_their_start_point_to_the_disk() {
         let mut report = HostReport::default();
         report.groups.starting = 2;
-        let troubles = troubles_of(&report, &[&report]);
+        let troubles = troubles_of(&report, &[&report], 0);
         assert!(troubles[0].contains("check its disk"), "{troubles:?}");
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod advice;
 mod cluster;
+mod connectivity;
 pub(crate) mod engines;
 pub(crate) mod foreign;
 mod host_advice;
@@ -12,6 +13,7 @@ pub(crate) mod listed;
 mod placement;
 mod restores;
 pub(crate) mod verdict;
+pub(crate) mod zones;
 
 pub use advice::{Health, HealthState, tolerance};
 pub use cluster::ClusterReport;

@@ -1,6 +1,7 @@
 //! The part of the hosts' health that only the directory knows: groups without an answering replica, zones, and moves.
 
-use super::host_advice::{counted, faults_of};
+use super::host_advice::{RECOVER, counted, faults_of};
+use super::zones::ambiguities;
 use crate::api::HostReport;
 use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupSample, HostRecord, HostState, ZoneReport,
@@ -34,6 +35,18 @@ impl Placement<'_> {
         }
     }
 
+    /// Whether the directory waits for the upgrade of a host. The cluster has worked without one so far.
+    pub(super) fn awaits_upgrade(&self) -> bool {
+        let keeps_directory =
+            |host: &&HostReport| host.verdict.as_ref().is_some_and(|it| it.keeps_directory);
+        self.directory.state == DirectoryState::Absent && !self.reports.iter().all(keeps_directory)
+    }
+
+    /// Whether no request can succeed, because no group has a leader and none can be created.
+    pub(super) fn serves_nothing(&self) -> bool {
+        self.led == 0 && self.directory.problem.is_some() && !self.awaits_upgrade()
+    }
+
     /// The zones without which some group is not known to keep its quorum. Every group can lose `tolerance` hosts.
     pub(super) fn needed_zones(&self, tolerance: u64) -> Vec<String> {
         // The directory knows which hosts are silent, but not which have a full disk or lack their votes.
@@ -43,9 +56,13 @@ impl Placement<'_> {
         };
         let doubtful =
             Vec::from_iter(expected_hosts(self.directory).filter(|host| is_doubtful(host)));
+        let ambiguities = ambiguities(&self.directory.hosts);
         let is_needed = |zone: &&ZoneReport| {
             let has_doubt_outside = doubtful.iter().any(|host| host.zone != zone.name);
-            zone.at_risk.count > 0 || (has_doubt_outside && tolerance < zone.hosts.len() as u64)
+            let is_unclear = ambiguities.iter().any(|it| it.zones.contains(&zone.name));
+            is_unclear
+                || zone.at_risk.count > 0
+                || (has_doubt_outside && tolerance < zone.hosts.len() as u64)
         };
         self.directory
             .zones
@@ -70,13 +87,6 @@ impl Placement<'_> {
     pub(super) fn urgent_troubles(&self) -> Vec<String> {
         let directory = self.directory;
         let mut troubles = Vec::new();
-        if self.unreachable() > 0 {
-            troubles.push(format!(
-                "too few voters can be reached in {}: start their hosts. If the data is lost, recover or restore each group, or \
-                 give it up with `forget-group ID`",
-                sample(&directory.unreachable)
-            ));
-        }
         if directory.conflicts.count > 0 {
             troubles.push(format!(
                 "a different group has the same id or name as {}: keep clients away, compare `groups --host ID` of the hosts, and \
@@ -87,15 +97,59 @@ impl Placement<'_> {
         troubles
     }
 
+    /// The groups without a quorum. The hosts that they lack have their own lines.
+    pub(super) fn outage(&self) -> Option<String> {
+        (self.unreachable() > 0).then(|| {
+            format!(
+                "too few voters can be reached in {}: if their data is permanently lost, {RECOVER}. Without a survivor, use \
+                 `forget-group --unreachable`, and `restore`",
+                sample(&self.directory.unreachable)
+            )
+        })
+    }
+
+    /// The signs that requests fail. Most problems have these effects, so they are reported only if no cause is known.
+    pub(super) fn symptoms(&self) -> Vec<String> {
+        let mut troubles = Vec::new();
+        for host in self.reports {
+            let id = host.id;
+            let Some(verdict) = &host.verdict else {
+                continue;
+            };
+
+            if let Some(problem) = &verdict.directory_problem
+                && !self.awaits_upgrade()
+            {
+                let problem = printable::line(problem);
+                troubles.push(format!(
+                    "host {id} has no working replica of the cluster directory: {problem}"
+                ));
+            } else if let Some(reason) = &verdict.unready {
+                troubles.push(format!("host {id} is not ready: {reason}"));
+            }
+        }
+
+        if self.led < self.directory.groups {
+            let groups = counted(self.directory.groups - self.led, "group");
+            troubles.push(format!("no host leads {groups} of the cluster directory: wait until the hosts have reported why"));
+        }
+        troubles
+    }
+
     /// The other problems, each with its remedy.
     pub(super) fn troubles(&self) -> Vec<String> {
         let directory = self.directory;
         let mut troubles = Vec::new();
-        // A cluster has no directory until all of its hosts are upgraded, and needs none.
-        if directory.state != DirectoryState::Absent {
+        if !self.awaits_upgrade() {
             troubles.extend(directory.problem.as_deref().map(printable::line));
         }
         troubles.extend(expected_hosts(directory).filter_map(|host| self.trouble_of(host)));
+        troubles.extend(
+            ambiguities(&directory.hosts)
+                .into_iter()
+                .map(|it| it.trouble),
+        );
+
         let mut under_way = directory.moves;
         for wait in &directory.waits {
             under_way = under_way.saturating_sub(wait.groups);

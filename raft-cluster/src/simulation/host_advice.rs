@@ -81,6 +81,7 @@ fn follow(group: &mut Group, trouble: &str) {
         [id, ..] if says("fix the disk") || says("check that disk") || says("check its disk") => {
             group.fix_stalled_disk(id);
         }
+        [id] if says("is cut off") => group.heal(|from, to| from == id || to == id),
         [_, _] if says("check the network") => {
             group.heal(|from, to| hosts.contains(&from) && hosts.contains(&to));
         }

@@ -205,6 +205,8 @@ async fn a_group_on_a_dead_host_fails_the_backup_and_is_restored_from_an_earlier
     )
     .await;
     site.run("forget-group 7", 0, "add --yes").await;
+    site.comes_to("forget-group --unreachable", 0, "1 of 1 groups have work")
+        .await;
     site.run("forget-group 7 --yes", 0, "forgotten: 1 of 1")
         .await;
     site.run("restore saved --groups 7 --yes", 0, "1 of 1")

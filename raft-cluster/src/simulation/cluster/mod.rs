@@ -7,11 +7,13 @@
 mod chance;
 mod checks;
 mod clients;
+mod late_volume;
 mod machine;
 mod network;
 mod operator;
 mod restores;
 mod scenarios;
+mod status;
 mod troubles;
 mod world;
 
@@ -46,6 +48,7 @@ fn run(seed: u64, episodes: usize) -> Run {
             checks::no_write_is_lost(world).await;
             checks::only_requested_changes(world);
             checks::nothing_moves(world).await;
+            status::calm_is_healthy(world).await;
         }
         restores::interrupt(world).await;
 

@@ -13,7 +13,9 @@ use tokio::time::{sleep, timeout};
 
 use super::checks::{is_directory, is_healthy, members_of};
 use super::clients::create_pinned;
+use super::late_volume::LateVolume;
 use super::operator;
+use super::status::healthy_means_service;
 use super::world::{SECOND, World};
 use crate::autopilot::Mode;
 
@@ -54,12 +56,17 @@ pub(super) async fn cause(world: &World) {
     let mut may_lose_data = true;
     for _ in 0..4 + chance.below(24) {
         sleep(chance.millis_below(chance.pick([300, 3_000, 12_000]).unwrap())).await;
+        // The status does not measure the time that requests between admin APIs take.
+        if world.network.state().request_delay.is_zero() && chance.one_in(3) {
+            healthy_means_service(world).await;
+        }
+
         let id = chance.pick(world.ids()).unwrap();
         match chance.below(20) {
             0..=5 => operator::command(world).await,
             6 | 7 if may_lose_data && can_lose(world, id).await => {
                 may_lose_data = false;
-                lose_data(world, id);
+                lose_data(world, id).await;
             }
             8 if chance.one_in(2) => harm_directory(world, id).await,
             9 if world.ids().len() < HOSTS_MAX => {
@@ -147,8 +154,14 @@ async fn can_lose(world: &World, id: u64) -> bool {
         })
 }
 
-fn lose_data(world: &World, id: u64) {
-    if world.chance.one_in(2) {
+async fn lose_data(world: &World, id: u64) {
+    if world.chance.one_in(3) {
+        let volume = LateVolume::of(world, id);
+        sleep(world.chance.millis_below(40_000)).await;
+        if can_lose(world, id).await {
+            volume.mount(world);
+        }
+    } else if world.chance.one_in(2) {
         world.note("lost disks", id);
         world.wipe(id);
     } else {

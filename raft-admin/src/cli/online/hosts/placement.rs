@@ -14,7 +14,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::online::flags::ExtraFlags;
-use crate::cluster::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState};
+use crate::cluster::{GroupRecord, HostRecord, HostState, NewPlacement, RecordState, is_reachable};
 
 /// The limit of the route.
 const GROUPS_PER_REQUEST: usize = 10_000;
@@ -43,8 +43,11 @@ pub struct PinGroups {
 #[command(arg = dry_run::instead_of_yes())]
 pub struct ForgetGroup {
     /// The ids or the names of the groups.
-    #[arg(required = true, value_name = "GROUP")]
+    #[arg(required_unless_present = "unreachable", value_name = "GROUP")]
     ids: Vec<GroupRef>,
+    /// All groups in which too few voters can be reached.
+    #[arg(long, conflicts_with = "ids")]
+    unreachable: bool,
     /// Confirm the command.
     #[arg(long)]
     yes: bool,
@@ -77,6 +80,12 @@ impl ForgetGroup {
         let mut groups = BTreeMap::<u64, GroupRecord>::new();
         for id in ids {
             groups.insert(id, directory.look(&format!("/groups/{id}")).await?);
+        }
+        if self.unreachable {
+            groups = directory.records().await?.groups;
+            groups.retain(|_, group| {
+                group.state == RecordState::Live && !is_reachable(&directory.report.hosts, group)
+            });
         }
 
         let tally = Tally::of("groups forgotten", groups.values().map(candidate));

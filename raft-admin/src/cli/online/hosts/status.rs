@@ -19,7 +19,7 @@ pub(crate) async fn show(session: &Session<'_>) -> Result<(), Failure> {
         Ok(())
     } else {
         Err(Failure::new(
-            "some groups cannot commit or are in conflict, or some replicas know no leader",
+            "some groups cannot commit, cannot be created or are in conflict, or some replicas know no leader",
         ))
     }
 }

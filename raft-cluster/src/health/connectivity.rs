@@ -1,0 +1,113 @@
+//! Names the zones and hosts that do not answer, and the links that are down. Each cause gets one line.
+
+use super::host_advice::named_hosts;
+use super::placement::Placement;
+use crate::api::{HostReport, HostView, PeerReport};
+
+/// The problems of the hosts that do not answer.
+pub(super) fn silences(
+    hosts: &[HostView],
+    placement: &Placement<'_>,
+    has_outage: bool,
+) -> Vec<String> {
+    let reports = placement.reports;
+    let mut silent = Vec::from_iter(hosts.iter().filter(|host| host.report.is_none()));
+    let mut troubles = Vec::new();
+
+    for zone in &placement.directory.zones {
+        // With a link that is up, only the host's admin API fails.
+        let is_down =
+            |id: &u64| silent.iter().any(|host| host.id == *id) && !has_link(*id, "up", reports);
+        if zone.name.is_empty() || !zone.hosts.iter().all(is_down) {
+            continue;
+        }
+
+        let in_zone = Vec::from_iter(silent.extract_if(.., |host| zone.hosts.contains(&host.id)));
+        let details = match in_zone.as_slice() {
+            [only] => silence(only, placement, has_outage),
+            _ => format!(
+                "{} do not answer: start them, or fix the zone's network",
+                named_hosts(&zone.hosts)
+            ),
+        };
+        troubles.push(format!(
+            "zone {} is down: {details}",
+            zone.name.escape_debug()
+        ));
+    }
+
+    troubles.extend(
+        silent
+            .iter()
+            .map(|host| silence(host, placement, has_outage)),
+    );
+    troubles
+}
+
+fn silence(host: &HostView, placement: &Placement<'_>, has_outage: bool) -> String {
+    let id = host.id;
+    if has_link(id, "lone", placement.reports) {
+        return format!("node {id} is still a lone node: turn it into a host");
+    }
+
+    let error = host.error.as_deref().unwrap_or_default();
+    let remedy = if has_outage {
+        "start it, because a group without a quorum cannot replace it".to_owned()
+    } else {
+        placement.remedy_for_silence(id)
+    };
+    format!("host {id} does not answer ({error}): {remedy}")
+}
+
+/// The problems of the links between hosts that answer.
+pub(super) fn broken_links(all: &[&HostReport]) -> Vec<String> {
+    let cut_off: Vec<u64> = all
+        .iter()
+        .filter(|host| is_cut_off(host, all))
+        .map(|host| host.id)
+        .collect();
+    let mut troubles = Vec::new();
+
+    for host in all {
+        let id = host.id;
+        if cut_off.contains(&id) {
+            troubles.push(format!(
+                "host {id} is cut off from the other hosts: check the network, its Raft address and its certificate"
+            ));
+            continue;
+        }
+
+        let down = answering_peers(host, all)
+            .filter(|peer| peer.link == "down" && !cut_off.contains(&peer.id));
+        troubles.extend(down.map(|peer| {
+            format!(
+                "the link from host {id} to host {} is down: check the network, and the address {}",
+                peer.id, peer.address
+            )
+        }));
+    }
+
+    troubles
+}
+
+/// A single link does not tell which of its ends is at fault.
+fn is_cut_off(host: &HostReport, all: &[&HostReport]) -> bool {
+    answering_peers(host, all).count() > 1
+        && answering_peers(host, all).all(|peer| peer.link == "down")
+}
+
+fn answering_peers<'a>(
+    host: &'a HostReport,
+    all: &[&HostReport],
+) -> impl Iterator<Item = &'a PeerReport> {
+    host.peers
+        .iter()
+        .filter(move |peer| all.iter().any(|it| it.id == peer.id))
+}
+
+/// Whether any host has a link in this state with the node `id`.
+pub(super) fn has_link(id: u64, state: &str, all: &[&HostReport]) -> bool {
+    all.iter()
+        .flat_map(|it| &it.peers)
+        .any(|peer| peer.id == id && peer.link == state)
+}
