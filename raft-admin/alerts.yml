@@ -63,6 +63,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Node {{ $labels.node }} has a nearly full disk. Writes fail when no quorum has space.
+      - alert: RaftDiskIsStalled
+        expr: raft_host_disk_is_stalled == 1 or raft_disk_waits_seconds > 10
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of node {{ $labels.node }} of {{ $labels.job }} completes no write.
       - alert: RaftDiskFillsUp
         expr: predict_linear(raft_disk_free_bytes[6h], 86400) < 0
         for: 1h
@@ -167,6 +173,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Host {{ $labels.member }} of {{ $labels.job }} has the fault {{ $labels.fault }} in {{ $value }} groups.
+      - alert: RaftHostMembersLag
+        expr: raft_host_groups_behind > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups with a member that is behind.
+      - alert: RaftHostHasConflictingGroups
+        expr: raft_host_findings{finding="conflict"} > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Host {{ $labels.node }} of {{ $labels.job }} has {{ $value }} groups whose id a member uses for a different group.
       - alert: RaftHostIsNotReady
         expr: raft_host_is_ready == 0
         for: 10m
@@ -246,6 +264,18 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} groups of {{ $labels.job }} lose their quorum if zone {{ $labels.zone }} fails."
+      - alert: RaftClusterZonesAreUnclear
+        expr: max by (job) (raft_cluster_zones_are_unclear) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: A host of {{ $labels.job }} has no zone, or spells it differently than the others.
+      - alert: RaftClusterHasUnderReplicatedGroups
+        expr: min by (job) (raft_cluster_groups_under_replicated) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} groups of {{ $labels.job }} have fewer working voters than they should."
       - alert: RaftClusterMovesWait
         expr: max by (job) (raft_cluster_moves_waiting) > 0
         for: 1h

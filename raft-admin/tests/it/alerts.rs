@@ -51,6 +51,12 @@ raft_backup_interval_seconds{HOST} 600x120
 raft_backup_last_success_timestamp_seconds{HOST} 0+60x120
 raft_backup_interval_seconds{OTHER} 600x120
 raft_backup_last_success_timestamp_seconds{OTHER} 0+60x120
+raft_host_disk_is_stalled{HOST} 0x120
+raft_disk_waits_seconds{LONE} 0x120
+raft_host_groups_behind{HOST} 0x120
+raft_host_findings{HOST,finding="conflict"} 0x120
+raft_cluster_zones_are_unclear{HOST} 0x120
+raft_cluster_groups_under_replicated{HOST} 0x120
 raft_cluster_groups_unreachable{HOST} 0x120
 raft_cluster_groups_in_conflict{HOST} 0x120
 raft_cluster_hosts_silent{HOST} 0x120
@@ -97,6 +103,12 @@ RaftHostStateMachinesLag raft_host_findings{HOST,finding="slow_machine"} 1x120
 RaftHostBackupIsOld raft_host_groups_without_backup{HOST} 1x120
 RaftHostBackupIsOld raft_backup_last_success_timestamp_seconds{HOST} 1x120
 RaftHostHasNoBackupSchedule raft_backup_interval_seconds{HOST} 600x9
+RaftDiskIsStalled raft_host_disk_is_stalled{HOST} 1x120
+RaftDiskIsStalled raft_disk_waits_seconds{LONE} 60x120
+RaftHostMembersLag raft_host_groups_behind{HOST} 1x120
+RaftHostHasConflictingGroups raft_host_findings{HOST,finding="conflict"} 1x120
+RaftClusterZonesAreUnclear raft_cluster_zones_are_unclear{HOST} 1x120
+RaftClusterHasUnderReplicatedGroups raft_cluster_groups_under_replicated{HOST} 1x120
 RaftClusterHasUnreachableGroups raft_cluster_groups_unreachable{HOST} 1x120
 RaftClusterHasConflictingGroups raft_cluster_groups_in_conflict{HOST} 1x120
 RaftClusterHasSilentHosts raft_cluster_hosts_silent{HOST} 1x120

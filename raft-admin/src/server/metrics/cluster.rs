@@ -3,11 +3,17 @@
 use super::catalog::{Metric, Value, flag, gauge, metric, number};
 use crate::api::name;
 use crate::cluster::{DirectoryReport, DirectoryState, HostState};
+use crate::health::has_unclear_zones;
 
-/// Empty while the host has no directory.
+/// A host without a directory only says that it is not ready.
 pub(super) fn measure(report: &DirectoryReport) -> Vec<Metric> {
+    let is_ready = gauge(
+        "raft_cluster_directory_is_ready",
+        "Whether groups can be created by name, and moved.",
+        flag(report.state == DirectoryState::Ready),
+    );
     if report.state == DirectoryState::Absent {
-        return Vec::new();
+        return vec![is_ready];
     }
 
     let count = |count: usize| number(count as u64);
@@ -35,10 +41,11 @@ pub(super) fn measure(report: &DirectoryReport) -> Vec<Metric> {
     let waiting = report.waits.iter().map(|wait| wait.groups);
 
     vec![
+        is_ready,
         gauge(
-            "raft_cluster_directory_is_ready",
-            "Whether groups can be created by name, and moved.",
-            flag(report.state == DirectoryState::Ready),
+            "raft_cluster_zones_are_unclear",
+            "Whether a host lacks a zone while others have one, or a zone has several spellings.",
+            flag(has_unclear_zones(&report.hosts)),
         ),
         metric(
             "raft_cluster_hosts",

@@ -19,7 +19,7 @@ pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason>
         .stored_bytes(&api.host, api, status.groups.total())
         .await;
     let verdict = api.verdict(&status);
-    let directory = api.directory_report().await.unwrap_or_default();
+    let directory = api.directory_report().await;
     let all = [
         vec![info(api), replicas(&status)],
         of_load(&status),
@@ -33,7 +33,7 @@ pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason>
         of_host(&status.counters),
         of_latencies(&status.latencies),
         of_backups(&api.backups.borrow()),
-        cluster::measure(&directory),
+        directory.iter().flat_map(cluster::measure).collect(),
     ];
     Ok(all.concat())
 }
