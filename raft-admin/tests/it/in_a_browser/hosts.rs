@@ -28,9 +28,10 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
     browser.sees("#progress", "3 of 3 hosts answer, and lead 61 groups");
     browser.click("#next");
     let first = "#groups tbody tr:first-child";
-    browser.sees(first, "shard 21");
+    browser.sees(first, "shard 20");
     browser.press_keys("#text", "</b> &");
-    browser.sees(first, &format!("{}{label}", u64::MAX));
+    browser.sees(first, label);
+    browser.sees(first, &u64::MAX.to_string());
     let faults = "return driver.unreadable(innerWidth)";
     assert_eq!(browser.run(faults, &json!([])), json!([]));
 
@@ -71,18 +72,22 @@ pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
     });
     browser.open(&hosts.urls[0]);
     browser.sees("#health", "healthy, can lose 1 more host or any zone");
+    browser.sees("#backups", "No backups are scheduled");
     browser.sees("#zones", "<i>north");
     browser.sees("#busiest", name);
     browser.sees("#latency .line[d^=M]", "");
     writer.abort();
     browser.click("#largest button");
-    browser.sees("#groups tbody", &format!("{}{name}available", acme.id));
+    browser.sees("#groups tbody", &format!("{name}available"));
 
     runtime.block_on(hosts.create_on(3, [7], &Membership::of_voters([(3, "c:1")]).unwrap()));
     browser.sees("#zones tr.faulty", "1 group without a quorum");
     runtime.block_on(hosts.stop(3));
-    browser.sees("#health", "PARTLY UNAVAILABLE: 1 group");
-    browser.sees("#troubles li:first-child", "too few voters");
+    browser.sees(
+        "#health",
+        "zone <i>north is down · PARTLY UNAVAILABLE: 1 group",
+    );
+    browser.sees("#troubles li:nth-child(2) code", "recover DIRECTORY");
     browser.sees("#zones tr.down", "it is already down");
     browser.click("#under-replicated-groups.degraded");
     browser.sees("#groups tr.faulty", name);

@@ -52,6 +52,7 @@ async fn module(uri: Uri) -> Result<impl IntoResponse, StatusCode> {
         "groups.js" => include_str!("ui/groups.js"),
         "hosts.js" => include_str!("ui/hosts.js"),
         "members.js" => include_str!("ui/members.js"),
+        "message.js" => include_str!("ui/message.js"),
         "placement.js" => include_str!("ui/placement.js"),
         "usage.js" => include_str!("ui/usage.js"),
         _ => return Err(StatusCode::NOT_FOUND),

@@ -7,6 +7,7 @@ import { showCharts } from "./ui/charts.js";
 import { $, fill, make, offerOthers, timeOfDay } from "./ui/dom.js";
 import { showEvents } from "./ui/events.js";
 import { showMembers } from "./ui/members.js";
+import { message, nameOf } from "./ui/message.js";
 
 /** In milliseconds. */
 const [POLL_EVERY, CHARTS_EVERY] = [1000, 5000];
@@ -35,6 +36,7 @@ function show(cluster) {
   const name = cluster.cluster_name ?? (report ? `Cluster ${report.cluster.slice(0, 8)}` : (last?.name ?? "Raft cluster"));
   last = { cluster, at: Date.now(), name };
   fill($("cluster"), name);
+  if (hosted) fill($("group"), "Group ", make("bdi", { title: hosted }, nameOf(hosted)));
   showHealth(health.state, health.summary, health.troubles);
   fill($("progress"), report ? `Term ${report.term} · entry ${report.committed.toLocaleString()} is committed` : "");
   $("elsewhere").hidden = true;
@@ -58,7 +60,7 @@ function showHealth(state, summary, troubles) {
   document.title = `${last?.name ?? "Raft cluster"} · ${state}`;
   document.body.dataset.state = state;
   fill($("health"), summary);
-  fill($("troubles"), ...troubles.map((trouble) => make("li", {}, trouble)));
+  fill($("troubles"), ...troubles.map((trouble) => make("li", {}, ...message(trouble))));
 }
 
 /**

@@ -2,6 +2,7 @@
 
 /** @import { Effect } from "./types.js" */
 import { $, fill, make } from "./dom.js";
+import { message } from "./message.js";
 
 /** @typedef {Partial<HTMLInputElement> & {name: string, label: string}} Field */
 /** @typedef {[value: string, text: string]} Choice */
@@ -85,11 +86,11 @@ export function showEffect() {
 }
 
 /**
- * @param {string} message
+ * @param {string} text
  * @param {boolean} hasFailed
  */
-export function tell(message, hasFailed = false) {
-  $("result").textContent = message;
+export function tell(text, hasFailed = false) {
+  fill($("result"), ...message(text));
   $("result").className = hasFailed ? "failed" : "";
   $("result").hidden = false;
 }

@@ -88,11 +88,15 @@ export function bytes(size) {
 export const counted = (count, noun) => `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
 
 /**
- * A state in the color of its row.
- * @param {string} text
- * @param {string} [note]
+ * An age, rounded up.
+ * @param {number} seconds
  */
-export const condition = (text, note) => make("span", {}, make("span", { className: "condition" }, text), note ? make("small", {}, ` ${note}`) : "");
+export function age(seconds) {
+  if (seconds < 120) return `${Math.max(1, seconds)} s`;
+  if (seconds < 7200) return `${Math.ceil(seconds / 60)} min`;
+  if (seconds < 172800) return `${Math.ceil(seconds / 3600)} h`;
+  return `${Math.ceil(seconds / 86400)} days`;
+}
 
 /**
  * @param {number} value

@@ -2,6 +2,7 @@
 
 /** @import { NodeEvent, NodeView } from "./types.js" */
 import { $, fill, make, timeOfDay } from "./dom.js";
+import { message } from "./message.js";
 
 /** @type {Record<string, RegExp | undefined>} */
 const KINDS = {
@@ -60,7 +61,7 @@ export function showEvents(nodes, noun = "node") {
       { className: KINDS.fault?.test(line.kind) ? "fault" : "" },
       time(line.at),
       make("span", { className: "node" }, `${noun} ${[...line.nodes].sort((a, b) => a - b).join(", ")}`),
-      make("span", { className: "text" }, NEEDS_KIND.test(line.kind) ? `${line.kind.replaceAll("_", " ")}: ${line.text}` : line.text),
+      make("span", { className: "text" }, ...message(NEEDS_KIND.test(line.kind) ? `${line.kind.replaceAll("_", " ")}: ${line.text}` : line.text)),
     ),
   );
   fill($("events"), ...items);

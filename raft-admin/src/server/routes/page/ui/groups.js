@@ -2,9 +2,10 @@
 
 /** @import { Group, GroupId, GroupList, HostView } from "./types.js" */
 import { messageOf, pollExactly } from "./api.js";
-import { $, actionButton, condition, fill, fillTable, linkToNode, make } from "./dom.js";
+import { $, actionButton, fill, fillTable, linkToNode, make } from "./dom.js";
+import { condition } from "./message.js";
 
-const COLUMNS = ["Group", "Label", "State", "Leader", "Voters", "Learners", "Behind", "Term", "Committed"];
+const COLUMNS = ["Name", "State", "Leader", "Voters", "Learners", "Behind", "Term", "Committed", "ID"];
 const PAGE_SIZE = 20;
 const ID_MAX = 2n ** 64n - 1n;
 
@@ -17,13 +18,13 @@ let hosts = [];
 /** The host that serves the web UI. */
 let own = "";
 /**
- * The last group of each page before the current one.
- * @type {GroupId[]}
+ * The position of each page after the first, up to the current one, as parameters of the search.
+ * @type {string[]}
  */
 let passed = [];
 /**
- * The last group of the current page, unless no page follows.
- * @type {GroupId | null}
+ * The position of the next page, unless none follows.
+ * @type {string | null}
  */
 let last = null;
 /** Numbers the requests, so that a late response cannot replace that to a newer search. */
@@ -60,7 +61,7 @@ export function select(wanted) {
   return turnTo([]);
 }
 
-/** @param {GroupId[]} pages */
+/** @param {string[]} pages */
 function turnTo(pages) {
   passed = pages;
   previous.disabled = next.disabled = true;
@@ -75,12 +76,34 @@ function list(query) {
   return pollExactly(`search?${query}&${state.value}${host.value ? `&host=${host.value}` : ""}`);
 }
 
+/**
+ * The groups of the current page whose label contains a text, and the position of the next page.
+ * @param {string} text
+ */
+async function listPage(text) {
+  const query = `limit=${PAGE_SIZE}&label=${encodeURIComponent(text)}`;
+  let position = passed.at(-1) ?? "order=label";
+  let page = await list(`${query}&${position}`);
+
+  // A host of an older release lists only by id.
+  if (passed.length === 0 && hosts.some(({ id, report }) => report && page.silent.includes(id))) {
+    const byId = await list(query);
+    if (byId.silent.length < page.silent.length) {
+      position = "";
+      page = byId;
+    }
+  }
+
+  const order = position.startsWith("order") ? `order=label&after_label=${encodeURIComponent(page.groups.at(-1)?.label ?? "")}&` : "";
+  return { ...page, next: page.next === null ? null : `${order}after=${page.next}` };
+}
+
 /** The current page. The first one begins with the group whose id is the search text. */
 async function find() {
   const text = search.value.trim();
   const id = /^\d+$/.test(text) && BigInt(text) <= ID_MAX ? BigInt(text) : null;
   const [page, byId] = await Promise.all([
-    list(`limit=${PAGE_SIZE}&label=${encodeURIComponent(text)}${passed.length ? `&after=${passed.at(-1)}` : ""}`),
+    listPage(text),
     id === null || passed.length ? null : list(`limit=1${id ? `&after=${id - 1n}` : ""}`),
   ]);
   /** @param {Group} group */
@@ -105,6 +128,8 @@ export async function refreshGroups() {
 function describe(group) {
   const url = hosts.find(({ id }) => id === group.host)?.url;
   const path = `groups/${group.id}`;
+  const name = group.label || String(group.id);
+  const link = String(group.host) === own ? make("a", { href: `${path}/page` }, name) : linkToNode(url ? `${url}/${path}` : null, name);
   /** @param {boolean} votes */
   const members = (votes) => group.members.flatMap(({ id, voter }) => (voter === votes ? id : [])).join(", ");
   const findings = group.verdict?.findings ?? [];
@@ -116,9 +141,8 @@ function describe(group) {
   return {
     className: commits ? (isFaulty ? "faulty" : "up") : "down",
     cells: [
-      String(group.host) === own ? make("a", { href: `${path}/page` }, String(group.id)) : linkToNode(url ? `${url}/${path}` : null, String(group.id)),
       // A label must not change the direction of its neighbors.
-      make("bdi", {}, group.label),
+      make("bdi", {}, link),
       condition(host.value || group.state !== "leader" ? group.state.replace("_", "-") : stateOfLed(findings), note),
       isLed ? String(group.leader) : "",
       members(true),
@@ -126,6 +150,7 @@ function describe(group) {
       group.behind.join(", "),
       group.host === null ? "" : String(group.term),
       group.host === null ? "" : group.committed.toLocaleString(),
+      String(group.id),
     ],
   };
 }

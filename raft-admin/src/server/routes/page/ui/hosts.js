@@ -4,9 +4,10 @@
 import { askForToken } from "./actions.js";
 import { Problem, call, messageOf, poll, sleep, token } from "./api.js";
 import { ask, tell } from "./dialog.js";
-import { $, actionButton, bar, bytes, condition, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
+import { $, actionButton, bar, bytes, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
 import { showEvents } from "./events.js";
 import { offerHosts, refreshGroups, select } from "./groups.js";
+import { condition, message } from "./message.js";
 import { headline, refreshMoves, showPlacement } from "./placement.js";
 import { refreshUsage, storedBytes } from "./usage.js";
 
@@ -44,7 +45,7 @@ function showHealth(state, summary, troubles) {
   document.title = `${$("cluster").textContent} · ${state}`;
   document.body.dataset.state = state;
   fill($("health"), summary);
-  fill($("troubles"), ...troubles.map((trouble) => make("li", {}, trouble)));
+  fill($("troubles"), ...troubles.map((trouble) => make("li", {}, ...message(trouble))));
 }
 
 /**

@@ -1,18 +1,25 @@
 // The headline of a cluster of hosts, its counts of groups, its zones, and its moves.
 
-/** @import { Directory, Hosts, MoveList, Zone } from "./types.js" */
+/** @import { Directory, HostReport, Hosts, MoveList, Zone } from "./types.js" */
 import { messageOf, pollExactly } from "./api.js";
-import { $, condition, counted, fill, fillTable, make } from "./dom.js";
+import { $, age, counted, fill, fillTable, make } from "./dom.js";
 import { searchButton } from "./groups.js";
+import { condition } from "./message.js";
 
 const MOVES_SHOWN = 10;
 
 /**
- * The fault tolerance comes first, as on the page of one group.
+ * The first problem without its details, which is the cause of the others, and then the verdict.
  * @param {Hosts["health"]} health
  */
-export function headline({ state, tolerance, can_lose_zone, unavailable_groups }) {
-  if (state === "unavailable") return `PARTLY UNAVAILABLE${unavailable_groups ? `: ${counted(unavailable_groups, "group")}` : ""}`;
+export function headline(health) {
+  const cause = health.troubles.at(0)?.split(/: | \(|, (?:such as|because|so) /)[0];
+  return cause ? `${cause} · ${verdict(health)}` : verdict(health);
+}
+
+/** @param {Hosts["health"]} health */
+function verdict({ state, summary, tolerance, can_lose_zone, unavailable_groups }) {
+  if (state === "unavailable") return `${summary.split(":")[0]}${unavailable_groups ? `: ${counted(unavailable_groups, "group")}` : ""}`;
   const word = state === "healthy" ? "healthy" : "works";
   if (tolerance === null) return word;
   if (tolerance === 0) return `${word}, cannot lose another host`;
@@ -31,9 +38,30 @@ export function showPlacement({ health, hosts, directory }) {
   fill($("groups-noun"), groups === 1 ? "group" : "groups");
   showCount("unavailable-groups", health.unavailable_groups, "unavailable");
   showCount("under-replicated-groups", health.under_replicated_groups, "degraded");
+  showBackups(reports);
   const zones = directory?.zones ?? [];
   $("zoned").hidden = zones.length === 0;
   fillTable($("zones"), ["Zone", "Hosts", "Answering", "Replicas", "If it is lost"], zones.map((zone) => describeZone(zone, { health, hosts, directory })));
+}
+
+/**
+ * Each host backs up the groups that it leads, so the oldest round counts.
+ * @param {HostReport[]} reports
+ */
+function showBackups(reports) {
+  const isScheduled = reports.some(({ verdict }) => typeof verdict?.without_backup === "number");
+  const leading = reports.filter(({ groups }) => groups.leader > 0);
+  const ages = leading.flatMap(({ verdict }) => verdict?.backup_age ?? []);
+  const lacking = leading.reduce((sum, { groups, verdict }) => sum + (verdict?.without_backup ?? groups.leader), 0);
+
+  const parts = [];
+  if (!isScheduled) parts.push("No backups are scheduled");
+  else if (ages.length === 0 || ages.length < leading.length) parts.push("The age of the backups is not known yet");
+  else parts.push(`Backups are at most ${age(Math.max(...ages))} old`);
+  if (isScheduled && lacking) parts.push(`${counted(lacking, "group")} without a recent one`);
+
+  fill($("backups"), parts.join(" · "));
+  $("backups").className = isScheduled && lacking ? "degraded" : "";
 }
 
 /** @param {Directory | null} directory */

@@ -63,6 +63,7 @@
 /**
  * @typedef {object} HostHealth
  * @property {string} state
+ * @property {string} summary
  * @property {number | null} tolerance
  * @property {boolean | null} can_lose_zone
  * @property {string[]} needed_zones
@@ -82,12 +83,21 @@
  */
 
 /**
+ * @typedef {object} HostVerdict
+ * @property {string | null} unready
+ * @property {number | null} tolerance
+ * @property {Record<string, number | undefined>} findings
+ * @property {number | null} without_backup
+ * @property {number | null} backup_age
+ */
+
+/**
  * @typedef {object} HostReport
  * @property {string} cluster
  * @property {string | null} cluster_name
  * @property {string} version
  * @property {GroupCounts} groups
- * @property {{unready: string | null, tolerance: number | null, findings: Record<string, number | undefined>} | null} [verdict]
+ * @property {HostVerdict | null} [verdict]
  * @property {{id: number, link: string}[]} peers
  * @property {boolean} is_draining
  * @property {number | null} disk_free
