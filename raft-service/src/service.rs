@@ -262,7 +262,7 @@ impl<A> Service<A> {
     /// Names the parameter of the routes that has the name of a group: `"tenant"` for `/tenants/{tenant}/orders`. Clients of a
     /// service with [many groups](Service::many_groups) may then ask any host. One
     /// without a running replica checks the permission, and [forwards](raft_admin::server::HostAdmin::forward) the request.
-    /// The handler then sees the client's token, but the address and the certificate of that host. Responses get the headers
+    /// The handler sees it as the client has sent it, with the client's address and certificate. Responses get the headers
     /// `raft-epoch` and `raft-role` of the replica.
     ///
     /// A request is handled locally if its route has no such parameter, or if no group has the name.

@@ -56,6 +56,13 @@ type Origin = (Option<String>, Option<String>, Option<SocketAddr>);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectTo(pub(crate) SocketAddr);
 
+/// An extension of a request that is sent on behalf of a client, and so keeps its `Host`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Proxied {
+    /// False if the request changes something, whatever its method says.
+    pub(crate) is_safe: bool,
+}
+
 /// The reason why a request got no response.
 #[derive(Debug, thiserror::Error)]
 #[error("{url} {what}: {source}")]
@@ -157,7 +164,10 @@ impl HttpClient {
         *request.uri_mut() = absolute?;
         // A forwarded request still has the host and the protocol version with which it arrived.
         *request.version_mut() = Version::HTTP_11;
-        request.headers_mut().remove(HOST);
+        if request.extensions().get::<Proxied>().is_none() {
+            request.headers_mut().remove(HOST);
+        }
+
         let chosen = request.extensions().get::<ConnectTo>();
         let origin = origin(&url, chosen.map(|ConnectTo(address)| *address));
         let known = self.pools().get(&origin).cloned();
@@ -243,7 +253,9 @@ fn kept_by_server<B>(answer: &axum::http::Response<B>) -> Option<Duration> {
 
 /// The same request, if it may be carried out twice and has no body.
 fn repetition(request: &Request) -> Option<Request> {
-    if !request.method().is_safe() || !request.body().is_end_stream() {
+    let proxied = request.extensions().get::<Proxied>();
+    let is_safe = proxied.map_or(request.method().is_safe(), |proxied| proxied.is_safe);
+    if !is_safe || !request.body().is_end_stream() {
         return None;
     }
     let mut again = Request::new(Body::empty());

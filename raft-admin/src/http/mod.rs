@@ -33,6 +33,7 @@
 
 mod body;
 mod buffers;
+mod capacity;
 mod client;
 mod connector;
 mod limits;
@@ -45,7 +46,8 @@ mod trusted;
 pub(crate) mod watchdog;
 
 pub use buffers::Buffers;
-pub(crate) use client::ConnectTo;
+pub(crate) use capacity::{HOPS, UNHANDLED};
+pub(crate) use client::{ConnectTo, Proxied};
 pub use client::{HttpClient, RequestError};
 pub(crate) use connector::host_and_port;
 pub use limits::HttpLimits;

@@ -4,13 +4,16 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, FromRequestParts, Request};
+use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::Response;
 use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -26,6 +29,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::body::respond;
 use super::buffers::Budget;
+use super::capacity::{self, Caller, Capacity, FIRST_REQUEST_WITHIN, Full, Place};
 use super::limits::HttpLimits;
 use super::socket::{self, WriteLimit};
 use super::streams::Streams;
@@ -45,8 +49,7 @@ struct Shared {
     budget: Arc<Budget>,
     tls: Option<Arc<Credentials>>,
     limits: watch::Receiver<HttpLimits>,
-    /// Closes connections without a request.
-    crowded: Notify,
+    capacity: Arc<Capacity>,
     /// Whether the server is stopping.
     stopping: watch::Sender<bool>,
     streams: Streams,
@@ -74,8 +77,6 @@ impl<S: Sync> FromRequestParts<S> for OpenConnections {
     }
 }
 
-/// The time that a new client has for its first request when the server stops, and for its handshake when others wait.
-const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 /// The first byte of a TLS record that begins a handshake.
 const HANDSHAKE: u8 = 22;
 /// The pause after the system has refused to accept a connection, most likely because it has no file
@@ -129,7 +130,7 @@ impl HttpServer {
             router: router.with_state(()),
             budget: Budget::new(self.limits.clone()),
             tls: self.tls.clone(),
-            crowded: Notify::new(),
+            capacity: Capacity::new(self.limits.clone()),
             streams: Streams::new(stopping.subscribe(), self.limits.clone()),
             stopping,
             limits: self.limits,
@@ -170,11 +171,7 @@ async fn accept(listener: &TcpListener, shared: &Arc<Shared>, open: &mut JoinSet
                 continue;
             }
         };
-        while open.len() >= shared.connections_max() {
-            shared.crowded.notify_waiters();
-            // Connections that are too young to be closed now are asked again.
-            let _ = timeout(FIRST_REQUEST_WITHIN, open.join_next()).await;
-        }
+        shared.capacity.make_room().await;
         shared.serve(stream, address, open);
     }
 }
@@ -182,30 +179,35 @@ async fn accept(listener: &TcpListener, shared: &Arc<Shared>, open: &mut JoinSet
 impl Shared {
     fn serve(self: &Arc<Self>, stream: TcpStream, address: SocketAddr, open: &mut JoinSet<()>) {
         let shared = Arc::clone(self);
+        let place = self.capacity.enter();
         open.spawn(async move {
-            if let Err(error) = shared.connected(stream, address).await {
+            let ended = tokio::select! {
+                biased;
+                never = place.move_up() => match never {},
+                ended = shared.connected(stream, address, &place) => ended,
+            };
+            if let Err(error) = ended {
                 tracing::debug!(%address, %error, "an HTTP connection failed");
             }
         });
     }
 
-    fn connections_max(&self) -> usize {
-        self.limits.borrow().connections_max.max(1)
-    }
-
-    async fn connected(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) -> io::Result<()> {
+    async fn connected(
+        self: &Arc<Self>,
+        stream: TcpStream,
+        address: SocketAddr,
+        place: &Place,
+    ) -> io::Result<()> {
         socket::prepare(&stream)?;
         let Some(credentials) = &self.tls else {
-            return self.converse(stream, address, None).await;
+            return self.converse(stream, address, None, place).await;
         };
+
         let within = self.limits.borrow().handshake_timeout.0;
-        let must_make_room = async {
-            sleep(FIRST_REQUEST_WITHIN).await;
-            self.crowded.notified().await;
-        };
         let secured = tokio::select! {
+            biased;
             secured = timeout(within, secure(stream, credentials)) => secured,
-            () = must_make_room => return Ok(()),
+            () = place.must_give_way() => return Ok(()),
         };
         let Some(stream) = secured.map_err(|_| io::ErrorKind::TimedOut)?? else {
             return Ok(());
@@ -219,7 +221,7 @@ impl Shared {
             None => std::future::pending().boxed(),
         };
         let stream = WhileTrusted::new(stream, distrusted);
-        self.converse(stream, address, certificate).await
+        self.converse(stream, address, certificate, place).await
     }
 
     /// Serves the requests of a connection, one after the other.
@@ -228,16 +230,19 @@ impl Shared {
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         address: SocketAddr,
         certificate: Option<ClientCertificate>,
+        place: &Place,
     ) -> io::Result<()> {
         let limits = self.limits.borrow().clone();
         let stream = WriteLimit::new(stream, limits.unread_timeout.0);
         let connections = OpenConnections(Arc::downgrade(self));
-        let mut stopping = self.stopping.subscribe();
         let reusable = reusable_for(limits.idle_timeout.0);
 
         let has_asked = Notify::new();
+        let asks_for_upgrade = AtomicBool::new(false);
         let service = service_fn(|mut request: Request<Incoming>| {
             has_asked.notify_one();
+            asks_for_upgrade.store(request.headers().contains_key(UPGRADE), Ordering::Relaxed);
+
             let extensions = request.extensions_mut();
             extensions.insert(connections.clone());
             extensions.insert(self.streams.clone());
@@ -246,10 +251,10 @@ impl Shared {
                 extensions.insert(certificate.clone());
             }
 
-            let buffers = self.budget.buffers();
-            let answered = respond(self.router.clone(), request, buffers, limits.idle_timeout.0);
+            let answered = self.answer(request, place, limits.idle_timeout.0);
             let reusable = reusable.clone();
             answered.map(|mut answer| {
+                asks_for_upgrade.store(false, Ordering::Relaxed);
                 answer.headers_mut().insert(KEEP_ALIVE, reusable);
                 Ok::<_, Infallible>(answer)
             })
@@ -264,24 +269,63 @@ impl Shared {
             .with_upgrades();
         let mut connection = pin!(connection);
 
-        // Fails if the server has ended.
-        let stops = async { drop(stopping.wait_for(|is_stopping| *is_stopping).await) };
+        // The first request of a new client may be on its way.
         tokio::select! {
+            biased;
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
-            () = self.crowded.notified() => {}
-            () = stops => {
-                // The first request of a new client may be on its way.
-                tokio::select! {
-                    ended = connection.as_mut() => return ended.map_err(io::Error::other),
-                    () = has_asked.notified() => {}
-                    () = sleep(FIRST_REQUEST_WITHIN) => {}
-                }
+            () = has_asked.notified() => {}
+            () = place.must_give_way() => return Ok(()),
+            () = self.stops().then(|()| sleep(FIRST_REQUEST_WITHIN)) => return Ok(()),
+        }
+
+        let must_make_room = async {
+            self.capacity.crowded().await;
+            // A shutdown would replace `Connection: upgrade` in the response.
+            while asks_for_upgrade.load(Ordering::Relaxed) {
+                sleep(FIRST_REQUEST_WITHIN).await;
             }
+        };
+        tokio::select! {
+            biased;
+            ended = connection.as_mut() => return ended.map_err(io::Error::other),
+            () = must_make_room => {}
+            () = self.stops() => {}
         }
 
         // Ends now if there is no request, otherwise after the answer.
         connection.as_mut().graceful_shutdown();
         connection.await.map_err(io::Error::other)
+    }
+
+    async fn answer(
+        &self,
+        request: Request<Incoming>,
+        place: &Place,
+        idle_timeout: Duration,
+    ) -> Response {
+        let admitted = if place.is_regular() {
+            Ok(())
+        } else {
+            Box::pin(place.admit(Caller::of(&request))).await
+        };
+        let router = match admitted {
+            Ok(()) => self.router.clone(),
+            Err(Full) => Router::new().fallback(capacity::reject),
+        };
+
+        let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
+        // Without notice, the client's next request could cross the closing of the connection.
+        if self.capacity.is_crowded() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(CONNECTION, close);
+        }
+        response
+    }
+
+    async fn stops(&self) {
+        let mut stopping = self.stopping.subscribe();
+        // It cannot fail, because `self` has the sender.
+        let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
     }
 }
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::client::HttpClient;
@@ -36,19 +38,56 @@ pub(crate) async fn while_alive<T>(
     }
 }
 
-/// Asks until there is an answer. A refusal is an answer, too.
+/// Becomes ready when a node should no longer be waited for.
+pub(crate) type Silence = BoxFuture<'static, ()>;
+
+/// Waits until Raft's `evidence` makes a node suspect, and its admin API at `url` then fails to answer `within` this time.
+///
+/// A refused connection is no silence: the node may be finishing its last requests, and otherwise they fail by themselves.
+pub(crate) fn silence<T: Send + Sync + 'static>(
+    client: &HttpClient,
+    url: &str,
+    mut evidence: watch::Receiver<T>,
+    is_suspect: impl Fn(&T) -> bool + Send + Sync + 'static,
+    within: Duration,
+) -> Silence {
+    let client = client.clone();
+    let url = url.to_owned();
+
+    Box::pin(async move {
+        while evidence.wait_for(&is_suspect).await.is_ok() {
+            let check = Box::pin(answers(&client, &url));
+            if within.is_zero() || timeout(within, check).await.is_err() {
+                return;
+            }
+            sleep(ASK_EVERY).await;
+        }
+        std::future::pending().await
+    })
+}
+
+/// Asks until there is an answer.
 async fn next_answer(client: &HttpClient, url: &str) {
-    let url = format!("{}/healthz", url.trim_end_matches('/'));
     loop {
         sleep(ASK_EVERY).await;
-        if let Ok(request) = Request::get(&url).body(Body::empty())
-            && client.send(request).await.is_ok()
-        {
+        if answers(client, url).await {
             return;
         }
     }
 }
 
+/// Sends one health check. A response with any status is an answer.
+async fn answers(client: &HttpClient, url: &str) -> bool {
+    let url = format!("{}/healthz", url.trim_end_matches('/'));
+    match Request::get(url).body(Body::empty()) {
+        Ok(request) => client.send(request).await.is_ok(),
+        Err(_) => false,
+    }
+}
+
+/// The time for a suspect's answer when a stream or an operator's request is at stake. It is below the timeout of a connection,
+/// which would count as a refusal.
+pub(crate) const SUSPECT_ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 /// One missed answer proves nothing, because this process itself may have paused.

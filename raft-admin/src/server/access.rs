@@ -164,6 +164,16 @@ impl Access {
         }
     }
 
+    /// Whether every program on this machine is an operator.
+    pub(super) fn trusts_local_clients(&self) -> bool {
+        match self {
+            Self::Loopback => true,
+            Self::Tokens(_) | Self::Certificates(_) => false,
+            Self::Any(rules) => rules.iter().any(Self::trusts_local_clients),
+            Self::Current(current) => current.0.borrow().trusts_local_clients(),
+        }
+    }
+
     /// The token with which a node passes requests on.
     pub(super) fn own_token(&self) -> Option<String> {
         match self {
@@ -236,6 +246,11 @@ impl Proof {
             certificate: extensions.get().cloned(),
         }
     }
+
+    fn is_from_loopback(&self) -> bool {
+        self.from
+            .is_some_and(|from| from.ip().to_canonical().is_loopback())
+    }
 }
 
 impl Admission<'_> {
@@ -294,15 +309,18 @@ impl Grant {
     }
 }
 
+/// Whether a request comes from this machine, and not through a proxy.
+pub(super) fn is_local(request: &Request) -> bool {
+    let proof = Proof::of(request);
+    proof.is_from_loopback() && !proof.is_proxied
+}
+
 fn check_loopback(proof: &Proof) -> Result<(), Problem> {
-    let is_local = proof
-        .from
-        .is_some_and(|from| from.ip().to_canonical().is_loopback());
     // A browser on this machine may have a page open whose site gives this machine's address as its own.
     let url = url(proof.host.as_ref());
     let host = url.as_ref().and_then(Uri::host).unwrap_or_default();
     let has_local_name = is_address(host) || host.eq_ignore_ascii_case("localhost");
-    let text = match (is_local, has_local_name) {
+    let text = match (proof.is_from_loopback(), has_local_name) {
         (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
         (true, true) => return Ok(()),
         (true, false) => "without a token or a certificate, use the address 127.0.0.1 in the URL",
@@ -326,7 +344,7 @@ fn check_site(right: Right, request: &Request) -> Result<(), Problem> {
 
 /// Browsers send `Origin` with every request that changes something, but not with the `GET` of a link or an image. For
 /// that they send `Sec-Fetch-Site`, and older ones only `Referer`.
-pub(super) fn is_of_another_site(request: &Request) -> bool {
+fn is_of_another_site(request: &Request) -> bool {
     let headers = request.headers();
     // An authority is HOST:PORT, and compares without regard to case.
     let authority = |name: &HeaderName| url(headers.get(name))?.into_parts().authority;

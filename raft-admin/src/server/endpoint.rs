@@ -1,5 +1,6 @@
 //! Describes this process, and sends requests to the admin APIs of the other ones.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
@@ -11,12 +12,14 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
+use hyper_util::client::legacy::connect::capture_connection;
+use raft_core::consensus::Leadership;
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::store::StoreError;
 use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
@@ -26,7 +29,7 @@ use super::reservations::Reservations;
 use super::urls::{Location, Urls};
 use crate::api::{About, EventReport, Problem, now};
 use crate::health::TLS_REJECTED;
-use crate::http::watchdog::while_alive;
+use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
 
 /// Describes this process, and reaches the admin APIs of the other ones.
@@ -41,6 +44,8 @@ pub(crate) struct Endpoint {
     pub(super) engine: Option<String>,
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
+    /// The hosts with which this one has no working Raft link. Empty on a lone node.
+    pub(super) links_down: watch::Sender<BTreeSet<u64>>,
     /// Held while the files are measured, so that a stalled disk blocks only one thread.
     measuring: Arc<Mutex<()>>,
     /// The HTTP server, as soon as it has passed a request on.
@@ -55,6 +60,13 @@ pub(crate) struct Endpoint {
     access: Access,
 }
 
+/// The node to which a request is passed on.
+pub(super) enum Recipient {
+    Node(NodeId),
+    /// The leader, with the local replica's view of who leads.
+    Leader(NodeId, watch::Receiver<Leadership>),
+}
+
 /// Learns from the first request which server serves this API.
 pub(super) async fn learn_server(
     State(endpoint): State<Arc<Endpoint>>,
@@ -66,6 +78,8 @@ pub(super) async fn learn_server(
     next.run(request).await
 }
 
+/// The code with which a request fails if it has certainly not arrived.
+pub(super) const UNSENT: &str = "not_leader";
 /// The longest answer of another node.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 /// The other metrics are more important than the size of the files.
@@ -89,6 +103,7 @@ impl Endpoint {
             version: options.version.clone(),
             engine: options.engine.clone(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
+            links_down: watch::Sender::default(),
             measuring: Arc::default(),
             connections: OnceLock::new(),
             client,
@@ -152,22 +167,63 @@ impl Endpoint {
         self.connections.get().and_then(OpenConnections::count)
     }
 
-    /// Passes a request on to another node, and waits as long as that node is not frozen.
-    pub(super) async fn pass_on(&self, request: Request) -> Result<Response, Problem> {
+    /// Passes a request on to the admin API of another node, and waits as long as that node is alive.
+    pub(super) async fn pass_on(
+        &self,
+        to: Recipient,
+        request: Request,
+    ) -> Result<Response, Problem> {
         let url = request.uri().to_string();
         let api = url.rsplit_once('/').map_or(url.as_str(), |(api, _)| api);
+
+        let silence = match to {
+            Recipient::Node(node) => self.silence_of_host(node.get(), api, SUSPECT_ANSWERS_WITHIN),
+            Recipient::Leader(leader, view) => {
+                let is_deposed = move |view: &Leadership| view.leader != Some(leader);
+                silence(&self.client, api, view, is_deposed, SUSPECT_ANSWERS_WITHIN)
+            }
+        };
+
         // Boxed for the same reason as `exchange`.
-        let relayed: BoxFuture<'_, _> = Box::pin(self.relay(api, self.in_own_name(request)));
+        let relayed: BoxFuture<'_, _> =
+            Box::pin(self.relay(api, self.in_own_name(request), silence));
         relayed.await
     }
 
-    /// Sends a request as it is, and waits as long as the admin API at the URL `api` is not frozen.
-    pub(super) async fn relay(&self, api: &str, request: Request) -> Result<Response, Problem> {
-        let answer = while_alive(&self.client, api, self.send(request)).await;
-        answer.map_err(|frozen| {
-            let text = format!("{frozen}. The request may still be carried out: see `status`");
-            Problem::new(StatusCode::GATEWAY_TIMEOUT, "unknown", &text)
-        })?
+    /// Sends a request as it is. It waits until `silence` is ready, or the admin API at the URL `api` is frozen.
+    pub(super) async fn relay(
+        &self,
+        api: &str,
+        mut request: Request,
+        silence: Silence,
+    ) -> Result<Response, Problem> {
+        let connection = capture_connection(&mut request);
+        let reason = tokio::select! {
+            biased;
+            answer = while_alive(&self.client, api, self.send(request)) => match answer {
+                Ok(answer) => return answer,
+                Err(frozen) => frozen.to_string(),
+            },
+            () = silence => format!("{api} has fallen silent"),
+        };
+
+        if connection.connection_metadata().is_none() {
+            return Err(Problem::new(StatusCode::BAD_GATEWAY, UNSENT, &reason));
+        }
+        let text = format!("{reason}. The request may still be carried out: see `status`");
+        Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "unknown", &text))
+    }
+
+    /// Waits until the link with a host is down, and its admin API at the URL `api` does not answer `within` this time.
+    pub(super) fn silence_of_host(&self, host: u64, api: &str, within: Duration) -> Silence {
+        let is_down = move |down: &BTreeSet<u64>| down.contains(&host);
+        silence(
+            &self.client,
+            api,
+            self.links_down.subscribe(),
+            is_down,
+            within,
+        )
     }
 
     /// Replaces the credentials of a client with those of this node.
@@ -186,10 +242,7 @@ impl Endpoint {
 
     async fn send(&self, request: Request) -> Result<Response, Problem> {
         self.client.send(request).await.map_err(|error| {
-            let code = match error.is_unsent {
-                true => "not_leader",
-                false => "unknown",
-            };
+            let code = if error.is_unsent { UNSENT } else { "unknown" };
             Problem::new(StatusCode::BAD_GATEWAY, code, &error)
         })
     }

@@ -41,6 +41,7 @@ impl HostAdmin {
         let api = HostShared::new(host, &options);
         tasks::start(&api.admin, &options);
         tokio::spawn(tasks::host::enter_service(Arc::downgrade(&api)));
+        tokio::spawn(tasks::host::watch_links(Arc::downgrade(&api)));
         tokio::spawn(routes::expire_copies(Arc::downgrade(&api)));
         tokio::spawn(tasks::host::watch_loss(Arc::downgrade(&api)));
         if let Some(every) = options.rebalance_every {
@@ -74,14 +75,33 @@ impl HostAdmin {
     }
 
     /// For a middleware: runs `next`, unless the replica of `group` runs only on different hosts. Then one of those gets the
-    /// request, at the same path of the server that has its admin API. If that host cannot be reached, the next one is tried.
-    /// The request arrives at most once: if it fails, the response is a [`Problem`] with the code `unavailable`, or `unknown`
-    /// if the request may have arrived. If no replica is found, `next` runs, and should fail with [`Self::absence`].
+    /// request, at the same path of the server that has its admin API. The leader is preferred. Bodies are streamed, and
+    /// upgrades such as WebSockets pass through. If no replica is found, `next` runs, and should fail with [`Self::absence`].
     ///
-    /// **Check the client's permission first.** The other host sees the client's token, but the address and the certificate
-    /// of this host.
-    pub async fn forward(&self, group: GroupId, request: Request, next: Next) -> Response {
+    /// If a host fails, the next one gets a request that has certainly not arrived, or that has a safe method such as `GET`.
+    /// Mark a `GET` that changes something with the extension [`Right::Write`]. Any other request arrives at most once. A
+    /// failure is a [`Problem`] with the code `unavailable`, or `unknown` if the request may have had an effect.
+    ///
+    /// **Check the client's permission first.** Until [`Self::receive`] has run there, the other host sees the address and the
+    /// certificate of this one.
+    pub async fn forward(&self, group: GroupId, mut request: Request, next: Next) -> Response {
+        self.receive(&mut request);
         self.finder.forward(&self.api, group, request, next).await
+    }
+
+    /// Restores a request that a different host has forwarded to what its client has sent, with the client's address and
+    /// certificate. [`Self::forward`] does this too. Call it earlier if those decide the group or the permission.
+    ///
+    /// The sender is believed if it has the certificate of a node of this cluster, or is local under [`Access::Loopback`].
+    /// Do not apply this to the routes of the admin API.
+    pub fn receive(&self, request: &mut Request) {
+        routes::open_envelope(request, &self.access, self.api.cluster);
+    }
+
+    /// Names the leader of `group` in a response to [`Self::send_to_replica`], so that the next request goes there.
+    #[doc(hidden)]
+    pub fn name_leader(&self, group: GroupId, response: &mut Response) {
+        routes::name_leader(&self.api, group, response);
     }
 
     /// The error for a request to a group of which this host runs no replica. Its status is 404 if the group is known not to

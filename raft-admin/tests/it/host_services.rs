@@ -76,7 +76,7 @@ async fn a_forwarded_request_keeps_its_path_body_and_token_and_never_gets_the_to
     };
     let expected = json!({"host": 1, "uri": "/keys/a%2Fb?c=d", "body": "value", "token": null, "origin": null});
     assert_eq!(forwarded(&[]).await, expected);
-    assert_eq!(forwarded(&[("origin", &urls[1])]).await, expected);
+    assert_eq!(forwarded(&[("origin", &urls[1])]).await["origin"], urls[1]);
     let own = forwarded(&[
         ("authorization", "Bearer mine"),
         ("origin", "http://other.test"),

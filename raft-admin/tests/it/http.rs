@@ -19,7 +19,7 @@ use raft_core::id::ClusterId;
 use raft_core::units::HumanDuration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::common::{PATIENCE, fetch, get_request, listen, text_of};
@@ -199,6 +199,65 @@ async fn streams_leave_connections_for_other_requests() {
     // A client that goes makes room for the next one.
     open.pop();
     while stream().await.status() != StatusCode::OK {}
+}
+
+/// A server with one regular connection, which is taken. Requests to `/slow` last until the sender is dropped.
+async fn full_server() -> (SocketAddr, watch::Sender<()>, impl Sized) {
+    let (release, released) = watch::channel(());
+    let slow = get(move || {
+        let mut released = released.clone();
+        async move { drop(released.changed().await) }
+    });
+    let router = Router::new().route("/slow", slow).fallback("served");
+    let (address, stop, _) = start(router, limits(|limits| limits.connections_max = 1)).await;
+
+    let occupant = begin(address, b"GET /slow HTTP/1.0\r\n\r\n").await;
+    (address, release, (stop, occupant))
+}
+
+async fn assert_served(address: SocketAddr, request: &[u8]) {
+    let answer = tokio::time::timeout(PATIENCE, rest(begin(address, request).await));
+    let answer = answer.await.unwrap();
+    assert!(answer.ends_with("served"), "{answer}");
+}
+
+#[tokio::test]
+async fn nodes_and_operators_pass_the_clients_that_wait_for_a_connection() {
+    let (address, release, _server) = full_server().await;
+    let client = begin(address, b"GET / HTTP/1.0\r\n\r\n").await;
+
+    assert_served(address, b"GET / HTTP/1.1\r\nraft-hops: 1\r\n\r\n").await;
+    assert_served(address, b"GET /raft/status HTTP/1.1\r\n\r\n").await;
+    client.try_read(&mut [0]).unwrap_err();
+
+    drop(release);
+    assert!(rest(client).await.ends_with("served"));
+}
+
+#[tokio::test]
+async fn a_probe_is_answered_however_many_connections_are_ahead_of_it() {
+    let rejected = "raft-unhandled";
+    for (request, outcome) in [
+        ("GET /slow HTTP/1.0\r\n\r\n", Some(rejected)),
+        ("GET /slow HTTP/1.0\r\nraft-hops: 1\r\n\r\n", Some(rejected)),
+        ("GET /sl", None),
+    ] {
+        let (address, release, _server) = full_server().await;
+        let mut crowd = Vec::new();
+        for _ in 0..60 {
+            crowd.push(begin(address, request.as_bytes()).await);
+        }
+
+        assert_served(address, b"GET /healthz HTTP/1.1\r\n\r\n").await;
+        assert_served(address, b"GET /raft/readyz HTTP/1.1\r\n\r\n").await;
+
+        drop(release);
+        if let Some(outcome) = outcome {
+            let answers = futures_util::future::join_all(crowd.into_iter().map(rest)).await;
+            assert!(answers.iter().any(|it| it.contains(outcome)));
+            assert!(answers.iter().all(|it| it.starts_with("HTTP/1.0")));
+        }
+    }
 }
 
 #[tokio::test]

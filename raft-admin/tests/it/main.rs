@@ -14,6 +14,7 @@ mod certificates;
 mod cluster_health;
 mod common;
 mod copies_on_disk;
+mod forwarding;
 mod group;
 mod host_api;
 mod host_commands;

@@ -122,7 +122,7 @@ pub(crate) fn routes(replicas: Replicas) -> Router {
     Router::new().route(PATH, post(answer)).with_state(replicas)
 }
 
-async fn receive(replicas: &Replicas, request: Request) -> Result<Bytes, Failed> {
+async fn receive(replicas: &Replicas, request: Request) -> Result<Response, Failed> {
     let header = request.headers().get(ENVELOPE).map(HeaderValue::as_bytes);
     let envelope: Envelope =
         serde_json::from_slice(header.unwrap_or_default()).map_err(|error| {
@@ -166,7 +166,11 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Bytes, Failed>
         sessions_since: envelope.sessions_since,
         has_fallback: envelope.has_fallback,
     };
-    submission.apply(replica, envelope.timeout).await
+    let applied = submission.apply(replica, envelope.timeout).await?;
+
+    let mut response = applied.into_response();
+    replicas.admin().name_leader(group, &mut response);
+    Ok(response)
 }
 
 impl IntoResponse for Failed {

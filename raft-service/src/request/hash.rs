@@ -93,7 +93,7 @@ fn hash_of_headers(headers: &HeaderMap) -> u64 {
 /// which is worse than rejecting a retry.
 fn varies_between_attempts(name: &str) -> bool {
     const PREFIXES: [&str; 4] = ["raft-", "x-b3-", "x-datadog-", "x-envoy-"];
-    const NAMES: [&str; 25] = [
+    const NAMES: [&str; 28] = [
         "b3",
         "baggage",
         "cf-ray",
@@ -103,13 +103,16 @@ fn varies_between_attempts(name: &str) -> bool {
         "expect",
         "forwarded",
         "host",
+        "http2-settings",
         "keep-alive",
         "prefer",
+        "proxy-connection",
         "sentry-trace",
         "te",
         "traceparent",
         "tracestate",
         "transfer-encoding",
+        "upgrade",
         "via",
         "x-amzn-trace-id",
         "x-cloud-trace-context",

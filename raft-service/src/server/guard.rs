@@ -114,6 +114,10 @@ struct BodyLimit {
 }
 
 async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
+    if let Target::Host(host) = &guard.target {
+        host.replicas.admin().receive(&mut request);
+    }
+
     let record = RequestRecord::new(&mut request);
     let (answer, record) = record.during(pin!(guard.run(request, next))).await;
 
@@ -146,6 +150,11 @@ impl Guard {
                 Retry::scope(preferred, next.run(request)).await
             }
             Target::Host(host) => {
+                // Keeps forwarding from repeating a `GET` that writes.
+                if is_write && request.method().is_safe() {
+                    request.extensions_mut().insert(Right::Write);
+                }
+
                 // Only the handler knows all groups that it uses, so `Replicas::get` checks the fence.
                 let answer = IS_WRITE.scope(is_write, Box::pin(host.run(request, next)));
                 Retry::scope(preferred, answer).await

@@ -6,6 +6,7 @@ mod changed_commands;
 mod corrupt_state;
 mod embedded;
 mod faulty_programs;
+mod forwarding;
 mod like_a_lone_service;
 mod new_build;
 mod one_handle;

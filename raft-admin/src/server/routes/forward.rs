@@ -8,7 +8,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{FromRequest as _, FromRequestParts, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use raft_core::id::NodeId;
@@ -17,15 +17,14 @@ use serde::Serialize;
 
 use super::parameters::value;
 use crate::api::Problem;
-use crate::http::Retry;
-use crate::server::endpoint::Endpoint;
+use crate::http::{HOPS, Retry};
+use crate::server::endpoint::{Endpoint, Recipient};
 use crate::server::replica::Api;
 
 /// How many nodes have passed a request on, in a header.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Hops(u8);
 
-pub(super) const HEADER: HeaderName = HeaderName::from_static("raft-hops");
 /// To the leader, and to its successor if the leader has to hand over first.
 const HOPS_MAX: u8 = 2;
 const PROBLEM_BYTES_MAX: usize = 1 << 20;
@@ -82,8 +81,12 @@ fn may_succeed_later(api: &Api, problem: &Problem) -> bool {
 pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Response {
     let leader = api.node.watch().borrow().leader;
     let hops = Hops::of(request.headers());
-    match leader.and_then(|leader| hops.url(&api, leader, &route_of(request.uri()))) {
-        Some(url) => pass_on(&api, request, leader, &url).await,
+    let url = leader.and_then(|leader| hops.url(&api, leader, &route_of(request.uri())));
+    match leader.zip(url) {
+        Some((leader, url)) => {
+            let to = Recipient::Leader(leader, api.node.watch());
+            pass_on(&api, request, to, &url).await
+        }
         // This node leads, or its answer says what it knows about the leader.
         None => next.run(request).await,
     }
@@ -118,7 +121,7 @@ async fn to_node(
         Err(problem) => return problem.into_response(),
     };
     match url(named).filter(|_| Hops::of(request.headers()).may_pass()) {
-        Some(url) => pass_on(endpoint, request, None, &url).await,
+        Some(url) => pass_on(endpoint, request, Recipient::Node(named), &url).await,
         None => {
             let text = "the URL of that node's admin API is not known here";
             Problem::new(StatusCode::NOT_FOUND, "refused", &text).into_response()
@@ -147,27 +150,26 @@ pub(super) fn route_of(uri: &Uri) -> String {
     }
 }
 
-async fn pass_on(
-    api: &Endpoint,
-    mut request: Request,
-    leader: Option<NodeId>,
-    url: &str,
-) -> Response {
+async fn pass_on(api: &Endpoint, mut request: Request, to: Recipient, url: &str) -> Response {
     let next = Hops::of(request.headers()).next();
     match url.parse() {
         Ok(url) => *request.uri_mut() = url,
         Err(_) => {
             let text = format!("{url} is not the URL of an admin API");
+            let leader = match to {
+                Recipient::Leader(leader, _) => Some(leader),
+                Recipient::Node(_) => None,
+            };
             return Problem::not_leader(leader, &text).into_response();
         }
     }
-    request.headers_mut().insert(HEADER, next);
-    api.pass_on(request).await.into_response()
+    request.headers_mut().insert(HOPS, next);
+    api.pass_on(to, request).await.into_response()
 }
 
 impl Hops {
     pub(super) fn of(headers: &HeaderMap) -> Self {
-        let value = headers.get(HEADER).and_then(|value| value.to_str().ok());
+        let value = headers.get(HOPS).and_then(|value| value.to_str().ok());
         // A header that nobody can read ends the chain.
         Self(value.map_or(0, |value| value.parse().unwrap_or(HOPS_MAX)))
     }
@@ -210,10 +212,11 @@ impl Hops {
         body: &impl Serialize,
     ) -> Option<Result<Response, Problem>> {
         let url = self.url(api, node, path)?;
-        let request = Request::post(url).header(HEADER, self.next());
+        let request = Request::post(url).header(HOPS, self.next());
         let request = request.header(CONTENT_TYPE, "application/json");
         let body = Body::from(serde_json::to_vec(body).ok()?);
-        Some(api.pass_on(request.body(body).ok()?).await)
+        let to = Recipient::Leader(node, api.node.watch());
+        Some(api.pass_on(to, request.body(body).ok()?).await)
     }
 }
 

@@ -7,7 +7,6 @@ mod directory;
 mod forward;
 mod groups;
 mod host;
-mod lent_body;
 mod loss;
 mod openapi;
 mod order;
@@ -37,7 +36,7 @@ use crate::http::{Retry, without_entity_tags};
 
 pub(super) use copies::expire_copies;
 pub use openapi::OPENAPI;
-pub(super) use to_replica::ReplicaFinder;
+pub(super) use to_replica::{ReplicaFinder, name_leader, open_envelope};
 
 pub(super) fn of_node(api: Api, access: &Access) -> Router {
     let endpoint = Arc::clone(&api.endpoint);

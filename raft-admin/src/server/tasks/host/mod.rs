@@ -1,6 +1,7 @@
 //! The tasks that only a host has.
 
 mod enter_service;
+mod links;
 mod loss;
 pub(super) mod sweep;
 #[cfg(test)]
@@ -12,6 +13,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub(crate) use self::enter_service::enter_service;
+pub(crate) use self::links::watch_links;
 pub(crate) use self::loss::watch_loss;
 use crate::server::host_state::HostShared;
 

@@ -1,0 +1,234 @@
+//! Decides who is served when a server has reached `connections_max`.
+//!
+//! Further connections are accepted into a small reserve, because only its request tells who a client is:
+//! - A probe is served at once.
+//! - A request of a different node or of an operator is served there too. Otherwise two hosts whose connections are all taken
+//!   by clients would wait for each other.
+//! - Any other request waits for a regular place. It is rejected if the reserve overflows, because a probe may be queued
+//!   behind it.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::HeaderName;
+use axum::http::header::RETRY_AFTER;
+use axum::response::{IntoResponse as _, Response};
+use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::limits::HttpLimits;
+use crate::api::Problem;
+
+/// The request header that counts the nodes which have forwarded a request.
+pub(crate) const HOPS: HeaderName = HeaderName::from_static("raft-hops");
+/// The response header which says that no handler has seen the request, so that a different host may get it.
+pub(crate) const UNHANDLED: HeaderName = HeaderName::from_static("raft-unhandled");
+/// The time that a new client has for its first request when others wait, or when the server stops.
+pub(super) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
+
+/// The number of connections beyond `connections_max`.
+const RESERVE: usize = 32;
+/// The time for which a connection may stay in a reserve that overflows.
+const GRACE: Duration = Duration::from_millis(250);
+/// The longest wait of a node's request. The node may hold the very connection that this server's clients wait for.
+const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The interval at which a wait notices a raised limit, or the end of a grace period.
+const RECHECK_EVERY: Duration = Duration::from_millis(50);
+
+/// The places for the connections of one server.
+pub(super) struct Capacity {
+    limits: watch::Receiver<HttpLimits>,
+    /// The number of connections within `connections_max`.
+    regular: watch::Sender<usize>,
+    /// The number of connections in the reserve.
+    in_reserve: watch::Sender<usize>,
+    /// Held by the connection that gets the next regular place. The lock is fair.
+    turn: Mutex<()>,
+    /// Requests of nodes and operators may last long, so they get only half of the reserve.
+    for_cluster: Arc<Semaphore>,
+    overflow: Notify,
+}
+
+/// The place of one connection.
+pub(super) struct Place {
+    capacity: Arc<Capacity>,
+    since: Instant,
+    is_regular: watch::Sender<bool>,
+    /// Held for as long as the connection is served within the reserve.
+    for_cluster: Mutex<Option<OwnedSemaphorePermit>>,
+}
+
+/// The sender of a request, by its own account. That affects only the order of service.
+#[derive(Clone, Copy)]
+pub(super) enum Caller {
+    Probe,
+    /// A different node, or an operator.
+    Cluster,
+    Client,
+}
+
+/// The server has no place for a request.
+pub(super) struct Full;
+
+impl Capacity {
+    pub(super) fn new(limits: watch::Receiver<HttpLimits>) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            regular: watch::Sender::new(0),
+            in_reserve: watch::Sender::new(0),
+            turn: Mutex::new(()),
+            for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
+            overflow: Notify::new(),
+        })
+    }
+
+    /// Waits until one more connection fits.
+    pub(super) async fn make_room(&self) {
+        let mut in_reserve = self.in_reserve.subscribe();
+        while *in_reserve.borrow_and_update() >= RESERVE {
+            self.overflow.notify_waiters();
+            let _ = timeout(RECHECK_EVERY, in_reserve.changed()).await;
+        }
+    }
+
+    /// Counts a new connection.
+    pub(super) fn enter(self: &Arc<Self>) -> Place {
+        let is_regular = !self.is_crowded() && self.take_regular_place();
+        if !is_regular {
+            self.in_reserve.send_modify(|count| *count += 1);
+        }
+
+        Place {
+            capacity: Arc::clone(self),
+            since: Instant::now(),
+            is_regular: watch::Sender::new(is_regular),
+            for_cluster: Mutex::new(None),
+        }
+    }
+
+    /// Whether some connection lacks a regular place.
+    pub(super) fn is_crowded(&self) -> bool {
+        *self.in_reserve.borrow() > 0
+    }
+
+    pub(super) async fn crowded(&self) {
+        let mut in_reserve = self.in_reserve.subscribe();
+        // It cannot fail, because `self` has the sender.
+        let _ = in_reserve.wait_for(|count| *count > 0).await;
+    }
+
+    fn take_regular_place(&self) -> bool {
+        let connections_max = self.limits.borrow().connections_max.max(1);
+        self.regular.send_if_modified(|count| {
+            let has_room = *count < connections_max;
+            *count += usize::from(has_room);
+            has_room
+        })
+    }
+}
+
+impl Place {
+    pub(super) fn is_regular(&self) -> bool {
+        *self.is_regular.borrow()
+    }
+
+    /// Moves the connection out of the reserve when its turn comes. Run this beside the connection.
+    pub(super) async fn move_up(&self) -> Infallible {
+        if !self.is_regular() {
+            let capacity = &self.capacity;
+            let _turn = capacity.turn.lock().await;
+
+            let mut regular = capacity.regular.subscribe();
+            while !capacity.take_regular_place() {
+                let _ = timeout(RECHECK_EVERY, regular.changed()).await;
+            }
+
+            capacity.in_reserve.send_modify(|count| *count -= 1);
+            self.is_regular.send_replace(true);
+            *self.for_cluster.lock().await = None;
+        }
+        pending().await
+    }
+
+    /// Waits until a request may be served.
+    pub(super) async fn admit(&self, caller: Caller) -> Result<(), Full> {
+        let within_reserve = async {
+            match caller {
+                Caller::Probe => Ok(()),
+                Caller::Cluster => {
+                    let permit = Arc::clone(&self.capacity.for_cluster).acquire_owned();
+                    let permit = timeout(CLUSTER_WAIT_MAX, permit).await.map_err(|_| Full)?;
+                    *self.for_cluster.lock().await = permit.ok();
+                    Ok(())
+                }
+                Caller::Client => pending().await,
+            }
+        };
+
+        tokio::select! {
+            biased;
+            () = self.becomes_regular() => Ok(()),
+            admitted = within_reserve => admitted,
+            () = self.evicted() => Err(Full),
+        }
+    }
+
+    /// Waits until a connection that has sent no request yet must make room for others.
+    pub(super) async fn must_give_way(&self) {
+        tokio::select! {
+            biased;
+            () = self.becomes_regular() => {}
+            () = self.evicted() => return,
+        }
+
+        sleep_until(self.since + FIRST_REQUEST_WITHIN).await;
+        self.capacity.crowded().await;
+    }
+
+    async fn becomes_regular(&self) {
+        let mut is_regular = self.is_regular.subscribe();
+        // It cannot fail, because `self` has the sender.
+        let _ = is_regular.wait_for(|is_regular| *is_regular).await;
+    }
+
+    async fn evicted(&self) {
+        sleep_until(self.since + GRACE).await;
+        self.capacity.overflow.notified().await;
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let count = if self.is_regular() {
+            &self.capacity.regular
+        } else {
+            &self.capacity.in_reserve
+        };
+        count.send_modify(|count| *count -= 1);
+    }
+}
+
+impl Caller {
+    pub(super) fn of<B>(request: &Request<B>) -> Self {
+        let path = request.uri().path();
+        let is_probe = path.ends_with("/healthz") || path.ends_with("/readyz");
+
+        if is_probe && request.method().is_safe() {
+            Self::Probe
+        } else if path.starts_with("/raft/") || request.headers().contains_key(HOPS) {
+            Self::Cluster
+        } else {
+            Self::Client
+        }
+    }
+}
+
+/// The handler of the requests for which the server is [`Full`].
+pub(super) async fn reject() -> Response {
+    let text = "all connections of this node are in use: retry with backoff, use a different node, or raise connections_max";
+    let headers = [(UNHANDLED, "true"), (RETRY_AFTER, "1")];
+    (headers, Problem::unavailable(&text)).into_response()
+}

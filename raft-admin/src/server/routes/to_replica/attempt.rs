@@ -1,0 +1,148 @@
+//! Sends a request to one host, and tells whether a different one may get it after a failure.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::EXPECT;
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use futures_util::FutureExt as _;
+use tokio_util::sync::CancellationToken;
+
+use super::lent_body::Loan;
+use crate::api::Problem;
+use crate::http::{Proxied, UNHANDLED};
+use crate::server::access::Right;
+use crate::server::endpoint::UNSENT;
+use crate::server::host_state::HostShared;
+
+/// A request on its way to a replica.
+pub(super) struct Outgoing {
+    head: Parts,
+    body: Loan,
+    base: Base,
+    /// Whether it may be carried out twice.
+    is_safe: bool,
+}
+
+/// The place on the other host to which a request's path is relative.
+#[derive(Clone, Copy)]
+pub(super) enum Base {
+    Server,
+    AdminApi,
+}
+
+/// The reason why an attempt has no response.
+pub(super) enum Failure {
+    /// The host has failed, and a different one may get the request.
+    TryNext(String),
+    /// The host has failed, and may have carried the request out.
+    Unknown(Problem),
+    /// The body is not available.
+    Body(Problem),
+}
+
+/// The time in which a host whose link is down must answer a health check, if giving it up fails the request.
+const CONFIRM_WITHIN: Duration = Duration::from_millis(500);
+
+/// Whether a request changes nothing. An `Idempotency-Key` proves nothing, because the handler may ignore it.
+pub(super) fn is_safe(request: &Request) -> bool {
+    request.method().is_safe() && request.extensions().get::<Right>() <= Some(&Right::Read)
+}
+
+impl Outgoing {
+    pub(super) fn new(request: Request, base: Base) -> Self {
+        let is_safe = is_safe(&request);
+        let (mut head, body) = request.into_parts();
+        head.extensions.clear();
+        head.extensions.insert(Proxied { is_safe });
+
+        Self {
+            head,
+            body: Loan::new(body),
+            base,
+            is_safe,
+        }
+    }
+
+    pub(super) async fn send_to(
+        &self,
+        api: &HostShared,
+        host: u64,
+        has_alternative: bool,
+    ) -> Result<Response, Failure> {
+        let url = api.url_of_host(host).unwrap_or_default();
+        let wants_body = CancellationToken::new();
+        let request = self.request(&url, &wants_body)?;
+        let release_body = Arc::new(wants_body.drop_guard());
+
+        let confirm_within = if self.is_safe && has_alternative {
+            Duration::ZERO
+        } else {
+            CONFIRM_WITHIN
+        };
+        let silence = api.silence_of_host(host, &url, confirm_within);
+
+        match api.relay(&url, request, silence).await {
+            Ok(response) if response.headers().contains_key(UNHANDLED) => Err(Failure::TryNext(
+                format!("host {host} has reached connections_max"),
+            )),
+            Ok(mut response) => {
+                // The handler may still read the body, but the client must get this response instead of `100 Continue`.
+                response.extensions_mut().insert(release_body);
+                Ok(response)
+            }
+            Err(_) if self.body.has_failed() => {
+                let text = "the request body was interrupted";
+                let problem = Problem::new(StatusCode::BAD_REQUEST, "unknown", &text);
+                Err(Failure::Body(problem))
+            }
+            Err(problem) if self.is_safe || problem.code == UNSENT => {
+                Err(Failure::TryNext(problem.message))
+            }
+            Err(problem) => Err(Failure::Unknown(problem)),
+        }
+    }
+
+    /// The request for the host whose admin API is at `url`. If the client expects `100 Continue`, the body waits for
+    /// `wants_body`, so that the handler decides whether it is sent.
+    fn request(&self, url: &str, wants_body: &CancellationToken) -> Result<Request, Failure> {
+        let mut request = Request::from_parts(self.head.clone(), Body::empty());
+        *request.uri_mut() = self
+            .base
+            .resolve(url, &self.head.uri)
+            .ok_or_else(|| Failure::TryNext(format!("{url:?} is not the URL of an admin API")))?;
+
+        let expectation = self.head.headers.get_all(EXPECT).iter().next_back();
+        let mut start = None;
+        if expectation.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")) {
+            start = Some(wants_body.clone().cancelled_owned().boxed());
+            let wants_body = wants_body.clone();
+            hyper::ext::on_informational(&mut request, move |_| wants_body.cancel());
+        }
+
+        *request.body_mut() = self.body.lend(start).ok_or_else(|| {
+            let text = "the host of the group has not taken the request, whose body cannot be sent twice: try again";
+            Failure::Body(Problem::unavailable(&text))
+        })?;
+        Ok(request)
+    }
+}
+
+impl Base {
+    /// The URL of `path` on the host whose admin API is at `url`.
+    fn resolve(self, url: &str, path: &Uri) -> Option<Uri> {
+        let path = path.path_and_query()?;
+        match self {
+            Self::AdminApi => format!("{url}{path}").parse().ok(),
+            Self::Server => {
+                let mut parts = url.parse::<Uri>().ok()?.into_parts();
+                parts.path_and_query = Some(path.clone());
+                Uri::from_parts(parts).ok()
+            }
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! Forwards a request to a service's own routes to a host that runs a replica of its group, as a proxy by RFC 9110.
+
+mod attempt;
+mod choice;
+mod envelope;
+mod hop_by_hop;
+mod lent_body;
+mod reply;
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use axum::extract::Request;
+use axum::http::header::MAX_FORWARDS;
+use axum::http::{HeaderName, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::future::BoxFuture;
+use raft_core::id::GroupId;
+
+use self::attempt::{Base, Failure, Outgoing};
+use self::choice::{Experience, Hint};
+use self::envelope::Arrival;
+pub(crate) use self::envelope::open as open_envelope;
+use self::reply::Reply;
+use super::forward::Hops;
+use crate::api::Problem;
+use crate::http::HOPS;
+use crate::http::watchdog::SUSPECT_ANSWERS_WITHIN;
+use crate::server::host_state::HostShared;
+use crate::server::locate::{Whereabouts, absence, search};
+
+/// Sends requests to the replicas on other hosts.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaFinder(Mutex<Experience>);
+
+/// The host for the next attempt.
+#[derive(Clone, Copy)]
+struct Target {
+    host: u64,
+    /// Whether a further host is known that could serve the request.
+    has_alternative: bool,
+}
+
+/// The response header that tells the forwarding host where to send the group's next request.
+const LEADER: HeaderName = HeaderName::from_static("raft-leader");
+
+impl ReplicaFinder {
+    /// The request's envelope must have been opened.
+    pub(crate) async fn forward(
+        &self,
+        api: &HostShared,
+        group: GroupId,
+        request: Request,
+        next: Next,
+    ) -> Response {
+        let arrival: Arrival = request.extensions().get().copied().unwrap_or_default();
+        let is_served_here = api.host.node(group).is_some_and(|it| it.is_fit_to_serve());
+        if !is_served_here && arrival.hops.may_pass() && max_forwards(&request) != Some(0) {
+            return self
+                .forward_elsewhere(api, group, arrival.hops, request, next)
+                .await;
+        }
+
+        let mut response = next.run(request).await;
+        if arrival.had_envelope {
+            name_leader(api, group, &mut response);
+        }
+        response
+    }
+
+    /// Boxed, so that a request to a local replica has a small future.
+    fn forward_elsewhere<'a>(
+        &'a self,
+        api: &'a HostShared,
+        group: GroupId,
+        hops: Hops,
+        mut request: Request,
+        next: Next,
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let Some(target) = self.find(api, group, hops, &BTreeSet::new()).await else {
+                // The route may create the group.
+                return next.run(request).await;
+            };
+
+            let reply = Reply::to(&request);
+            if let Some(left) = max_forwards(&request) {
+                let left = left.saturating_sub(1);
+                request.headers_mut().insert(MAX_FORWARDS, left.into());
+            }
+            envelope::seal(&mut request, hops);
+
+            let request = Outgoing::new(request, Base::Server);
+            let delivered = self.deliver(api, group, hops, target, &request).await;
+            let response = delivered.and_then(|(host, response)| {
+                let url = api.url_of_host(host).unwrap_or_default();
+                reply.relay(
+                    response,
+                    api.silence_of_host(host, &url, SUSPECT_ANSWERS_WITHIN),
+                )
+            });
+
+            // Tells the host that has chosen this one to search for a better one.
+            let detour = (!hops.is_direct()).then(|| [(HOPS, hops.next())]);
+            (detour, response).into_response()
+        })
+    }
+
+    /// Sends a request of this host to a path below the admin API of a different one.
+    pub(crate) fn send<'a>(
+        &'a self,
+        api: &'a HostShared,
+        group: GroupId,
+        mut request: Request,
+    ) -> BoxFuture<'a, Result<Response, Problem>> {
+        Box::pin(async move {
+            let hops = Hops::of(request.headers());
+            let Some(target) = self.find(api, group, hops, &BTreeSet::new()).await else {
+                return Err(absence(api, group).await);
+            };
+
+            request.headers_mut().insert(HOPS, hops.next());
+            let request = Outgoing::new(api.in_own_name(request), Base::AdminApi);
+            let (_, response) = self.deliver(api, group, hops, target, &request).await?;
+            Ok(response)
+        })
+    }
+
+    /// Tries `target` and then each other replica, for as long as that is safe. Returns the host that has responded.
+    async fn deliver(
+        &self,
+        api: &HostShared,
+        group: GroupId,
+        hops: Hops,
+        mut target: Target,
+        request: &Outgoing,
+    ) -> Result<(u64, Response), Problem> {
+        let mut failed = BTreeSet::new();
+        loop {
+            let host = target.host;
+            let reason = match request.send_to(api, host, target.has_alternative).await {
+                Ok(mut response) => {
+                    self.learn(api, group, host, &mut response);
+                    return Ok((host, response));
+                }
+                Err(Failure::Body(problem)) => return Err(problem),
+                Err(Failure::Unknown(problem)) => {
+                    self.experience().note_failure(host);
+                    return Err(problem);
+                }
+                Err(Failure::TryNext(reason)) => reason,
+            };
+
+            self.experience().note_failure(host);
+            failed.insert(host);
+            target = self.find(api, group, hops, &failed).await.ok_or_else(|| {
+                Problem::unavailable(&format!(
+                    "the host of group {group} cannot be reached ({reason}): try again"
+                ))
+            })?;
+        }
+    }
+
+    /// Takes the headers that are meant for this host out of a response.
+    fn learn(&self, api: &HostShared, group: GroupId, host: u64, response: &mut Response) {
+        let was_detour = response.headers_mut().remove(HOPS).is_some();
+        let leader = response.headers_mut().remove(LEADER);
+        // A lone node may lead the group, and it does not have the service's routes.
+        let leader = leader
+            .and_then(|leader| leader.to_str().ok()?.parse::<u64>().ok())
+            .filter(|leader| api.urls.known().get(leader).is_none_or(|it| it.is_host));
+
+        let mut experience = self.experience();
+        let hint = if was_detour || response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            Hint::Search
+        } else {
+            let reachable = leader.filter(|leader| !experience.has_failed(*leader));
+            Hint::Prefer(reachable.unwrap_or(host))
+        };
+        experience.note(group, hint);
+    }
+
+    async fn find(
+        &self,
+        api: &HostShared,
+        group: GroupId,
+        hops: Hops,
+        failed: &BTreeSet<u64>,
+    ) -> Option<Target> {
+        // Otherwise the request has followed outdated knowledge once already.
+        if hops.is_direct()
+            && let Some(target) = self.guess(api, group, failed)
+        {
+            return Some(target);
+        }
+
+        let Whereabouts::Found(host) = search(api, group, failed).await else {
+            return None;
+        };
+        self.experience().note(group, Hint::Prefer(host));
+        Some(Target {
+            host,
+            has_alternative: false,
+        })
+    }
+
+    fn guess(&self, api: &HostShared, group: GroupId, failed: &BTreeSet<u64>) -> Option<Target> {
+        let mut excluded = api.links_down.borrow().clone();
+        excluded.extend(failed);
+        excluded.insert(api.id.get());
+
+        let record = api.directory.as_ref().and_then(|it| it.cached(group));
+        let roster = api.roster();
+        let candidates = self
+            .experience()
+            .candidates(group, record, &roster, &excluded);
+        Some(Target {
+            host: *candidates.first()?,
+            has_alternative: candidates.len() > 1,
+        })
+    }
+
+    fn experience(&self) -> MutexGuard<'_, Experience> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Adds the group's leader to a response for a different host, if it is known.
+pub(crate) fn name_leader(api: &HostShared, group: GroupId, response: &mut Response) {
+    let node = api.host.node(group);
+    if let Some(leader) = node.and_then(|node| node.watch().borrow().leader) {
+        response.headers_mut().insert(LEADER, leader.get().into());
+    }
+}
+
+/// The number of proxies that may still forward a request, if it has a limit (RFC 9110, section 7.6.2).
+fn max_forwards(request: &Request) -> Option<u64> {
+    if !matches!(*request.method(), Method::OPTIONS | Method::TRACE) {
+        return None;
+    }
+    request
+        .headers()
+        .get(MAX_FORWARDS)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()
+}
