@@ -47,6 +47,8 @@ pub struct CurrentAccess(Arc<watch::Sender<Access>>);
 /// Bearer tokens that grant permissions. A client sends one in a header: `Authorization: Bearer TOKEN`. An empty one
 /// grants nothing.
 /// White space around a token, such as the line feed at the end of a file, is ignored.
+///
+/// During a rotation, a field holds several tokens, one on each line. All are valid, and nodes send the first to each other.
 #[derive(Clone, Default)]
 pub struct Tokens {
     /// The token with [`Right::Read`].
@@ -178,7 +180,7 @@ impl Access {
     pub(super) fn own_token(&self) -> Option<String> {
         match self {
             Self::Loopback | Self::Certificates(_) => None,
-            Self::Tokens(tokens) => Some(tokens.operate.trim().to_owned()),
+            Self::Tokens(tokens) => each_token(&tokens.operate).next().map(str::to_owned),
             Self::Any(rules) => rules.iter().find_map(Self::own_token),
             Self::Current(current) => current.0.borrow().own_token(),
         }
@@ -366,7 +368,9 @@ impl Tokens {
         let parts = header.and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()));
         let bearer = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "));
         let given = bearer.map(|(_, token)| token.trim_ascii());
-        let is = |token: &str| given.is_some_and(|given| is_same(given, token.trim().as_bytes()));
+        let is = |field: &str| {
+            given.is_some_and(|given| each_token(field).any(|it| is_same(given, it.as_bytes())))
+        };
         let granted = [
             (&self.operate, Right::Operate),
             (&self.write, Right::Write),
@@ -384,6 +388,14 @@ impl Tokens {
             }
         }
     }
+}
+
+/// The tokens in a field. A header cannot contain a line feed, so no token does.
+fn each_token(field: &str) -> impl Iterator<Item = &str> {
+    field
+        .lines()
+        .map(str::trim)
+        .filter(|token| !token.is_empty())
 }
 
 impl Right {
@@ -429,6 +441,8 @@ fn is_same(given: &[u8], token: &[u8]) -> bool {
 
 /// The permissions of HTTPS clients, as a section of any configuration file. Every client with a certificate that the
 /// cluster's CA has signed may read.
+///
+/// In a file, each token may be a list of tokens, which become the lines of its field, as in [`Tokens`].
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AccessConfig {
@@ -455,10 +469,34 @@ pub struct AccessConfig {
 )]
 pub struct NeedsTls;
 
-/// Reads a token. The usual error for a value of the wrong type would quote it.
+/// Reads a token, or a list of them. The usual error for a value of the wrong type would quote it.
 fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    String::deserialize(from)
-        .map_err(|_| D::Error::custom("a token must be a string: put it in quotes"))
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Secret {
+        One(String),
+        Several(Vec<String>),
+    }
+
+    match Secret::deserialize(from) {
+        // An environment variable is read as a list only after it has failed as a string.
+        Ok(Secret::One(token)) if !is_written_as_list(&token) => Ok(token),
+        Ok(Secret::Several(tokens)) => Ok(tokens.join("\n")),
+        Ok(Secret::One(_)) | Err(_) => Err(D::Error::custom(
+            "a token must be a string, or a list of strings: put each in quotes",
+        )),
+    }
+}
+
+/// `[]` counts too, or it would be a token that anybody can guess.
+fn is_written_as_list(text: &str) -> bool {
+    let inner = text
+        .trim()
+        .strip_prefix('[')
+        .and_then(|it| it.strip_suffix(']'));
+    inner
+        .map(str::trim)
+        .is_some_and(|it| it.is_empty() || it.starts_with(['"', '\'']))
 }
 
 impl AccessConfig {
@@ -562,6 +600,28 @@ mod tests {
         assert_eq!(code("old"), UNAUTHORIZED);
         assert_eq!(code("new"), None);
         assert_eq!(access.own_token().as_deref(), Some("new"));
+    }
+
+    #[test]
+    fn both_tokens_of_a_rotation_give_their_right_and_no_more() {
+        let config = serde_json::json!({
+            "read_token": ["r1", "r2"],
+            "write_token": ["w1", "", " w2\n"],
+            "operate_token": ["o1", "o2"],
+        });
+        let config: AccessConfig = serde_json::from_value(config).unwrap();
+        let access = config.rule(ClusterId::from_name("orders"), true).unwrap();
+        let highest = |token| {
+            [Right::Operate, Right::Write, Right::Read]
+                .into_iter()
+                .find(|right| access.check(*right, &with_token(token)).is_ok())
+        };
+
+        assert_eq!(["r1", "r2"].map(highest), [Some(Right::Read); 2]);
+        assert_eq!(["w1", "w2"].map(highest), [Some(Right::Write); 2]);
+        assert_eq!(["o1", "o2"].map(highest), [Some(Right::Operate); 2]);
+        assert_eq!(["", "o1 o2"].map(highest), [None; 2]);
+        assert_eq!(access.own_token().as_deref(), Some("o1"));
     }
 
     async fn send(routes: &Router, token: &str, body: Body) -> Response {

@@ -189,12 +189,27 @@ fn an_error_in_a_variable_names_it_and_not_its_value() {
 }
 
 #[test]
+fn a_variable_holds_one_token_or_a_list_of_them() {
+    for (value, expected) in [
+        ("['old', \"new\"]", "old\nnew"),
+        ("[]", ""),
+        ("[a]", "[a]"),
+        ("7", "7"),
+    ] {
+        let mut document = raft_backends::TomlDocument::parse("").unwrap();
+        document.set("TOKEN", ["read_token".to_owned()], value);
+        let access: raft_admin::server::AccessConfig = document.finish().unwrap();
+        assert_eq!(access.read_token, expected);
+    }
+}
+
+#[test]
 fn no_error_in_a_file_quotes_a_token() {
     for line in [
         "access.read_token = s3cr3t",
         "access.read_token = \"s3cr3t",
         "access.read_token = \"s3cr3t\\q\"",
-        "access.read_token = [\"s3cr3t\"]",
+        "access.read_token = [\"s3cr3t\", 5]",
         "access.read_token: s3cr3t=x",
         "access = \"s3cr3t\"",
         "access = { writers = 5, read_token = \"s3cr3t\" }",
