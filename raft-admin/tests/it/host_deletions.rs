@@ -161,6 +161,31 @@ async fn a_replica_that_cannot_be_copied_is_erased_only_if_its_group_has_the_dat
     assert_eq!(hosts.post(1, "/groups/8/restart", "").await.0, 200);
 }
 
+#[cluster_test(host = "a host also has the routes of a node")]
+async fn every_route_that_changes_something_rejects_a_body_that_it_would_ignore() {
+    let hosts = Hosts::in_zones(&[""]).await;
+    hosts.create([7], 1).await;
+
+    let (_, document) = hosts.get(1, "/openapi.json").await;
+    for (path, item) in document["paths"].as_object().unwrap() {
+        let Some(operation) = item.get("post") else {
+            continue;
+        };
+        let path = path.replace("{group}", "7").replace("{host}", "1");
+        let answer = hosts.post(1, &path, r#"{"unused": 3}"#).await;
+
+        if operation.get("requestBody").is_some() {
+            assert!(matches!(answer.0, 400 | 409 | 422), "{path}: {answer:?}");
+        } else {
+            assert!(
+                answer.1.to_string().contains("no body"),
+                "{path}: {answer:?}"
+            );
+        }
+    }
+    assert_eq!(hosts.get(1, "/host").await.1["is_draining"], false);
+}
+
 #[cluster_test(host = "only a host deletes replicas")]
 async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
     let hosts = Hosts::start(2).await;
@@ -171,9 +196,7 @@ async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
         400,
         "no parameter",
     );
-    let resumed = hosts
-        .post(1, "/resume?trace=1", r#"{"reason": "test"}"#)
-        .await;
+    let resumed = hosts.post(1, "/resume?trace=1", "null").await;
     assert_eq!(resumed.0, 200);
 
     for action in ["discard", "destroy", "bring-back", "drop-copy"] {

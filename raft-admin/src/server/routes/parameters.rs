@@ -1,5 +1,5 @@
-//! The parameters of the routes that change something. A destructive route rejects a parameter that it would ignore, because the
-//! caller may have meant a different node, or a condition.
+//! The parameters of the routes that change something. Each rejects a body that it would ignore, and a destructive one also such a
+//! query parameter, because the caller may have meant a different node, or a condition.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -20,23 +20,31 @@ pub(super) const COPY: &str = "copy";
 pub(super) const ERASE: &str = "erase";
 pub(super) const IF_ABSENT: &str = "if_absent";
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Body {
-    /// The handler reads it, and rejects unknown fields.
-    Read,
-    Unused,
-}
+/// The routes that read no body, by the last segment of their path. The others reject unknown fields.
+const WITHOUT_BODY: &[&str] = &[
+    "bring-back",
+    "destroy",
+    "discard",
+    "drain",
+    "drop-copy",
+    "found",
+    "rebalance",
+    "rebuild",
+    "restart",
+    "resume",
+    "snapshot",
+    "verify",
+];
 
-/// The query parameters and the body of a destructive route, by the last segment of its path. `None` for any other route.
-fn taken_by(route: &str) -> Option<(&'static [&'static str], Body)> {
+/// The query parameters of a destructive route. `None` for any other route.
+fn taken_by(route: &str) -> Option<&'static [&'static str]> {
     match route {
-        "members" => Some((&[ACCEPT_LOSS], Body::Read)),
-        "restore" | "forget" | "remove" | "placement" => Some((&[], Body::Read)),
-        "found" | "rebuild" => Some((&[], Body::Unused)),
-        "destroy" => Some((&[NODE], Body::Unused)),
-        "discard" => Some((&[NODE, ACCEPT_LOSS, ERASE], Body::Unused)),
-        "bring-back" => Some((&[NODE, COPY], Body::Unused)),
-        "drop-copy" => Some((&[NODE, COPY, ACCEPT_LOSS], Body::Unused)),
+        "members" => Some(&[ACCEPT_LOSS]),
+        "restore" | "forget" | "remove" | "placement" | "found" | "rebuild" => Some(&[]),
+        "destroy" => Some(&[NODE]),
+        "discard" => Some(&[NODE, ACCEPT_LOSS, ERASE]),
+        "bring-back" => Some(&[NODE, COPY]),
+        "drop-copy" => Some(&[NODE, COPY, ACCEPT_LOSS]),
         _ => None,
     }
 }
@@ -47,19 +55,17 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
         return Ok(next.run(request).await);
     }
 
-    let route = request.uri().path().rsplit('/').next();
-    let Some((names, body)) = route.and_then(taken_by) else {
-        // Released programs may send anything here. But with the word of `raftctl --host`, the wrong node would act.
-        if value::<u64>(request.uri(), "host", "a number").is_ok_and(|it| it.is_some()) {
-            return Err(invalid(
-                "nothing was done: this route has no parameter \"host\". Name a node with `node`",
-            ));
-        }
-        return Ok(next.run(request).await);
-    };
+    let route = request.uri().path().rsplit('/').next().unwrap_or_default();
+    if let Some(names) = taken_by(route) {
+        check_query(request.uri(), names)?;
+    } else if value::<u64>(request.uri(), "host", "a number").is_ok_and(|it| it.is_some()) {
+        // Released programs may send any query here. But with the word of `raftctl --host`, the wrong node would act.
+        return Err(invalid(
+            "nothing was done: this route has no parameter \"host\". Name a node with `node`",
+        ));
+    }
 
-    check_query(request.uri(), names)?;
-    if body == Body::Read {
+    if !WITHOUT_BODY.contains(&route) {
         return Ok(next.run(request).await);
     }
 
@@ -71,7 +77,9 @@ pub(super) async fn reject_unused(request: Request, next: Next) -> Result<Respon
     // Clients send `null` or `{}` for no body.
     let fields = serde_json::from_slice::<Option<Map<String, Value>>>(&body);
     if !body.trim_ascii().is_empty() && !fields.is_ok_and(|it| it.unwrap_or_default().is_empty()) {
-        return Err(rejected("this route takes no body", names));
+        return Err(invalid(
+            "nothing was done: this route takes no body. Give its parameters in the query, such as ?node=3",
+        ));
     }
 
     Ok(next.run(Request::from_parts(head, body.into())).await)
