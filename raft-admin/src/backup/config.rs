@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+#[cfg(feature = "s3")]
+use object_store::aws::AmazonS3ConfigKey as Key;
 use raft_core::units::HumanDuration;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +42,8 @@ pub struct BackupConfig {
 /// An S3-compatible bucket.
 ///
 /// The credentials come from these fields, or else from the environment variables `AWS_ACCESS_KEY_ID`,
-/// `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`. Profiles and instance metadata are never consulted.
+/// `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`. A service for credentials is asked only if [`role`](Self::role)
+/// is set. Profiles are never consulted.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -63,6 +66,48 @@ pub struct S3Config {
     /// The secret of `access_key_id`. `Debug` hides it; `Serialize` does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_access_key: Option<String>,
+    /// The source of temporary credentials, which are renewed before they expire. `None` means an access key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<S3Role>,
+    /// The URL of the service that issues the role's credentials. `None` means the default of that [`S3Role`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role_endpoint: Option<String>,
+    /// The server-side encryption that each upload asks for. `None` leaves it to the bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<S3Encryption>,
+    /// The ID, alias or ARN of the key for an encryption with KMS. `None` means the server's default key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kms_key_id: Option<String>,
+}
+
+/// The source of a role's temporary credentials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum S3Role {
+    /// The instance metadata service (IMDSv2), at `AWS_EC2_METADATA_SERVICE_ENDPOINT` or else at its usual address.
+    Instance,
+    /// STS, at `AWS_ENDPOINT_URL_STS` or else in the bucket's region. It needs `AWS_ROLE_ARN` and
+    /// `AWS_WEB_IDENTITY_TOKEN_FILE`.
+    WebIdentity,
+    /// EKS Pod Identity, at `AWS_CONTAINER_CREDENTIALS_FULL_URI` with `AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE`. Otherwise
+    /// the role of an ECS task, at `AWS_CONTAINER_CREDENTIALS_RELATIVE_URI`.
+    Container,
+}
+
+/// A kind of server-side encryption. Files name it as the header `x-amz-server-side-encryption` does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum S3Encryption {
+    /// `AES256`: keys that the server manages (SSE-S3).
+    #[serde(rename = "AES256")]
+    Aes256,
+    /// `aws:kms`: a key in KMS (SSE-KMS).
+    #[serde(rename = "aws:kms")]
+    Kms,
+    /// `aws:kms:dsse`: two layers, with a key in KMS (DSSE-KMS).
+    #[serde(rename = "aws:kms:dsse")]
+    DualLayerKms,
 }
 
 /// The reason why a [`BackupConfig`] cannot be used. It names the key and the remedy, and never a secret.
@@ -77,9 +122,8 @@ pub(super) struct BucketAccess {
     pub(super) prefix: String,
     pub(super) endpoint: Option<String>,
     pub(super) region: String,
-    pub(super) key_id: String,
-    pub(super) secret: String,
-    pub(super) token: Option<String>,
+    /// The settings of `object_store` for the credentials and the encryption.
+    pub(super) settings: Vec<(Key, String)>,
 }
 
 /// A validated destination.
@@ -138,12 +182,10 @@ impl BackupConfig {
 #[cfg(feature = "s3")]
 impl S3Config {
     /// The S3 client panics on text that a URL or a header cannot carry, so every value is checked here.
-    fn access(
+    pub(super) fn access(
         &self,
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<BucketAccess, BackupConfigError> {
-        let trimmed =
-            |text: Option<String>| Some(text?.trim().to_owned()).filter(|it| !it.is_empty());
         let variable = |name| trimmed(variable(name));
 
         let Some(bucket) = self.bucket.clone().filter(|name| is_plain(name)) else {
@@ -180,6 +222,31 @@ impl S3Config {
             );
         }
 
+        let mut settings = match self.role {
+            Some(_) if self.access_key_id.is_some() || self.secret_access_key.is_some() => {
+                return invalid("set backup.s3.role or an access key, not both");
+            }
+            Some(role) => role_settings(role, self.role_endpoint.as_deref(), variable)?,
+            None if self.role_endpoint.is_some() => {
+                return invalid("backup.s3.role_endpoint has no effect: set backup.s3.role too");
+            }
+            None => self.key_settings(variable)?,
+        };
+        settings.extend(self.encryption_settings()?);
+
+        Ok(BucketAccess {
+            bucket,
+            prefix: self.prefix.clone(),
+            endpoint,
+            region,
+            settings,
+        })
+    }
+
+    fn key_settings(
+        &self,
+        variable: impl Fn(&'static str) -> Option<String>,
+    ) -> Result<Vec<(Key, String)>, BackupConfigError> {
         let credentials = match (self.access_key_id.clone(), self.secret_access_key.clone()) {
             (None, None) => (
                 variable("AWS_ACCESS_KEY_ID"),
@@ -191,27 +258,117 @@ impl S3Config {
         let (Some(key_id), Some(secret), token) = credentials else {
             return invalid(
                 "the bucket has no credentials: set both backup.s3.access_key_id and backup.s3.secret_access_key, \
-                 or both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+                 or both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or backup.s3.role",
             );
         };
 
-        let fits_header = |text: &String| text.bytes().all(|byte| byte.is_ascii_graphic());
-        if !token.iter().chain([&key_id]).all(fits_header) {
+        if !token.iter().chain([&key_id]).all(|text| fits_header(text)) {
             return invalid(
                 "the bucket's access key or session token contains an invalid character",
             );
         }
 
-        Ok(BucketAccess {
-            bucket,
-            prefix: self.prefix.clone(),
-            endpoint,
-            region,
-            key_id,
-            secret,
-            token,
-        })
+        let mut settings = vec![(Key::AccessKeyId, key_id), (Key::SecretAccessKey, secret)];
+        settings.extend(token.map(|token| (Key::Token, token)));
+        Ok(settings)
     }
+
+    fn encryption_settings(&self) -> Result<Vec<(Key, String)>, BackupConfigError> {
+        let kind = match self.encryption {
+            None | Some(S3Encryption::Aes256) if self.kms_key_id.is_some() => {
+                return invalid(
+                    "backup.s3.kms_key_id needs backup.s3.encryption = \"aws:kms\" or \"aws:kms:dsse\"",
+                );
+            }
+            None => return Ok(Vec::new()),
+            Some(S3Encryption::Aes256) => "AES256",
+            Some(S3Encryption::Kms) => "aws:kms",
+            Some(S3Encryption::DualLayerKms) => "aws:kms:dsse",
+        };
+
+        // `object_store` does not export the type of these keys.
+        let key = |name: &str| name.parse().expect("a test sets both keys");
+        let mut settings = vec![(key("aws_server_side_encryption"), kind.to_owned())];
+        if let Some(id) = &self.kms_key_id {
+            if id.is_empty() || !fits_header(id) {
+                return invalid(
+                    "backup.s3.kms_key_id must be the ID, the alias or the ARN of a key",
+                );
+            }
+            settings.push((key("aws_sse_kms_key_id"), id.clone()));
+        }
+        Ok(settings)
+    }
+}
+
+/// The settings with which `object_store` uses this kind of role. With incomplete ones it would ask the instance metadata
+/// service instead, so they are an error.
+#[cfg(feature = "s3")]
+fn role_settings(
+    role: S3Role,
+    endpoint: Option<&str>,
+    variable: impl Fn(&'static str) -> Option<String>,
+) -> Result<Vec<(Key, String)>, BackupConfigError> {
+    let required = |name| match variable(name) {
+        Some(value) => Ok(value),
+        None => invalid(&format!(
+            "backup.s3.role needs the environment variable {name}: set it, or choose a different kind of role"
+        )),
+    };
+    let endpoint_or = |name| match endpoint.map(str::to_owned).or_else(|| variable(name)) {
+        Some(url) if !is_endpoint(&url) => invalid(&format!(
+            "backup.s3.role_endpoint or {name} must be a URL without credentials or a query"
+        )),
+        url => Ok(url),
+    };
+
+    let mut settings = Vec::new();
+    match role {
+        S3Role::Instance => {
+            if let Some(url) = endpoint_or("AWS_EC2_METADATA_SERVICE_ENDPOINT")? {
+                settings.push((Key::MetadataEndpoint, url.trim_end_matches('/').to_owned()));
+            }
+        }
+        S3Role::WebIdentity => {
+            settings.push((
+                Key::WebIdentityTokenFile,
+                required("AWS_WEB_IDENTITY_TOKEN_FILE")?,
+            ));
+            settings.push((Key::RoleArn, required("AWS_ROLE_ARN")?));
+            if let Some(name) = variable("AWS_ROLE_SESSION_NAME") {
+                settings.push((Key::RoleSessionName, name));
+            }
+            if let Some(url) = endpoint_or("AWS_ENDPOINT_URL_STS")? {
+                settings.push((Key::StsEndpoint, url));
+            }
+        }
+        S3Role::Container => {
+            if let Some(url) = endpoint_or("AWS_CONTAINER_CREDENTIALS_FULL_URI")? {
+                let token_file = required("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")?;
+                settings.push((Key::ContainerCredentialsFullUri, url));
+                settings.push((Key::ContainerAuthorizationTokenFile, token_file));
+            } else {
+                let path = required("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")?;
+                if !path.starts_with('/') || path.parse::<axum::http::Uri>().is_err() {
+                    return invalid(
+                        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI must be the path of a URL",
+                    );
+                }
+                settings.push((Key::ContainerCredentialsRelativeUri, path));
+            }
+        }
+    }
+    Ok(settings)
+}
+
+#[cfg(feature = "s3")]
+fn trimmed(text: Option<String>) -> Option<String> {
+    Some(text?.trim().to_owned()).filter(|it| !it.is_empty())
+}
+
+#[cfg(feature = "s3")]
+pub(super) fn fits_header(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 #[cfg(feature = "s3")]
@@ -253,6 +410,10 @@ impl fmt::Debug for S3Config {
             .field("region", &self.region)
             .field("access_key_id", &self.access_key_id)
             .field("secret_access_key", &secret)
+            .field("role", &self.role)
+            .field("role_endpoint", &self.role_endpoint)
+            .field("encryption", &self.encryption)
+            .field("kms_key_id", &self.kms_key_id)
             .finish()
     }
 }
@@ -300,13 +461,13 @@ mod tests {
             let mut config: S3Config = from_value(config).unwrap();
             config.endpoint = Some("http://127.0.0.1:9000".into());
             let access = config.access(|name| has_variables.then(|| format!("{name}\n")));
-            access.ok().map(|it| (it.key_id, it.secret, it.token))
+            let settings = access.ok()?.settings.into_iter();
+            Some(Vec::from_iter(settings.map(|(_, value)| value)))
         };
         let own = json!({ "bucket": "b", "access_key_id": "id", "secret_access_key": "secret" });
-        assert_eq!(found(own, true), Some(("id".into(), "secret".into(), None)));
-        let (id, secret, token) = found(json!({ "bucket": "b" }), true).unwrap();
+        assert_eq!(found(own, true).unwrap(), ["id", "secret"]);
         assert_eq!(
-            [id, secret, token.unwrap()],
+            found(json!({ "bucket": "b" }), true).unwrap(),
             [
                 "AWS_ACCESS_KEY_ID",
                 "AWS_SECRET_ACCESS_KEY",
@@ -330,6 +491,9 @@ mod tests {
             ("endpoint", "http://127.0.0.1:99999", "s3.endpoint"),
             ("endpoint", "http://ann:hunter2@127.0.0.1", "s3.endpoint"),
             ("access_key_id", "hunter2\nx", "invalid character"),
+            ("role", "instance", "not both"),
+            ("role_endpoint", "http://127.0.0.1:1", "set backup.s3.role"),
+            ("kms_key_id", "hunter2", "needs backup.s3.encryption"),
         ] {
             let mut s3 = json!({ "bucket": "b", "region": "r", "access_key_id": "i", "secret_access_key": "s" });
             s3[key] = value.into();
@@ -338,6 +502,21 @@ mod tests {
                 error.contains(words) && !error.contains("hunter2"),
                 "{error}"
             );
+        }
+    }
+
+    #[cfg(feature = "s3")]
+    #[test]
+    fn s3_roles_with_incomplete_settings_never_fall_back_to_the_instance() {
+        let url = Some("http://127.0.0.1:1");
+        for (role, endpoint, words) in [
+            (S3Role::WebIdentity, url, "AWS_WEB_IDENTITY_TOKEN_FILE"),
+            (S3Role::Container, url, "AUTHORIZATION_TOKEN_FILE"),
+            (S3Role::Container, None, "RELATIVE_URI"),
+            (S3Role::Instance, Some("127.0.0.1:1"), "role_endpoint"),
+        ] {
+            let error = role_settings(role, endpoint, |_| None).unwrap_err();
+            assert!(error.0.contains(words), "{error}");
         }
     }
 

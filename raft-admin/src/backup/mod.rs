@@ -28,4 +28,4 @@ pub(crate) mod schedule;
 pub(crate) mod stream;
 
 #[cfg(feature = "server")]
-pub use config::{BackupConfig, BackupConfigError, S3Config};
+pub use config::{BackupConfig, BackupConfigError, S3Config, S3Encryption, S3Role};

@@ -26,6 +26,7 @@ raft.tls = { certificate = "node.pem", key = "node.key", authorities = "ca.pem" 
 /// For each key, one of these is valid and is not its default.
 const OTHER_VALUES: &str = r#"[
     true, false, 7, "7ms", "700ms", "7m", "0s", "7MiB", "127.0.0.1:7", ["127.0.0.1:7"], [7], "on", "memory", "tcp", "n{node}.test",
+    "instance", "AES256",
 ]"#;
 
 const FOUNDERS: &str = "Files with `founders` and `others`";

@@ -14,7 +14,10 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::{Client, connect};
 use hyper_util::rt::TokioExecutor;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
+use object_store::aws::{
+    AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider,
+    Checksum,
+};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
@@ -22,8 +25,8 @@ use object_store::client::{
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 use object_store::{
-    ClientOptions, MultipartUpload, ObjectStoreExt as _, PutPayload, RetryConfig,
-    StaticCredentialProvider,
+    ClientOptions, CredentialProvider, MultipartUpload, ObjectStoreExt as _, PutPayload,
+    RetryConfig,
 };
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -31,7 +34,7 @@ use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 
 use super::interface::{Destination, Pending};
-use crate::backup::config::BucketAccess;
+use crate::backup::config::{BucketAccess, fits_header};
 use crate::backup::stream::{BackupStream, Pieces};
 
 /// The smallest part of a multipart upload. One part is in memory at a time.
@@ -63,22 +66,17 @@ pub(super) struct Bucket {
 }
 
 /// The HTTP client. Unlike the default one of `object_store`, it needs no process-wide TLS provider and follows no
-/// redirect, so it contacts only the configured endpoint.
+/// redirect, so it contacts only the configured endpoints.
 #[derive(Clone, Debug)]
 struct Http(Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>);
 
+/// Rejects credentials from a role's service that a header cannot carry, because `object_store` would panic.
+#[derive(Debug)]
+struct CheckedCredentials(AwsCredentialProvider);
+
 impl Bucket {
     pub(super) fn open(access: BucketAccess) -> io::Result<Self> {
-        let is_plain = (access.endpoint.as_ref()).is_some_and(|url| url.starts_with("http://"));
-        // Without a provider of its own, the builder would ask the instance metadata service.
-        let credentials = StaticCredentialProvider::new(AwsCredential {
-            key_id: access.key_id,
-            secret_key: access.secret,
-            token: access.token,
-        });
         let mut builder = AmazonS3Builder::new()
-            .with_credentials(Arc::new(credentials))
-            .with_http_connector(Http::new(is_plain)?)
             .with_bucket_name(&access.bucket)
             .with_region(access.region)
             .with_disable_bulk_delete(true) // Not every server has it.
@@ -89,6 +87,16 @@ impl Bucket {
         if let Some(endpoint) = access.endpoint {
             builder = builder.with_endpoint(endpoint);
         }
+        for (key, value) in access.settings {
+            builder = builder.with_config(key, value);
+        }
+        let http = Http::new(!needs_tls(&builder))?;
+        builder = builder.with_http_connector(http);
+
+        // Both stores share one cache of temporary credentials.
+        let credentials = Arc::clone(builder.clone().build()?.credentials());
+        builder = builder.with_credentials(Arc::new(CheckedCredentials(credentials)));
+
         Ok(Self {
             store: builder.clone().build()?,
             store_with_checksums: builder.with_checksum_algorithm(Checksum::SHA256).build()?,
@@ -184,6 +192,38 @@ impl Destination for Bucket {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
                 deleted => deleted,
             }
+        })
+    }
+}
+
+/// Whether the bucket, or the service for its credentials, is reached over HTTPS.
+fn needs_tls(builder: &AmazonS3Builder) -> bool {
+    let is_https = |key| {
+        builder
+            .get_config_value(&key)
+            .map(|url| url.starts_with("https://"))
+    };
+    let uses_sts = builder.get_config_value(&Key::RoleArn).is_some();
+
+    is_https(Key::Endpoint).unwrap_or(true)
+        || is_https(Key::StsEndpoint).unwrap_or(uses_sts)
+        || is_https(Key::MetadataEndpoint).unwrap_or(false)
+        || is_https(Key::ContainerCredentialsFullUri).unwrap_or(false)
+}
+
+#[async_trait]
+impl CredentialProvider for CheckedCredentials {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let credential = self.0.get_credential().await?;
+        if fits_header(&credential.key_id) && credential.token.as_deref().is_none_or(fits_header) {
+            return Ok(credential);
+        }
+
+        Err(object_store::Error::Generic {
+            store: "S3",
+            source: "the role's credentials contain an invalid character: check the service that issues them".into(),
         })
     }
 }
@@ -327,12 +367,14 @@ mod tests {
     use axum::body::{Body, Bytes};
     use axum::extract::Request;
     use axum::http::{HeaderMap, Method, StatusCode, Uri};
+    use axum::routing::{get, put};
     use futures_util::stream::{iter, pending};
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
     use tokio::time::{advance, pause, resume};
 
     use super::*;
+    use crate::backup::config::{S3Config, S3Encryption, S3Role};
 
     /// A bucket on a server that answers every request in one way, and the methods of the requests so far.
     async fn mock(status: StatusCode, body: &'static str) -> (Bucket, Arc<Mutex<Vec<Method>>>) {
@@ -353,16 +395,117 @@ mod tests {
     }
 
     async fn bucket_of(server: Router) -> Bucket {
-        let access = BucketAccess {
-            bucket: "backups".into(),
-            prefix: String::new(),
-            endpoint: Some(serve(server).await),
-            region: "test".into(),
-            key_id: "id".into(),
-            secret: "secret".into(),
-            token: None,
+        configured(server, S3Config::default(), "").await
+    }
+
+    /// Every endpoint is that of `server`, and the real environment is not read.
+    async fn configured(server: Router, mut config: S3Config, token_file: &str) -> Bucket {
+        let url = serve(server).await;
+        config.bucket = Some("backups".into());
+        config.role_endpoint = config.role.map(|_| format!("{url}/role"));
+        config.endpoint = Some(url);
+
+        let access = config.access(|name| match name {
+            "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" | "AWS_ROLE_ARN" => Some("fixed".into()),
+            name => name.ends_with("_TOKEN_FILE").then(|| token_file.into()),
+        });
+        Bucket::open(access.unwrap()).unwrap()
+    }
+
+    /// A bucket that takes every upload, and the headers of its requests so far.
+    fn recording() -> (Router, Arc<Mutex<Vec<HeaderMap>>>) {
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let seen = Arc::clone(&requests);
+        let server = Router::new().fallback(move |headers: HeaderMap, _: Bytes| async move {
+            seen.lock().unwrap().push(headers);
+            (
+                [("etag", "1")],
+                "<Result><UploadId>7</UploadId><ETag>1</ETag></Result>",
+            )
+        });
+        (server, requests)
+    }
+
+    /// The three services that issue credentials. Each names itself in the access key.
+    fn issuers(token: &str) -> Router {
+        let expiry = "2999-01-01T00:00:00Z";
+        let json = |key| {
+            serde_json::json!({"AccessKeyId": key, "SecretAccessKey": "s", "Token": token, "Expiration": expiry}).to_string()
         };
-        Bucket::open(access).unwrap()
+        let xml = format!(
+            "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>WebIdentity</AccessKeyId>\
+             <SecretAccessKey>s</SecretAccessKey><SessionToken>{token}</SessionToken><Expiration>{expiry}</Expiration>\
+             </Credentials></AssumeRoleWithWebIdentityResult></Response>"
+        );
+
+        let roles = "/role/latest/meta-data/iam/security-credentials/";
+        Router::new()
+            .route("/role", get(json("Container")).post(xml))
+            .route("/role/latest/api/token", put("session"))
+            .route(roles, get("backup"))
+            .route(&format!("{roles}backup"), get(json("Instance")))
+    }
+
+    async fn write(bucket: &Bucket, length: u64) -> io::Result<()> {
+        let pieces = iter([Ok("state".into())]).boxed();
+        bucket
+            .write("name", BackupStream { length, pieces }, 0)
+            .await
+    }
+
+    #[tokio::test]
+    async fn s3_requests_are_signed_with_valid_credentials_of_the_configured_role() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "identity").unwrap();
+
+        for role in [S3Role::Instance, S3Role::WebIdentity, S3Role::Container] {
+            let (server, requests) = recording();
+            let upload_with = async |token| {
+                let config = S3Config {
+                    role: Some(role),
+                    ..S3Config::default()
+                };
+                let server = server.clone().merge(issuers(token));
+                let bucket = configured(server, config, file.path().to_str().unwrap()).await;
+                write(&bucket, 5).await
+            };
+
+            let error = upload_with("two\nlines").await.unwrap_err();
+            assert!(error.to_string().contains("invalid character"), "{error}");
+
+            upload_with("temporary").await.unwrap();
+            let headers = requests.lock().unwrap().remove(0);
+            let signature = headers["authorization"].to_str().unwrap();
+            assert!(signature.contains(&format!("Credential={role:?}/")));
+            assert_eq!(headers["x-amz-security-token"], "temporary");
+        }
+    }
+
+    #[tokio::test]
+    async fn s3_uploads_ask_for_the_configured_encryption() {
+        for (encryption, kind, key) in [
+            (None, None, None),
+            (Some(S3Encryption::Aes256), Some("AES256"), None),
+            (Some(S3Encryption::Kms), Some("aws:kms"), Some("alias/a")),
+            (Some(S3Encryption::DualLayerKms), Some("aws:kms:dsse"), None),
+        ] {
+            for length in [5, PART_BYTES_MIN] {
+                let (server, requests) = recording();
+                let config = S3Config {
+                    encryption,
+                    kms_key_id: key.map(str::to_owned),
+                    ..S3Config::default()
+                };
+                write(&configured(server, config, "").await, length)
+                    .await
+                    .unwrap();
+
+                let headers = requests.lock().unwrap().remove(0);
+                let header = |name| headers.get(name).map(|value| value.to_str().unwrap());
+                assert_eq!(header("x-amz-server-side-encryption"), kind);
+                assert_eq!(header("x-amz-server-side-encryption-aws-kms-key-id"), key);
+            }
+        }
     }
 
     #[tokio::test]
