@@ -28,8 +28,8 @@ pub mod cluster {
         NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreStep, RestoreTarget, Subject,
     };
     pub use crate::cluster::{
-        Answer, Environment, Request, Restores, Shortfall, UPGRADE_NEEDED, is_reachable,
-        needs_zone, no_directory, no_group,
+        Answer, Environment, HostChanges, Request, Restores, Shortfall, UPGRADE_NEEDED,
+        is_reachable, needs_zone, no_directory, no_group,
     };
 }
 
@@ -40,6 +40,7 @@ pub mod group_name {
 #[cfg(feature = "server")]
 pub mod health {
     pub use crate::health::advice::{SNAPSHOT_UNLOADABLE, TLS_REJECTED, days_of_old_certificate};
+    pub use crate::health::conflicts::second_cluster;
     pub use crate::health::engines::compare_engines;
     pub use crate::health::foreign::mark_foreign_disks;
     pub use crate::health::host_probe::{ASK_EVERY, HostProbe};

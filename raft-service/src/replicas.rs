@@ -145,12 +145,14 @@ impl Replicas {
     }
 
     pub(crate) fn running(&self, group: GroupId) -> Option<Replica> {
+        // The host may hide a replica that a route has used before.
+        let node = self.host().node(group)?;
+
         let mut used = self.used();
         if let Some(replica) = used.get(&group).filter(|it| !it.node().is_gone()) {
             return Some(replica.clone());
         }
-        used.remove(&group);
-        let replica = Replica::with_limits(self.host().node(group)?, self.0.sessions);
+        let replica = Replica::with_limits(node, self.0.sessions);
         used.insert(group, replica.clone());
         Some(replica)
     }

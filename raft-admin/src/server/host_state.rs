@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::http::StatusCode;
-use raft_core::host::{GroupError, GroupState, Host, HostStatus};
+use raft_core::host::{GroupError, GroupQuery, GroupState, Host, HostStatus};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::HostLayer;
 use raft_core::node::StopReason;
@@ -17,7 +17,7 @@ use super::options::AdminOptions;
 use super::replica::Api;
 use super::state::Admin;
 use super::usage::UsageMeter;
-use crate::api::{HostReport, HostVerdict, Problem, now};
+use crate::api::{GroupList, HostReport, HostVerdict, Problem, now};
 use crate::cluster::{Directory, DirectoryReport, HostRecord, HostState};
 use crate::health::{Answers, HostProbe};
 use crate::replicas::Replicas;
@@ -67,11 +67,20 @@ impl HostShared {
         if let Some(replica) = Api::of_group(&self.admin, group) {
             return Ok(replica);
         }
+
+        let summary = self.host.group(group).await?;
         // Operators may look at the directory's own group, which the host hides.
         if let Some(node) = HostLayer::new(self.host.clone()).node(group) {
-            return Ok(Api::new(&self.admin, node));
+            if summary.is_none() || self.host.node(group).is_some() {
+                return Ok(Api::new(&self.admin, node));
+            }
+            return Err(Problem::unavailable(&format!(
+                "the replica on host {} is not of the group {group} that the cluster directory has recorded: ask a different \
+                 host, and see `raftctl status`",
+                self.id
+            )));
         }
-        let summary = self.host.group(group).await?;
+
         let summary = summary.filter(|it| it.state != GroupState::Deleting);
         if summary.is_none()
             && let Some(destroyed) = self.host.destroyed(group).await?
@@ -87,6 +96,22 @@ impl HostShared {
             }
             None => Problem::unavailable(&format!("the replica of group {group} is starting")),
         })
+    }
+
+    /// A page of this host's replicas.
+    pub(super) async fn list(&self, query: GroupQuery) -> Result<GroupList, Problem> {
+        let mut page = GroupList::of(&self.host.groups(query).await?);
+        let Some(directory) = &self.directory else {
+            return Ok(page);
+        };
+
+        let ids = Vec::from_iter(page.groups.iter().map(|it| it.id));
+        let rivals = directory.own_rivals(&ids).await?;
+        for replica in page.groups.iter_mut().filter(|it| rivals.contains(&it.id)) {
+            replica.is_rival = true;
+            replica.problem = Some("is not of the recorded group, and does not serve".to_owned());
+        }
+        Ok(page)
     }
 
     /// The hosts in the directory. Empty without one.
@@ -130,6 +155,10 @@ impl HostShared {
         report.address = self.host.local_address().map(str::to_owned);
         report.certificate = self.certificate();
         report.events = self.recent.all();
+        if let Some(directory) = &self.directory {
+            report.directory = directory.ready_id().map(GroupId::get);
+            report.second_cluster = directory.second_cluster();
+        }
         Ok(report)
     }
 
@@ -164,8 +193,14 @@ impl HostShared {
             verdict.given_up_leaders += usize::from(leader == Some(node.id()));
             fenced_with_leader += usize::from(leader.is_some());
         }
-        self.readiness()
-            .complete(verdict, status, fenced_with_leader, Instant::now())
+
+        let mut verdict =
+            self.readiness()
+                .complete(verdict, status, fenced_with_leader, Instant::now());
+        if let Some(reason) = self.directory.as_ref().and_then(Directory::outsider_reason) {
+            verdict.unready = Some(reason);
+        }
+        verdict
     }
 
     pub(super) fn readiness(&self) -> MutexGuard<'_, HostProbe> {

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use axum::http::{Method, StatusCode};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use raft_cluster::internal::group_name::may_be_named;
 use raft_core::id::GroupId;
 
 use super::host_state::{HostShared, other_urls};
 use super::survey::ANSWER_WITHIN;
 use super::urls::Location;
 use crate::api::{Extended, NodeReport, Problem};
-use crate::cluster::{GroupRecord, RecordState};
+use crate::cluster::{Directory, GroupRecord, RecordState};
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +68,7 @@ async fn status_at(
         .request::<Extended<NodeReport>>(&url, (Method::GET, &path), &(), ANSWER_WITHIN)
         .await
     {
+        Ok(report) if api.is_rival(group, &report.more) => Err(Whereabouts::Unknown),
         // A different program may have taken over the URL.
         Ok(report) if report.base.id == host && report.base.cluster == api.cluster.to_string() => {
             Ok(report)
@@ -79,6 +81,36 @@ async fn status_at(
 /// The error for a request to a group of which this host runs no replica. Its status is 404 only if the group is known not
 /// to exist.
 pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
+    // The caller may have come by a name, and this host's copy of the directory may lag.
+    let record = api.directory.as_ref().and_then(|it| it.cached(group));
+    let may_have_name =
+        may_be_named(group.get()) && record.is_none_or(|it| it.state != RecordState::Destroyed);
+
+    let problem = absence_of_id(api, group).await;
+    if let Some(directory) = &api.directory
+        && may_have_name
+        && problem.status() == StatusCode::NOT_FOUND
+        && let Err(doubt) = check_name_is_free(directory, group).await
+    {
+        return doubt;
+    }
+    problem
+}
+
+async fn check_name_is_free(directory: &Directory, group: GroupId) -> Result<(), Problem> {
+    directory.refresh().await?;
+
+    if let Some(name) = directory.group(group).await?.and_then(|it| it.name)
+        && directory.find(&name).await?.is_some()
+    {
+        return Err(Problem::unavailable(&format!(
+            "group {group} is being destroyed, or has passed its name on: try again"
+        )));
+    }
+    Ok(())
+}
+
+async fn absence_of_id(api: &HostShared, group: GroupId) -> Problem {
     if let Ok(Some(destroyed)) = api.host.destroyed(group).await {
         return destroyed.into();
     }
@@ -97,16 +129,25 @@ pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
     if !matches!(whereabouts, Whereabouts::Found(_))
         && let Some(directory) = &api.directory
     {
-        // The group may just have been destroyed. Without a quorum, this host's copy must do.
-        if whereabouts == Whereabouts::Nowhere && directory.cached(group).is_some() {
-            let _ = directory.refresh().await;
+        // The group may just have been destroyed, and a forgotten one may have returned. Only the record of a committed
+        // destruction has no voters.
+        let may_be_outdated = directory.cached(group).is_some_and(|record| {
+            let seems_gone =
+                whereabouts == Whereabouts::Nowhere || record.state == RecordState::Destroyed;
+            seems_gone && !record.voters.is_empty()
+        });
+        if may_be_outdated && let Err(problem) = directory.refresh().await {
+            return problem;
         }
+
         match directory.group(group).await {
             Ok(Some(record)) if record.state != RecordState::Destroyed => {
                 return unreachable(&record);
             }
             Ok(_) => return nonexistent(group),
-            Err(_) => {}
+            // The hosts that have answered may be only a part of the cluster.
+            Err(problem) if directory.is_expected() || !has_met_all_hosts(api) => return problem,
+            Err(_) => {} // The cluster has no directory until its last host is upgraded.
         }
     }
 
@@ -117,6 +158,17 @@ pub(super) async fn absence(api: &HostShared, group: GroupId) -> Problem {
             "no host that answers runs group {group}, so it may be unreachable or may not exist: see `raftctl status`, and try again"
         )),
     }
+}
+
+/// Whether this host knows as many others as its configuration lists.
+fn has_met_all_hosts(api: &HostShared) -> bool {
+    let own = api.urls.url(api.id.get());
+    let listed = api
+        .urls
+        .others
+        .iter()
+        .filter(|url| Some(*url) != own.as_ref());
+    listed.count() <= api.other_hosts().len()
 }
 
 fn unreachable(record: &GroupRecord) -> Problem {

@@ -103,6 +103,12 @@ impl Api {
         let sent = now();
         let view = self.ask(node, (Method::GET, "/node"), &(), within);
         let Extended::<NodeView, Extended<About, Clock>> { base, more } = view.await?;
+        if self.is_rival(self.node.identity().group, &more.base) {
+            return Err(
+                "its replica is not of the group that the cluster directory has recorded".into(),
+            );
+        }
+
         if base.id == id {
             let clock_ahead = more.more.ahead(sent, now());
             let about = About {

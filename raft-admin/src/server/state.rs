@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_core::id::GroupId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -107,6 +108,13 @@ impl Admin {
             surveys: is_lone.then(Arc::default),
             joins: is_lone && options.joins_at.is_some(),
         })
+    }
+
+    /// Whether the replica with this description is of a different group than the cluster directory has recorded. Its host may
+    /// not know that yet, or may run 0.1.3.
+    pub(super) fn is_rival(&self, group: GroupId, replica: &About) -> bool {
+        let both = self.directory.as_ref().zip(replica.bootstrap_id.as_deref());
+        both.is_some_and(|(directory, bootstrap_id)| directory.is_rival(group, bootstrap_id))
     }
 
     /// Waits for `work`, unless the lone node or the host stops first. A task that waits holds a handle of it, and that

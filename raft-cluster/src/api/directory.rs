@@ -1,5 +1,7 @@
 //! The requests and responses of a cluster's directory.
 
+use std::collections::BTreeSet;
+
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
@@ -214,6 +216,8 @@ pub struct DirectoryReport {
     pub under_replicated: GroupSample,
     /// The groups whose id or name a different group has too.
     pub conflicts: GroupSample,
+    /// The hosts that have a replica with the id of one of those groups, and a different bootstrap id than the recorded one.
+    pub rival_hosts: BTreeSet<u64>,
     /// The consequences of losing each zone. Empty if no host has a zone.
     pub zones: Vec<ZoneReport>,
     /// The number of groups that are not where they belong.

@@ -33,6 +33,10 @@ pub struct HostReport {
     pub groups: GroupCounts,
     /// Its health. `None` for a host of an older release.
     pub verdict: Option<HostVerdict>,
+    /// The group id of its cluster directory. `None` unless that is ready, and for a host of an older release.
+    pub directory: Option<u64>,
+    /// Describes a second cluster with the same name, if the host is in contact with one.
+    pub second_cluster: Option<String>,
     /// The hosts that share a group with this one.
     pub peers: Vec<PeerReport>,
     /// Whether the host is drained.
@@ -124,6 +128,8 @@ pub struct GroupReport {
     pub behind: Vec<u64>,
     /// Its health. `None` for a host of an older release.
     pub verdict: Option<GroupVerdict>,
+    /// Whether the cluster directory has recorded a different bootstrap id for the group. Such a replica does not serve.
+    pub is_rival: bool,
 }
 
 /// A page of a host's replicas, in the order of their ids.
@@ -195,7 +201,12 @@ impl GroupReport {
     /// of its successor.
     #[doc(hidden)]
     pub fn authority(&self) -> impl Ord + use<> {
-        (self.term, self.state == "leader", self.committed)
+        (
+            !self.is_rival,
+            self.term,
+            self.state == "leader",
+            self.committed,
+        )
     }
 
     #[doc(hidden)]
@@ -223,6 +234,7 @@ impl GroupReport {
             changing_to: membership.and_then(|it| it.goal()).map(ToString::to_string),
             verdict: Some(GroupVerdict::of(&summary.health)),
             behind: summary.behind.iter().map(|id| id.get()).collect(),
+            is_rival: false,
         }
     }
 }

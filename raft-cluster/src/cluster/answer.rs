@@ -1,21 +1,19 @@
 //! Answers the requests of other hosts.
 
-use raft_core::id::GroupId;
 use raft_core::internal::cluster::Holding;
 
 use super::creation::{bootstrap, has_room};
+use super::destruction::destroy_here;
 use super::local::{Local, SLICE};
 use super::messages::{Answer, Claim, Hello, Question, Request};
 use super::permits::Room;
 use super::readmission::readmit;
 use super::report::own_waits;
 use super::restore;
-use super::state::{Command, GroupChange, HostChange, Profile, lock};
+use super::state::{Command, HostChange, Profile, lock};
 use crate::api::Problem;
+use crate::api::directory::HostState;
 use crate::autopilot::dead_hosts::HostObservation;
-
-/// No cluster has more hosts.
-const HELLOS_MAX: usize = 1_024;
 
 pub(super) async fn answer(local: &Local, request: Request) -> Answer {
     // A different program may have taken over the URL.
@@ -28,8 +26,9 @@ pub(super) async fn answer(local: &Local, request: Request) -> Answer {
         ));
     }
     let answered = match request.question {
-        Question::Hello(hello) => Ok(greet(local, hello)),
+        Question::Hello(hello) => Ok(greet(local, &hello)),
         Question::Join(profile) => admit(local, request.from, profile).await,
+        Question::Rejoin(profile) => admit_if_listed(local, request.from, profile).await,
         Question::Bootstrap(group) => Ok(bootstrap(local, group).await),
         Question::Destroy(group) => destroy_here(local, group).await,
         Question::Find(name) => Ok(Answer::Found(local.find_in_copies(&name))),
@@ -46,11 +45,9 @@ pub(super) async fn answer(local: &Local, request: Request) -> Answer {
     answered.unwrap_or_else(|problem| Answer::Failed(problem.message))
 }
 
-fn greet(local: &Local, hello: Hello) -> Answer {
+fn greet(local: &Local, hello: &Hello) -> Answer {
     let own = local.hello();
-    let hellos = &mut lock(&local.contacts).hellos;
-    if hello.id != local.id && hellos.len() < HELLOS_MAX && hellos.get(&hello.id) != Some(&hello) {
-        hellos.insert(hello.id, hello);
+    if lock(&local.contacts).hear(&own, hello) {
         local.inboxes.formation.wake();
     }
     Answer::Hello(own)
@@ -75,17 +72,17 @@ async fn admit(local: &Local, host: u64, profile: Profile) -> Result<Answer, Pro
     Ok(Answer::Done)
 }
 
-/// Destroys a group of which this host is a member, and tells the directory if the group has committed that.
-pub(super) async fn destroy_here(local: &Local, group: u64) -> Result<Answer, Problem> {
-    let id = GroupId::new(group);
-    if local.host.destroyed(id).await?.is_none() {
-        local.host.destroy(id).await?;
+/// A different cluster has the same node ids, so the id alone does not show that the directory means this host.
+async fn admit_if_listed(local: &Local, host: u64, profile: Profile) -> Result<Answer, Problem> {
+    let is_listed = local.roster().iter().any(|it| {
+        it.id == host && (it.address == profile.address || it.state == HostState::Joining)
+    });
+    if !is_listed {
+        return Ok(Answer::Failed(format!(
+            "host {host} is of a different cluster"
+        )));
     }
-    let holdings = local.holdings(&[group]).await?;
-    let report = holdings.iter().filter_map(GroupChange::of_tombstone);
-    let commands = report.map(|it| Command::Group(group, it)).collect();
-    local.current()?.update(commands).await?;
-    Ok(Answer::Done)
+    admit(local, host, profile).await
 }
 
 /// The transfers may take longer than the sender waits.

@@ -12,6 +12,7 @@ use raft_core::internal::cluster::Holding;
 use raft_core::membership::Membership;
 use tokio::time::Instant;
 
+use super::eligibility::check_sole_cluster;
 use super::local::{ANSWER_WITHIN, Current, Local, invalid, rejected};
 use super::messages::{Answer, Question};
 use super::options::check_replicas;
@@ -81,6 +82,7 @@ impl<'a> Creation<'a> {
         // A rejection is no error yet: a concurrent caller may have reserved the same group.
         let mut rejection = None;
         if self.claim(&current)?.is_none() {
+            check_sole_cluster(self.local)?;
             let reservation = self.reservation(&current)?;
             rejection = current.propose(&[reservation]).await?;
             current.refresh().await?;
@@ -237,8 +239,20 @@ pub(super) fn initial_voters(
     replicas: u8,
 ) -> Result<Vec<u64>, Problem> {
     let mut hosts = local.roster();
+    // The other groups keep their replicas on such hosts until there are successors.
+    let leaving = hosts
+        .iter()
+        .filter(|it| it.state == HostState::Leaving && !it.is_silent)
+        .count();
     hosts.retain(|it| it.state == HostState::Active);
-    let needed = hosts.len().min(replicas.into()) / 2 + 1;
+
+    let needed = (hosts.len() + leaving).min(replicas.into()) / 2 + 1;
+    if hosts.len() < needed {
+        return Err(unfinished(&format!(
+            "it needs {needed} hosts, and too many are leaving: add a host, or take one back with `raftctl hosts add ID`"
+        )));
+    }
+
     let mut full = lock(&local.full_hosts);
     full.retain(|_, (since, _)| since.elapsed() < FULL_LASTS);
     hosts.retain(|it| !it.is_silent && !full.contains_key(&it.id));

@@ -1,5 +1,6 @@
 //! The handle by which a program and the admin API use the directory.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,24 +9,32 @@ use axum::http::StatusCode;
 use futures_util::future::{BoxFuture, join_all};
 use raft_core::host::{Host, HostStatus};
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::cluster::Holding;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::answer::{answer, destroy_here};
+use super::answer::answer;
 use super::creation::{Creation, check_label};
-use super::local::{ANSWER_WITHIN, Current, Local, invalid, no_group, rejected};
+use super::destruction::{commit_destruction, destroy};
+use super::eligibility::{
+    check_sole_cluster, expects_directory, must_not_serve, outsider_reason, recorded_bootstrap,
+};
+use super::host_changes::HostChanges;
+use super::local::{
+    ANSWER_WITHIN, Current, Local, SLICE, UPGRADE_NEEDED, invalid, no_group, rejected,
+};
 use super::messages::{Answer, Environment, Question, Request};
 use super::options::{DirectoryOptions, check_replicas};
-use super::placement::without;
+use super::placement::{host, without};
 use super::report::{self, Sums, is_reachable};
 use super::reserved;
 use super::restore::Restores;
 use super::search::{Shortfall, select};
-use super::state::{Command, GroupChange, HostChange, Note, lock};
+use super::state::{Command, GroupChange, lock};
 use super::{tasks, verdict};
 use crate::api::directory::{
-    DirectoryReport, GroupRecord, HostRecord, MoveList, NewHost, NewPlacedGroup, RecordList,
-    RecordState,
+    DirectoryReport, DirectoryState, GroupRecord, HostRecord, MoveList, NewHost, NewPlacedGroup,
+    RecordList, RecordState,
 };
 use crate::api::restore::RestoreStep;
 use crate::api::{HostVerdict, Problem};
@@ -71,6 +80,13 @@ impl Directory {
         environment: Box<dyn Environment>,
     ) -> Self {
         let local = Arc::new(Local::new(host, options, environment));
+
+        let weak = Arc::downgrade(&local);
+        local.layer.hide_replicas(move |group, bootstrap| {
+            weak.upgrade()
+                .is_some_and(|local| must_not_serve(&local, group, bootstrap))
+        });
+
         Self {
             _tasks: Arc::new(tasks::start(&local, autopilot)),
             sums: Arc::default(),
@@ -145,7 +161,10 @@ impl Directory {
         let refreshed = self.local.refreshed().await;
         reserved::check_name(&self.local, name)?;
         match refreshed.and_then(|it| it.check_complete()) {
-            Ok(()) => Ok(cached()),
+            Ok(()) => match cached() {
+                Some(group) => Ok(Some(group)),
+                None => check_sole_cluster(&self.local).map(|()| None),
+            },
             Err(problem) => self.find_elsewhere(name).await.map(Some).ok_or(problem),
         }
     }
@@ -174,6 +193,7 @@ impl Directory {
     pub async fn group(&self, id: GroupId) -> Result<Option<GroupRecord>, Problem> {
         if self.cached(id).is_none() {
             self.local.refreshed().await?.check_complete()?;
+            check_sole_cluster(&self.local)?;
         }
         Ok(self.cached(id))
     }
@@ -185,7 +205,10 @@ impl Directory {
 
     /// The live group with this name in this host's copy, which may lag.
     pub fn cached_id(&self, name: &str) -> Option<GroupId> {
-        let copy = self.local.copy()?;
+        let copy = self
+            .local
+            .copy()
+            .filter(|_| self.local.outranked().is_none())?;
         let (id, _) = copy.read().named(name)?;
         Some(GroupId::new(id))
     }
@@ -235,72 +258,33 @@ impl Directory {
         })
     }
 
-    /// **Deletes a group with all its data, permanently**, as [`Host::destroy`] on one of its voters. Its name is free afterwards.
+    /// **Deletes a group with all its data, permanently.** Returns when the group has committed that, and its name is free.
     ///
     /// # Errors
-    /// Status 404 for an unknown id, and 503 if no voter with a replica answers.
+    /// Status 404 for an unknown id, and 409 if a different group with the same id would take over the name. Status 503 if the
+    /// group has no quorum: it is then either intact, or its destruction completes by itself.
     pub async fn destroy(&self, id: GroupId) -> Result<(), Problem> {
-        let current = self.refreshed().await?;
-        current.check_complete()?;
-        let group = self.cached(id).ok_or_else(|| no_group(id))?;
-        if group.state == RecordState::Destroyed {
-            return Ok(());
-        }
-        self.destroy_at_voter(&group).await?;
-        // Without a quorum the group has committed nothing, and the caller's word ends it.
-        let forget = GroupChange::Forget { label: group.label };
-        self.commit(&[Command::Group(group.id, forget)]).await
-    }
+        self.refreshed().await?.check_complete()?;
+        let bootstrap = recorded_bootstrap(&self.local, id);
 
-    fn destroy_at_voter<'a>(
-        &'a self,
-        group: &'a GroupRecord,
-    ) -> BoxFuture<'a, Result<(), Problem>> {
-        // A host tries the group's log for 16 election timeouts.
-        let within = 6 * self.local.quorum_within();
-
-        Box::pin(async move {
-            let local = &self.local;
-            let mut reason = "its voters are silent".to_owned();
-            let mut voters = group.voters.clone();
-            voters.retain(|it| !self.has_rival(*it, group.id));
-
-            for voter in voters {
-                let answer = match voter == local.id {
-                    true => destroy_here(local, group.id)
-                        .await
-                        .unwrap_or_else(|it| Answer::Failed(it.message)),
-                    false if local.view().hears(voter) => {
-                        local.ask(voter, Question::Destroy(group.id), within).await
-                    }
-                    false => continue,
-                };
-                match answer {
-                    Answer::Done => return Ok(()),
-                    answer => reason = answer.into_reason(),
-                }
+        let mut retries = Retries::within(2 * self.local.quorum_within());
+        loop {
+            let attempt: BoxFuture<'_, _> = Box::pin(destroy(&self.local, id.get(), bootstrap));
+            match attempt.await {
+                Ok(()) => return Ok(()),
+                Err(problem) => retries.pause_after(&problem).await?,
             }
-
-            let id = group.id;
-            Err(Problem::unavailable(&format!(
-                "the destruction of group {id} is not confirmed: {reason}. Repeat it, or use `raftctl forget-group {id}` if the group is lost"
-            )))
-        })
+        }
     }
 
-    /// Whether a host's replica with this id belongs to a different group than the record.
-    fn has_rival(&self, host: u64, group: u64) -> bool {
-        let note = || {
-            self.local
-                .copy()?
-                .read()
-                .groups
-                .get(&group)?
-                .notes
-                .get(&host)
-                .copied()
-        };
-        note() == Some(Note::Rival)
+    /// As [`Self::destroy`], for a group that has a replica on this host. It also works while the directory is not ready.
+    #[doc(hidden)]
+    pub async fn destroy_as_member(&self, id: GroupId) -> Result<(), Problem> {
+        if self.ready_id().is_some() {
+            self.destroy(id).await
+        } else {
+            commit_destruction(&self.local, id).await
+        }
     }
 
     /// Records a lost group as destroyed, so that it is no longer reported and its name is free. Deletes no data: a group that
@@ -358,23 +342,10 @@ impl Directory {
     /// # Errors
     /// Status 409 for an invalid value, and at the limit of 1,000 hosts.
     pub async fn add_host(&self, new: NewHost) -> Result<HostRecord, Problem> {
-        let NewHost {
-            id,
-            address,
-            url,
-            zone,
-            weight,
-        } = new;
-        let url = url.map(|it| it.trim_end_matches('/').to_owned());
-        self.change_host(
-            id,
-            HostChange::Add {
-                address,
-                url,
-                zone,
-                weight,
-            },
-        )
+        self.change_host(HostChanges {
+            add: Some(new),
+            ..HostChanges::default()
+        })
         .await
     }
 
@@ -382,10 +353,15 @@ impl Directory {
     /// Pinned groups move only with `moves_pinned`. A new, rebuilt or recovered directory still waits for the host to tell its groups.
     ///
     /// # Errors
-    /// Status 409 for an unknown host, and for the last active one.
+    /// Status 409 for an unknown host, for the last active one, and for a working one without which too few hosts
+    /// would be left for a quorum of some placed group.
     pub async fn remove_host(&self, id: NodeId, moves_pinned: bool) -> Result<HostRecord, Problem> {
-        self.change_host(id.get(), HostChange::Remove { moves_pinned })
-            .await
+        self.change_host(HostChanges {
+            remove: vec![id.get()],
+            moves_pinned,
+            ..HostChanges::default()
+        })
+        .await
     }
 
     /// As [`Self::remove_host`], for a host whose data is gone permanently. The directory stops waiting for it, so **a name that
@@ -398,33 +374,51 @@ impl Directory {
         id: NodeId,
         moves_pinned: bool,
     ) -> Result<HostRecord, Problem> {
-        if self.answers(id.get()).await {
-            return Err(rejected(&format!(
-                "host {id} is not lost, because it answers: check the id, or remove the host without --lost"
-            )));
-        }
-        self.remove_host(id, moves_pinned).await?;
-        self.change_host(id.get(), HostChange::Lost).await
+        self.change_host(HostChanges {
+            add: None,
+            remove: vec![id.get()],
+            moves_pinned,
+            are_lost: true,
+        })
+        .await
     }
 
-    /// A link stays up for a moment after its host has died, and a new directory has no link with some hosts. So this asks.
-    fn answers(&self, host: u64) -> BoxFuture<'_, bool> {
-        Box::pin(async move {
-            let local = &self.local;
-            host == local.id
-                || matches!(
-                    local.ask(host, Question::Observation, ANSWER_WITHIN).await,
-                    Answer::Observation(_)
-                )
+    async fn change_host(&self, change: HostChanges) -> Result<HostRecord, Problem> {
+        let changed = self.change_hosts(change).await?.pop();
+        changed.ok_or_else(|| {
+            Problem::unavailable(&"the directory was replaced meanwhile: repeat the change")
         })
     }
 
-    async fn change_host(&self, id: u64, change: HostChange) -> Result<HostRecord, Problem> {
-        let current = self.refreshed().await?;
-        let revised = current.copy.read().revised_host(id, &change);
-        let revised = revised.map_err(|reason| rejected(&reason))?;
-        self.commit(&[Command::Host(id, change)]).await?;
-        Ok(revised.record(id, id == self.local.id || self.local.view().hears(id)))
+    /// Commits all of the changes or none, and returns the records of their hosts.
+    #[doc(hidden)]
+    pub fn change_hosts(
+        &self,
+        changes: HostChanges,
+    ) -> BoxFuture<'_, Result<Vec<HostRecord>, Problem>> {
+        Box::pin(async move {
+            let current = self.refreshed().await?;
+            changes.check(&self.local, &current).await?;
+
+            let steps = changes.steps();
+            let separate =
+                Vec::from_iter(steps.iter().map(|(id, it)| Command::Host(*id, it.clone())));
+            if steps.len() <= 1 {
+                self.commit(&separate).await?;
+            } else {
+                match self.commit(&[Command::Hosts(steps)]).await {
+                    // Beside a host of 0.1.3, the check above must do.
+                    Err(problem) if problem.code == UPGRADE_NEEDED => {
+                        self.commit(&separate).await?
+                    }
+                    committed => committed?,
+                }
+            }
+
+            let hosts = self.hosts();
+            let ids = changes.add.iter().map(|new| new.id).chain(changes.remove);
+            Ok(ids.filter_map(|id| host(&hosts, id).cloned()).collect())
+        })
     }
 
     /// The cluster as this host sees it. While moves are left, it asks the other hosts for up to a second.
@@ -450,7 +444,7 @@ impl Directory {
     /// follow, and fill it from their catalogs and copies. It is ready when every host has done so, or was [removed as lost](Self::remove_lost_host).
     ///
     /// # Errors
-    /// Status 409 if any host that answers knows a leader of the directory.
+    /// Status 409 if any host that answers knows a leader of the directory, or if only retired hosts answer.
     pub async fn rebuild(&self) -> Result<(), Problem> {
         tasks::rebuild(&self.local).await
     }
@@ -523,6 +517,57 @@ impl Directory {
         step: RestoreStep,
     ) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(self.restores().step(restore, step, |id| self.destroy(id)))
+    }
+
+    /// The id of the directory's own group, if the directory is ready.
+    #[doc(hidden)]
+    pub fn ready_id(&self) -> Option<GroupId> {
+        let (state, _) = report::condition(&self.local);
+        self.local
+            .view()
+            .directory_id()
+            .filter(|_| state == DirectoryState::Ready)
+    }
+
+    /// Whether the cluster is known to have a directory, or to have had one. Then only that can say that a group is absent.
+    #[doc(hidden)]
+    pub fn is_expected(&self) -> bool {
+        expects_directory(&self.local)
+    }
+
+    /// The reason why this host is no part of the cluster, with the remedy.
+    #[doc(hidden)]
+    pub fn outsider_reason(&self) -> Option<String> {
+        outsider_reason(&self.local)
+    }
+
+    /// Describes a second cluster with the same name, if this host is in contact with one.
+    #[doc(hidden)]
+    pub fn second_cluster(&self) -> Option<String> {
+        check_sole_cluster(&self.local).err().map(|it| it.message)
+    }
+
+    /// Whether a replica that reports this bootstrap id is of a different group than the recorded one.
+    #[doc(hidden)]
+    pub fn is_rival(&self, group: GroupId, bootstrap_id: &str) -> bool {
+        recorded_bootstrap(&self.local, group).is_some_and(|it| it.to_string() != bootstrap_id)
+    }
+
+    /// Those of these groups whose replica on this host, running or not, is of a different group than the recorded one.
+    #[doc(hidden)]
+    pub async fn own_rivals(&self, groups: &[u64]) -> Result<BTreeSet<u64>, Problem> {
+        let mut rivals = BTreeSet::new();
+        for slice in groups.chunks(SLICE) {
+            for holding in self.local.holdings(slice).await? {
+                if let Holding::Replica(view) = holding
+                    && let Some(recorded) = recorded_bootstrap(&self.local, view.info.id)
+                    && view.bootstrap.is_some_and(|own| own != recorded)
+                {
+                    rivals.insert(view.info.id.get());
+                }
+            }
+        }
+        Ok(rivals)
     }
 
     /// Answers a different host.

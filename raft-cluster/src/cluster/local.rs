@@ -14,10 +14,12 @@ use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::messages::{Answer, Environment, Hello, Question, Request};
+use super::contacts::{Contacts, Exclusion};
+use super::directory_id::are_related;
+use super::messages::{Answer, Environment, Hello, Question, Request, Ties};
 use super::options::DirectoryOptions;
 use super::permits::Permits;
-use super::state::{Backlog, Command, LocalCopy, Profile, lock};
+use super::state::{Backlog, Command, LocalCopy, Profile, lock, was_removed};
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
 
@@ -50,16 +52,6 @@ pub(super) struct View {
     /// The replica of the directory with the greatest id, which supersedes all others.
     pub(super) directory: Option<ReplicaView>,
     pub(super) superseded: Vec<GroupId>,
-}
-
-/// The results of the greetings between hosts.
-#[derive(Default)]
-pub(super) struct Contacts {
-    pub(super) hellos: BTreeMap<u64, Hello>,
-    /// The known hosts that have not answered, for people. `None` before the first greetings.
-    pub(super) unanswered: Option<Vec<String>>,
-    /// The reason why the directory has rejected this host.
-    pub(super) rejection: Option<String>,
 }
 
 /// One for each task.
@@ -130,6 +122,10 @@ impl Local {
     }
 
     pub(super) fn current(&self) -> Result<Current, Problem> {
+        if let Some(exclusion) = self.outranked() {
+            return Err(no_directory(&exclusion.reason));
+        }
+
         let id = self
             .view()
             .directory_id()
@@ -154,16 +150,38 @@ impl Local {
         Ok(current)
     }
 
+    /// Set if this host's directory must decide nothing, because a different one is the cluster's.
+    pub(super) fn outranked(&self) -> Option<Exclusion> {
+        let exclusion = lock(&self.contacts).exclusion.clone()?;
+        let view = self.view();
+        let own = view
+            .directory_id()
+            .filter(|own| *own < exclusion.directory)?;
+
+        // A former directory without a leader decides nothing anyway, and its advice stays true if its successor is lost.
+        let is_harmless = are_related(own, exclusion.directory) && view.leader().is_none();
+        (!is_harmless).then_some(exclusion)
+    }
+
     /// The reason why this host has no directory, with the remedy.
-    fn absence(&self) -> String {
+    pub(super) fn absence(&self) -> String {
         let contacts = lock(&self.contacts);
         let mut hellos = contacts.hellos.values();
+        let disk = contacts.disk.unwrap_or_default();
 
         // A rejection ends with its directory. This host may then be the one that a new directory waits for.
-        let is_lost =
-            !contacts.hellos.is_empty() && hellos.clone().all(|it| it.directory.is_none());
-        if let Some(rejection) = contacts.rejection.as_ref().filter(|_| !is_lost) {
-            return rejection.clone();
+        let is_lost = hellos
+            .clone()
+            .any(|it| it.ties.former.is_some() && !it.ties.is_retired)
+            && hellos.clone().all(|it| it.directory.is_none());
+        if is_lost {
+            return LOST.to_owned();
+        }
+        if let Some(exclusion) = &contacts.exclusion {
+            return exclusion.reason.clone();
+        }
+        if disk.is_retired() {
+            return was_removed(self.id);
         }
 
         match contacts.unanswered.as_deref() {
@@ -174,6 +192,17 @@ impl Local {
                 )
             }
             _ if hellos.clone().any(|it| it.directory.is_some()) => NO_QUORUM.to_owned(),
+            _ if disk.former.is_some() => LOST.to_owned(),
+            _ if hellos.clone().any(|it| it.ties.is_retired) => format!(
+                "host {} reaches only hosts that were removed from their cluster: give it `join` with the HTTP address of a \
+                 current host. If none is left, use `raftctl hosts rebuild`",
+                self.id
+            ),
+            _ if self.options.only_joins && hellos.clone().all(|it| it.ties.only_joins) => format!(
+                "host {} has found no cluster to join: check that `join` has the HTTP address of a running host of the \
+                 cluster. The first hosts of a new cluster need `[peers]` instead",
+                self.id
+            ),
             None | Some([]) => match hellos.find(|it| !it.reaches_all) {
                 Some(waiting) => format!(
                     "the cluster has no directory until host {} reaches all hosts that it knows. If one is gone permanently, use \
@@ -223,9 +252,16 @@ impl Local {
 
     /// The group of a name in the newest copy that has one.
     pub(super) fn find_in_copies(&self, name: &str) -> Option<GroupRecord> {
+        // The copy of a retired host is never updated, and that of a host which has begun alone has different groups.
+        let newest = self
+            .view()
+            .directory_id()
+            .filter(|_| self.outranked().is_none())?;
+
         let copies = self.options.copies.all();
         copies
             .iter()
+            .filter(|(id, _)| are_related(*id, newest))
             .find_map(|(_, copy)| copy.read().named(name).map(|(id, it)| it.record(id)))
     }
 
@@ -245,6 +281,7 @@ impl Local {
 
     pub(super) fn hello(&self) -> Hello {
         let view = self.view();
+        let ties = self.ties(&view);
         Hello {
             id: self.id,
             profile: self.profile(),
@@ -255,7 +292,28 @@ impl Local {
                 .unanswered
                 .as_ref()
                 .is_some_and(Vec::is_empty),
+            ties,
         }
+    }
+
+    fn ties(&self, view: &View) -> Ties {
+        let disk = lock(&self.contacts).disk.unwrap_or_default();
+        let mut ties = Ties {
+            former: disk.former,
+            is_retired: disk.is_retired() && view.directory.is_none(),
+            only_joins: self.options.only_joins,
+            bootstrap: view.directory.as_ref().and_then(|it| it.bootstrap),
+            outranked_at: self.outranked().and_then(|it| it.url),
+            ..Ties::default()
+        };
+
+        if let Some(copy) = self.copy() {
+            let state = copy.read();
+            ties.is_complete = state.is_complete;
+            ties.is_established =
+                state.is_complete && state.hosts.len() > 1 && !state.groups.is_empty();
+        }
+        ties
     }
 
     /// Asks a different host.
@@ -332,6 +390,9 @@ impl Inbox {
 
 pub(super) const NO_QUORUM: &str = "the cluster's directory has no quorum, so no group is created or moved: start its voters, or use \
                                     `raftctl hosts rebuild` if they are lost";
+
+const LOST: &str = "no host that answers has the cluster's directory: start the other hosts, or use `raftctl hosts rebuild` if \
+                    it is lost";
 
 impl Current {
     pub(super) fn epoch(&self) -> u64 {

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use raft_core::id::{FoundingId, GroupId, LogId};
 use serde::{Deserialize, Serialize};
 
+use super::directory_id::are_related;
 use super::state::{Lineage, Profile};
 use crate::api::directory::{GroupRecord, WaitReport};
 use crate::autopilot::dead_hosts::HostObservation;
@@ -58,8 +59,11 @@ pub(super) enum Question {
     Hello(Hello),
     /// Register the sender in the directory.
     Join(Profile),
+    /// The same for a sender whose disk is of a different cluster: only if the directory lists it already.
+    Rejoin(Profile),
     /// Create the replica of this reserved group, and wait for its first leader.
     Bootstrap(u64),
+    /// Let the group commit its destruction. A host of 0.1.3 acts alone if the group cannot.
     Destroy(u64),
     /// Look for this name in the local copies.
     Find(String),
@@ -127,6 +131,29 @@ pub struct Hello {
     pub(super) is_led: bool,
     /// Whether every host that it knows has answered it.
     pub(super) reaches_all: bool,
+    /// Missing if it runs 0.1.3.
+    #[serde(default)]
+    pub(super) ties: Ties,
+}
+
+/// The facts that bind a host to one cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Ties {
+    /// The newest directory of which it has deleted a replica.
+    pub(super) former: Option<GroupId>,
+    /// Whether that directory has removed it, and it has no later one.
+    pub(super) is_retired: bool,
+    /// Whether its configuration forbids it to bootstrap a cluster.
+    pub(super) only_joins: bool,
+    /// The bootstrap id of its directory.
+    pub(super) bootstrap: Option<FoundingId>,
+    /// Whether the census of its directory is over.
+    pub(super) is_complete: bool,
+    /// Whether that directory also has groups, and further hosts.
+    pub(super) is_established: bool,
+    /// The URL of a host whose directory outranks its own. The other hosts of its directory may know no such host.
+    pub(super) outranked_at: Option<String>,
 }
 
 /// A replica whose vote a different disk of its host holds.
@@ -169,6 +196,29 @@ impl Hello {
     /// A host follows one that has a greater rank, if that knows a leader.
     pub(super) fn rank(&self) -> (Option<GroupId>, u64, bool) {
         (self.directory, self.epoch, self.is_led)
+    }
+
+    /// The directory that the host's disk records, whether or not it still has a replica.
+    pub(super) fn recorded_directory(&self) -> Option<GroupId> {
+        self.directory.or(self.ties.former)
+    }
+
+    /// Whether the two hosts are in different clusters, and neither gives its own up for that of the other.
+    pub(super) fn is_foreign_to(&self, other: &Self) -> bool {
+        let Some((own, theirs)) = self.recorded_directory().zip(other.recorded_directory()) else {
+            return false;
+        };
+        if own == theirs {
+            let bootstraps = self.ties.bootstrap.zip(other.ties.bootstrap);
+            return bootstraps.is_some_and(|(own, theirs)| own != theirs);
+        }
+
+        // A census takes over the records of the hosts that follow, so only a complete directory would lose them.
+        let resists = |follower: &Self, guide: &Self| {
+            let is_bound = follower.ties.is_established || follower.ties.is_retired;
+            is_bound && guide.ties.is_complete && guide.directory > follower.directory
+        };
+        !are_related(own, theirs) && (resists(self, other) || resists(other, self))
     }
 }
 

@@ -5,8 +5,13 @@
 //! reaches the other hosts through `messages`.
 
 mod answer;
+mod contacts;
 mod creation;
+mod destruction;
+mod directory_id;
+mod eligibility;
 mod handle;
+mod host_changes;
 mod local;
 mod messages;
 mod options;
@@ -23,6 +28,7 @@ mod tasks;
 mod verdict;
 
 pub use handle::Directory;
+pub use host_changes::HostChanges;
 pub use local::{UPGRADE_NEEDED, no_directory, no_group};
 pub use messages::{Answer, Environment, Request};
 pub use options::{DirectoryOptions, PlacementConfig};

@@ -20,6 +20,7 @@ pub struct DirectoryOptions {
     pub(super) address: String,
     pub(super) peers: BTreeMap<u64, String>,
     pub(super) placement: PlacementConfig,
+    pub(super) only_joins: bool,
     replicas: u8,
     pub(super) copies: Copies,
 }
@@ -50,6 +51,7 @@ impl DirectoryOptions {
             address: address.into(),
             peers: BTreeMap::new(),
             placement: PlacementConfig::default(),
+            only_joins: false,
             replicas: REPLICAS_DEFAULT,
             copies: Copies::default(),
         }
@@ -66,6 +68,14 @@ impl DirectoryOptions {
             .into_iter()
             .map(|(id, address)| (id.into().get(), address.into()))
             .collect();
+        self
+    }
+
+    /// With `true`, the host never bootstraps a cluster, and waits until it finds one. Set it on every host but the first ones,
+    /// so that a wrong address cannot cause a split brain. Default `false`.
+    #[must_use]
+    pub fn only_joins(mut self, only_joins: bool) -> Self {
+        self.only_joins = only_joins;
         self
     }
 

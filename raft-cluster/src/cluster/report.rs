@@ -166,6 +166,7 @@ fn count(report: &mut DirectoryReport, id: u64, entry: &GroupEntry) {
     report.pinned += usize::from(group.replicas.is_none());
     if entry.has_conflict(id) {
         report.conflicts.add(id);
+        report.rival_hosts.extend(entry.rivals());
     }
 
     for share in &mut report.shares {

@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use raft_core::host::HostStatus;
 use raft_core::internal::cluster::Holding;
 
+use super::directory_id;
 use super::local::{Local, SLICE};
 use super::readmission::is_superseded;
 use super::report::{condition, scan};
 use super::state::{Phase, lock};
-use super::tasks::date_of_directory;
 use crate::api::{HostVerdict, Problem};
 
 /// Adds the facts that only the directory's layer knows.
@@ -32,7 +32,8 @@ pub(super) async fn is_loss_repaired(local: &Local, lost_at: u64) -> Result<bool
     current.check_complete()?;
 
     // A directory that has learned the host's groups after the loss does not know the lost ones.
-    let has_earlier_records = date_of_directory(current.node.identity().group) <= lost_at
+    let has_earlier_records = directory_id::date_of(current.node.identity().group)
+        .is_some_and(|date| date <= lost_at)
         && current.epoch() == 0
         && current.copy.read().is_active(local.id)
         && !local.has_told_groups.load(Ordering::Relaxed);

@@ -6,6 +6,7 @@ use raft_core::host::Finding;
 use serde::{Deserialize, Serialize};
 
 use super::advice::HealthState;
+use super::conflicts::second_cluster;
 use super::connectivity::{broken_links, has_link, silences};
 use super::host_advice::{
     as_member, counted, faults_of, last_copies, of_machine, troubles_of, without_leader,
@@ -66,6 +67,9 @@ impl HostsReport {
             )
         });
 
+        // The hosts of two clusters may have the same ids.
+        let split = second_cluster(&hosts);
+
         hosts.sort_by_key(|host| (host.id, host.report.is_none()));
         hosts.dedup_by_key(|host| host.id);
 
@@ -83,10 +87,18 @@ impl HostsReport {
         // A host that was replaced or retired, and then stopped, is no longer of interest.
         hosts.retain(|host| host.report.is_some() || expected.contains(&host.id));
 
-        let health = HostHealth::of(
+        let mut health = HostHealth::of(
             &hosts,
             directory.as_ref().unwrap_or(&DirectoryReport::default()),
         );
+        if let Some(trouble) = split {
+            // Every other remedy would judge the hosts of one cluster by the records of the other.
+            health.troubles = vec![trouble];
+            health.state = HealthState::Unavailable;
+            health.tolerance = Some(0);
+            health.summary = "PARTLY UNAVAILABLE: the hosts do not form one cluster".to_owned();
+        }
+
         Self {
             health,
             hosts,

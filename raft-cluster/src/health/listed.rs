@@ -76,6 +76,14 @@ impl Listed {
     }
 
     fn add(&mut self, host: u64, report: GroupReport) {
+        // A rival is no replica of the recorded group, so it is listed only if nothing else is.
+        if report.is_rival != self.report.is_rival {
+            if self.report.is_rival {
+                *self = Self::new(host, report);
+            }
+            return;
+        }
+
         self.ready = with_ready(self.ready.take(), host, &report);
         if report.authority() > self.report.authority() {
             self.report = report;
@@ -98,6 +106,22 @@ fn with_ready(ready: Option<Vec<u64>>, host: u64, report: &GroupReport) -> Optio
 mod tests {
     use super::*;
     use crate::api::samples::follower;
+
+    #[test]
+    fn a_rival_does_not_count_although_it_has_the_latest_term() {
+        let rival = GroupReport {
+            term: 9,
+            is_rival: true,
+            ..GroupReport::default()
+        };
+        let lists = vec![
+            (1, vec![rival.clone()]),
+            (2, vec![GroupReport::default()]),
+            (3, vec![rival]),
+        ];
+
+        assert_eq!(Listed::merge(lists)[&0].hosts, [2]);
+    }
 
     #[test]
     fn a_running_replica_is_needed_unless_the_stopped_ones_leave_no_quorum() {

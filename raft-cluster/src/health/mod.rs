@@ -2,6 +2,7 @@
 
 pub(crate) mod advice;
 mod cluster;
+pub(crate) mod conflicts;
 mod connectivity;
 pub(crate) mod engines;
 pub(crate) mod foreign;

@@ -1,5 +1,6 @@
 //! The part of the hosts' health that only the directory knows: groups without an answering replica, zones, and moves.
 
+use super::conflicts::remedy_for_groups;
 use super::host_advice::{RECOVER, counted, faults_of};
 use super::zones::ambiguities;
 use crate::api::HostReport;
@@ -89,9 +90,9 @@ impl Placement<'_> {
         let mut troubles = Vec::new();
         if directory.conflicts.count > 0 {
             troubles.push(format!(
-                "a different group has the same id or name as {}: keep clients away, compare `groups --host ID` of the hosts, and \
-                 use `discard-group` on the wrong replicas",
-                sample(&directory.conflicts)
+                "a different group has the same id or name as {}: {}",
+                sample(&directory.conflicts),
+                remedy_for_groups(directory)
             ));
         }
         troubles

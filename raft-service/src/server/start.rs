@@ -215,8 +215,11 @@ impl Start<'_> {
         let declared = || Some(Program::new(self.parts.shape.clone()?, None));
         let mut exchange = self.compare(app.program.or_else(declared))?;
 
+        // A file that also lists other first hosts belongs to one of them.
+        let only_joins = !config.join.is_empty() && config.other_raft_addresses().next().is_none();
         let directory = DirectoryOptions::new(config.backends().network.advertise)
             .peers(config.other_raft_addresses())
+            .only_joins(only_joins)
             .placement(config.placement.clone());
         let builder = Host::builder_boxed(config.id, store, transport, app.machines)
             .cluster(ClusterId::from_name(&config.cluster))

@@ -63,25 +63,38 @@ pub(crate) async fn serve(path: &Path, stop_with_parent: bool) -> Result<(), Fai
                 .with_state(state)
         }))
     });
-    let service = service.configuration(service_config);
+
+    // Any of these hosts may be among the first ones, so they are not given as `join`, which never bootstraps a cluster.
+    let others: Vec<_> = read_config(path)?
+        .other_http_ports
+        .into_iter()
+        .map(|port| format!("http://{}/raft", address(port)))
+        .collect();
+    let service = service
+        .configuration(service_config)
+        .admin(move |options| options.others(&others));
     service.serve(path, end_of_parent(stop_with_parent)).await
+}
+
+fn read_config(path: &Path) -> Result<HostConfig, Failure> {
+    let cannot_read = || format!("cannot read --config {}", path.display());
+    let text = std::fs::read_to_string(path).or_fail(cannot_read)?;
+    toml::from_str(&text).or_fail(cannot_read)
 }
 
 /// Translates a [`HostConfig`] into the configuration of a service.
 fn service_config(path: &Path) -> Result<String, Failure> {
-    let cannot_read = || format!("cannot read --config {}", path.display());
-    let text = std::fs::read_to_string(path).or_fail(cannot_read)?;
-    let file: HostConfig = toml::from_str(&text).or_fail(cannot_read)?;
+    let cannot_read = || format!("cannot use the directory in --config {}", path.display());
+    let file = read_config(path)?;
     // It is relative to the working directory, unlike the paths of a service.
     let directory = std::path::absolute(&file.directory).or_fail(cannot_read)?;
     let directory = toml::Value::try_from(directory).or_fail(cannot_read)?;
     let id = file.id;
     let http = address(file.http_port);
     let listen = address(file.raft_port);
-    let others = Vec::from_iter(file.other_http_ports.into_iter().map(address));
     // The file does not tell whether every range has a quorum without this host, which a repair needs.
     Ok(format!(
-        "cluster = 'default'\nid = {id}\nhttp = '{http}'\njoin = {others:?}\nself_repair = false\n\
+        "cluster = 'default'\nid = {id}\nhttp = '{http}'\nself_repair = false\n\
          [raft]\nstore = 'wal'\ntransport = 'tcp'\nlisten = '{listen}'\ndirectory = {directory}\n{TIMEOUTS}"
     ))
 }

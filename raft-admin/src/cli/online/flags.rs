@@ -77,6 +77,12 @@ impl ExtraFlags {
         ]
     }
 
+    pub(super) fn of_destruction() -> Arg {
+        flag(ACCEPT_LOSS).long("accept-loss").help(
+            "Let one host act alone also for a group with a name. The other members may serve the group until they hear of it",
+        )
+    }
+
     pub(super) fn of_removal() -> Arg {
         flag(ACCEPT_LOSS).long("accept-loss").help(
             "Go on although the group would stop committing, for instance because of a full disk. A quorum of the remaining voters must still run",

@@ -12,8 +12,8 @@ use super::groups::Named;
 use super::parameters::{check_query, parse, value};
 use crate::api::Problem;
 use crate::cluster::{
-    Answer, Directory, DirectoryReport, GroupRecord, HostRecord, HostRemoval, MoveList, NewHost,
-    NewPlacedGroup, NewPlacement, RecordList, Request, no_directory, no_group,
+    Answer, Directory, DirectoryReport, GroupRecord, HostChanges, HostRecord, HostRemoval,
+    MoveList, NewHost, NewPlacedGroup, NewPlacement, RecordList, Request, no_directory, no_group,
 };
 use crate::server::host_state::HostApi;
 
@@ -50,6 +50,7 @@ pub(super) fn operate() -> Router<HostApi> {
         .route("/directory/placement", post(set_replicas))
         .route("/directory/hosts", post(add_host))
         .route("/directory/hosts/{host}/remove", post(remove_host))
+        .route("/directory/roster", post(change_hosts))
         .route("/directory/rebuild", post(rebuild))
         .route("/directory/peer", post(answer))
 }
@@ -136,6 +137,13 @@ async fn remove_host(
         false => directory.remove_host(id, removal.moves_pinned).await?,
     };
     Ok(Json(host))
+}
+
+async fn change_hosts(
+    Own(directory): Own,
+    Json(changes): Json<HostChanges>,
+) -> Reply<Vec<HostRecord>> {
+    Ok(Json(directory.change_hosts(changes).await?))
 }
 
 async fn rebuild(Own(directory): Own) -> Reply<Done> {

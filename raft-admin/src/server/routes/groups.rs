@@ -6,14 +6,16 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
-use raft_core::host::{GroupError, GroupQuery};
+use raft_cluster::internal::group_name::is_name_of;
+use raft_core::host::{GroupError, GroupQuery, GroupState};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 
-use super::loss::check_discard;
+use super::loss::{check_discard, is_confirmed_rival};
 use super::order::Order;
 use super::parameters::{ACCEPT_LOSS, ERASE, IF_ABSENT, invalid, is_set, pairs, parse};
 use crate::api::{Deleted, GroupList, GroupReport, NewGroup, NewMember, Problem};
+use crate::cluster::{Directory, RecordState};
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::replica::Addressed;
 
@@ -46,7 +48,7 @@ pub(super) async fn page(api: &HostShared, uri: &Uri) -> Result<GroupList, Probl
     let mut query = query(uri)?;
     let order = Order::of(uri)?;
     if !order.is_by_label {
-        return Ok(GroupList::of(&api.host.groups(query).await?));
+        return api.list(query).await;
     }
 
     // The host lists by id, so any of its pages may have the first labels.
@@ -56,9 +58,9 @@ pub(super) async fn page(api: &HostShared, uri: &Uri) -> Result<GroupList, Probl
 
     let mut page = GroupList::default();
     loop {
-        let part = api.host.groups(query.clone()).await?;
-        order.extend(&mut page, GroupList::of(&part).groups, limit);
-        query.after = part.next;
+        let part = api.list(query.clone()).await?;
+        order.extend(&mut page, part.groups, limit);
+        query.after = part.next.map(GroupId::new);
         if query.after.is_none() {
             return Ok(page);
         }
@@ -102,7 +104,21 @@ pub(super) async fn restart(
 pub(super) async fn destroy(
     State(api): State<HostApi>,
     Named(group): Named,
+    uri: Uri,
 ) -> Result<Json<Deleted>, Problem> {
+    if let Some(directory) = &api.directory
+        && !is_set(&uri, ACCEPT_LOSS)?
+        && must_commit_destruction(&api, directory, group).await?
+    {
+        directory.destroy_as_member(group).await?;
+        return Ok(Json(Deleted {
+            node: api.id.get(),
+            group: group.get(),
+            copy: None,
+            committed: Some(true),
+        }));
+    }
+
     let earlier = newest_copy(&api, group, None).await?;
     api.host.destroy(group).await?;
     let destroyed = api.host.destroyed(group).await?;
@@ -114,6 +130,31 @@ pub(super) async fn destroy(
     }))
 }
 
+/// A group with a name must not return after its destruction was acknowledged, so this host must not act alone.
+async fn must_commit_destruction(
+    api: &HostShared,
+    directory: &Directory,
+    group: GroupId,
+) -> Result<bool, Problem> {
+    let Some(summary) = api.host.group(group).await? else {
+        return Ok(false);
+    };
+    let Some(record) = directory.cached(group) else {
+        // After a restart, this host's copy may lack the record.
+        return Ok(directory.ready_id().is_none() && is_name_of(group, &summary.info.label));
+    };
+
+    // A group whose state machines have stopped commits nothing. If all its voters are heard, none misses the destruction.
+    let has_silent_voter = api
+        .roster()
+        .iter()
+        .any(|it| it.is_silent && record.voters.contains(&it.id));
+    let may_act_alone = summary.state == GroupState::Stopped && !has_silent_voter;
+
+    let has_name = record.name.is_some() && record.state == RecordState::Live;
+    Ok(has_name && !may_act_alone && !is_confirmed_rival(api, group).await?)
+}
+
 pub(super) async fn discard(
     State(api): State<HostApi>,
     Named(group): Named,
@@ -121,7 +162,10 @@ pub(super) async fn discard(
 ) -> Result<Json<Deleted>, Problem> {
     let erases = is_set(&uri, ERASE)?;
     let mut reservation = api.reservations.prepare(group, api.id.get());
-    if !is_set(&uri, ACCEPT_LOSS)? {
+    // The group loses nothing with a rival. But only that has its own writes, so its copy is needed.
+    let is_unchecked =
+        is_set(&uri, ACCEPT_LOSS)? || (!erases && is_confirmed_rival(&api, group).await?);
+    if !is_unchecked {
         check_discard(&api, group, &mut reservation).await?;
     }
 

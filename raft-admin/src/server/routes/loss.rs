@@ -65,6 +65,20 @@ pub(super) async fn check_discard(
     }
 }
 
+/// Whether a quorum of the cluster directory confirms that this host's replica is not of the recorded group.
+pub(super) async fn is_confirmed_rival(api: &HostShared, group: GroupId) -> Result<bool, Problem> {
+    let Some(directory) = &api.directory else {
+        return Ok(false);
+    };
+
+    let ids = [group.get()];
+    if directory.own_rivals(&ids).await?.is_empty() {
+        return Ok(false);
+    }
+    directory.refresh().await?;
+    Ok(!directory.own_rivals(&ids).await?.is_empty())
+}
+
 /// Whether this replica runs, and neither it nor any other one has more than the initial membership.
 fn is_failed_creation(cluster: &ClusterReport, own: u64) -> bool {
     let reports = || cluster.nodes.iter().filter_map(|it| it.report.as_ref());
@@ -180,6 +194,7 @@ async fn view_of(api: &HostShared, group: GroupId, id: u64) -> Option<Extended<N
         .await
         .ok()
         .filter(|view| view.base.report.as_ref().is_some_and(is_expected))
+        .filter(|view| !api.is_rival(group, &view.more))
 }
 
 fn silent_view(api: &HostShared, group: GroupId, id: u64) -> NodeView {

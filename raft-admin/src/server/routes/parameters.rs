@@ -40,8 +40,8 @@ const WITHOUT_BODY: &[&str] = &[
 fn taken_by(route: &str) -> Option<&'static [&'static str]> {
     match route {
         "members" => Some(&[ACCEPT_LOSS]),
-        "restore" | "forget" | "remove" | "placement" | "found" | "rebuild" => Some(&[]),
-        "destroy" => Some(&[NODE]),
+        "restore" | "forget" | "remove" | "placement" | "roster" | "found" | "rebuild" => Some(&[]),
+        "destroy" => Some(&[NODE, ACCEPT_LOSS]),
         "discard" => Some(&[NODE, ACCEPT_LOSS, ERASE]),
         "bring-back" => Some(&[NODE, COPY]),
         "drop-copy" => Some(&[NODE, COPY, ACCEPT_LOSS]),

@@ -7,6 +7,7 @@ mod dry_runs;
 mod full_disks;
 mod names;
 mod offline;
+mod one_cluster;
 mod panics;
 mod roster;
 mod site;

@@ -142,6 +142,10 @@ impl Site {
         &self.running[&id].host
     }
 
+    pub(super) fn admin(&self) -> &HostAdmin {
+        &self.first().admin
+    }
+
     pub(super) fn directory(&self) -> &Directory {
         self.first().admin.directory().unwrap()
     }

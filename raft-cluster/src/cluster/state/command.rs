@@ -20,6 +20,8 @@ pub(crate) enum Command {
     /// Every member knows format 2. Once this is in the log, a member that is down no longer holds up commands of that format.
     Upgrade,
     Restore(RestoreChange),
+    /// Changes by an operator, of which all take effect or none.
+    Hosts(Vec<(u64, HostChange)>),
 }
 
 /// The first byte of a command or a snapshot.
@@ -112,7 +114,7 @@ impl Command {
                 | GroupChange::Forget { .. }
                 | GroupChange::SetReplicas(_),
             ) => Format::One,
-            Self::Upgrade | Self::Restore(_) => Format::Two,
+            Self::Upgrade | Self::Restore(_) | Self::Hosts(_) => Format::Two,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The rules for the records of hosts.
 
+use std::collections::BTreeMap;
+
 use super::command::HostChange;
 use super::records::{HostEntry, Profile, State};
 use crate::api::directory::HostState;
@@ -12,6 +14,22 @@ const ADDRESS_BYTES_MAX: usize = 1_024;
 const HOSTS_MAX: usize = 1_000;
 
 impl State {
+    /// The records of all hosts after several changes by an operator. Fails if any of them does.
+    pub(crate) fn revised_hosts(
+        &self,
+        changes: &[(u64, HostChange)],
+    ) -> Result<BTreeMap<u64, HostEntry>, String> {
+        let mut draft = Self {
+            hosts: self.hosts.clone(),
+            ..Self::default()
+        };
+        for (id, change) in changes {
+            let host = draft.revised_host(*id, change)?;
+            draft.hosts.insert(*id, host);
+        }
+        Ok(draft.hosts)
+    }
+
     /// The record of a host after a change. The error is for people.
     pub(crate) fn revised_host(&self, id: u64, change: &HostChange) -> Result<HostEntry, String> {
         let known = self.hosts.get(&id);
@@ -25,9 +43,7 @@ impl State {
                 }
             }
             HostChange::Register(_) if host.state == HostState::Retired => {
-                return Err(format!(
-                    "host {id} was removed from the cluster: switch it off, or take it back with `raftctl hosts add {id}`"
-                ));
+                return Err(was_removed(id));
             }
             HostChange::Register(stated) => {
                 host.is_awaited |= known.is_none() && !self.is_complete;
@@ -194,6 +210,13 @@ impl HostEntry {
             self.profile.weight = stated.weight;
         }
     }
+}
+
+/// The reason why a retired host takes no part, with the remedy.
+pub(crate) fn was_removed(id: u64) -> String {
+    format!(
+        "host {id} was removed from the cluster: switch it off, or take it back with `raftctl hosts add {id}`"
+    )
 }
 
 /// The error is for people.

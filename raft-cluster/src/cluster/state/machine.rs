@@ -104,7 +104,7 @@ impl StateMachine for Machine {
             match command {
                 Command::Group(id, _) => drop(news.groups.insert(id)),
                 Command::BeginCensus { .. } | Command::EndCensus => news.has_all = true,
-                Command::Host(..) | Command::Upgrade | Command::Restore(_) => {}
+                Command::Host(..) | Command::Hosts(_) | Command::Upgrade | Command::Restore(_) => {}
             }
         }
         self.changed.notify_one();
@@ -153,6 +153,7 @@ impl State {
                 self.groups.insert(*id, group);
                 self.recall_members(*id);
             }
+            Command::Hosts(changes) => self.hosts = self.revised_hosts(changes)?,
             Command::Upgrade => self.is_upgraded = true,
             Command::Restore(change) => self.change_restores(change)?,
         }
@@ -183,6 +184,7 @@ impl State {
             Command::Group(id, change) => self
                 .revised_group(*id, change)
                 .is_ok_and(|it| Some(&it) != self.groups.get(id)),
+            Command::Hosts(changes) => self.revised_hosts(changes).is_ok_and(|it| it != self.hosts),
             Command::Upgrade => !self.is_upgraded,
             Command::Restore(_) => true,
         }

@@ -268,7 +268,30 @@ impl GroupEntry {
     /// Whether a different group has the same id or the same name.
     pub(crate) fn has_conflict(&self, id: u64) -> bool {
         let has_lost_name = !self.is_named && is_name_of(GroupId::new(id), &self.label);
-        has_lost_name || self.notes.values().any(|it| *it == Note::Rival)
+        has_lost_name || self.rivals().next().is_some()
+    }
+
+    /// The hosts that have a replica with this id and a different bootstrap id.
+    pub(crate) fn rivals(&self) -> impl Iterator<Item = u64> {
+        self.notes
+            .iter()
+            .filter(|(_, note)| **note == Note::Rival)
+            .map(|(host, _)| *host)
+    }
+
+    /// Whether one member has destroyed this live group without a quorum, and no voter is left that could overrule it.
+    pub(crate) fn is_destroyed_alone(&self) -> bool {
+        self.phase == Phase::Live
+            && self
+                .notes
+                .values()
+                .any(|note| *note == Note::DestroyedAlone)
+            && self
+                .members
+                .voters
+                .iter()
+                .all(|voter| self.notes.contains_key(voter))
+            && self.rivals().next().is_none()
     }
 
     fn lineage(&self, id: u64) -> Lineage {

@@ -1,14 +1,13 @@
 //! Finds the cluster's directory and joins it, or begins one.
 //!
-//! Every directory has an id of its own, and a host follows the greatest. So a rebuilt directory supersedes the former one, and
-//! two that have begun apart become one.
+//! Every directory has an id of its own, and a host follows the greatest. So a rebuilt directory supersedes the former one. But
+//! no host leaves an established cluster for a different one, and a disk that has had a directory never bootstraps a second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use raft_core::id::GroupId;
 use raft_core::membership::Membership;
 use tokio::time::{Instant, sleep};
 
@@ -16,21 +15,17 @@ use super::orphans::peer;
 use super::task::{Round, Task};
 use crate::api::Problem;
 use crate::api::directory::{HostRecord, HostState};
+use crate::cluster::contacts::{DiskRecord, Exclusion};
+use crate::cluster::directory_id::{self, are_related};
 use crate::cluster::local::{ANSWER_WITHIN, Current, Inbox, Inboxes, Local, invalid, rejected};
-use crate::cluster::messages::{Answer, Question};
+use crate::cluster::messages::{Answer, Hello, Question};
 use crate::cluster::state::{Command, HostChange, lock};
-use crate::group_name::mix;
 
 /// The pause between greetings doubles between these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A host that knows no other may have lost its disk. It gives its cluster this long to reach it.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
-
-/// The ids of directories begin here. Below these four bits come 12 of the generation, 32 of the date, and 16 of the host.
-const FIRST_ID: u64 = 0xd << 60;
-const GENERATION_SHIFT: u32 = 48;
-const DATE_SHIFT: u32 = 16;
 
 pub(super) struct Formation {
     started: Instant,
@@ -45,6 +40,7 @@ impl Task for Formation {
     }
 
     async fn round(&mut self, local: &Arc<Local>) -> Round {
+        read_disk(local).await?;
         suggest_addresses(local).await?;
         let is_settled = self.greet(local).await;
         suggest_addresses(local).await?;
@@ -55,30 +51,17 @@ impl Task for Formation {
             .iter()
             .filter(|it| it.is_led)
             .max_by_key(|it| it.rank());
+        ask_foreign_cluster(local, &own).await;
 
         match guide {
-            Some(guide) if guide.rank() > own.rank() => {
-                // A recovery has left this replica out, and its leader sends a new one.
-                if let Some(id) = own
-                    .directory
-                    .filter(|_| guide.directory == own.directory && guide.epoch > own.epoch)
-                {
-                    local.host.erase(id).await?;
-                }
-
-                let answer = local
-                    .ask(
-                        guide.id,
-                        Question::Join(own.profile),
-                        2 * local.quorum_within(),
-                    )
-                    .await;
-                lock(&local.contacts).rejection = match answer {
-                    Answer::Rejected(reason) => Some(reason),
-                    _ => None,
-                };
-            }
+            Some(guide) if guide.rank() > own.rank() => follow(local, own, guide).await?,
             _ if own.is_led => {
+                // A second cluster stays out of service although the first one is silent.
+                lock(&local.contacts).exclusion.take_if(|it| {
+                    own.directory
+                        .is_some_and(|own| own > it.directory || are_related(own, it.directory))
+                });
+
                 let register = Command::Host(local.id, HostChange::Register(own.profile));
                 local.current()?.update(vec![register]).await?;
                 if is_settled {
@@ -87,12 +70,15 @@ impl Task for Formation {
                 }
             }
             _ => {
-                let mut all = hellos.iter().chain([&own]);
-                if all.all(|it| it.directory.is_none() && it.reaches_all && it.id >= local.id) {
+                if may_bootstrap(&own, &hellos) {
                     if hellos.is_empty() && self.started.elapsed() < ALONE_AFTER {
                         return Ok(Some(PAUSE_MIN));
                     }
-                    begin(local).await?;
+
+                    // The host may have lost its replica during the greetings.
+                    if read_disk(local).await?.former.is_none() {
+                        begin(local).await?;
+                    }
                 }
             }
         }
@@ -124,6 +110,7 @@ impl Formation {
             own.profile.url.as_ref() != Some(url) && !settled.iter().any(is_there)
         });
         let former = lock(&local.contacts).hellos.clone();
+        let former_foreign = lock(&local.contacts).foreign.clone();
         let ask = |url| local.ask_at(url, None, Question::Hello(own.clone()), ANSWER_WITHIN);
         let questions = Vec::from_iter(urls.iter().map(String::as_str).map(ask));
         let answers = join_all(questions).await;
@@ -135,16 +122,22 @@ impl Formation {
         contacts
             .hellos
             .retain(|id, hello| former.get(id) != Some(hello));
+        contacts
+            .foreign
+            .retain(|address, hello| former_foreign.get(address) != Some(hello));
+
         let mut silent_urls = Vec::new();
         for (url, answer) in urls.iter().zip(answers) {
             if let Answer::Hello(hello) = answer {
-                self.answered.insert(url.clone(), hello.id);
-                contacts.hellos.insert(hello.id, hello);
+                if !own.is_foreign_to(&hello) {
+                    self.answered.insert(url.clone(), hello.id);
+                }
+                contacts.hear(&own, &hello);
             } else if configured.contains(url) {
                 silent_urls.push(url.clone());
             }
         }
-        contacts.hellos.remove(&local.id);
+
         let silent = known.iter().filter(|id| !contacts.hellos.contains_key(id));
         let silent = Vec::from_iter(silent.map(|id| format!("host {id}")));
         let unanswered = if silent.is_empty() {
@@ -161,12 +154,109 @@ impl Formation {
     }
 }
 
+/// The catalog keeps a tombstone for each deleted replica, so a disk of 0.1.3 has this record too.
+async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
+    let deleted = local
+        .layer
+        .former_replicas(directory_id::OF_TOMBSTONES)
+        .await?;
+    let newest = deleted.into_iter().max_by_key(|it| it.group);
+    let groups = local.host.status().await?.groups;
+
+    let disk = DiskRecord {
+        former: newest.map(|it| it.group),
+        was_removed: newest.is_some_and(|it| it.was_removed),
+        is_in_use: groups.leader + groups.follower > 0,
+    };
+    lock(&local.contacts).disk = Some(disk);
+    Ok(disk)
+}
+
+/// Of the hosts that may bootstrap a cluster, the one with the lowest id does so, once no host can know of an existing one.
+fn may_bootstrap(own: &Hello, others: &[Hello]) -> bool {
+    let all = || others.iter().chain([own]);
+    let are_new = all().all(|it| it.recorded_directory().is_none() && it.reaches_all);
+    let first = all().filter(|it| !it.ties.only_joins).map(|it| it.id).min();
+    are_new && first == Some(own.id)
+}
+
+/// Asks to be taken into the directory of `guide`.
+async fn follow(local: &Local, own: Hello, guide: &Hello) -> Result<(), Problem> {
+    // A recovery has left this replica out, and its leader sends a new one.
+    if let Some(id) = own
+        .directory
+        .filter(|_| guide.directory == own.directory && guide.epoch > own.epoch)
+    {
+        local.host.erase(id).await?;
+    }
+
+    let question = Question::Join(own.profile);
+    let answer = local
+        .ask(guide.id, question, 2 * local.quorum_within())
+        .await;
+
+    let is_superseded =
+        guide.ties.is_complete && own.directory.is_some() && own.directory < guide.directory;
+    let reason = match answer {
+        Answer::Rejected(reason) => Some(reason),
+        _ if is_superseded => Some(format!(
+            "host {} gives its own cluster directory up for that of host {}: if that lasts, check that the others reach it at {}",
+            local.id, guide.id, local.options.address
+        )),
+        _ => None,
+    };
+
+    // A host of its own, outranked directory cannot lift the exclusion.
+    if reason.is_some() || local.outranked().is_none() {
+        set_exclusion(local, guide, reason);
+    }
+    Ok(())
+}
+
+/// A cluster that seems foreign may know this host from before the loss of its disk, and may have retired it.
+async fn ask_foreign_cluster(local: &Local, own: &Hello) {
+    let guide = lock(&local.contacts)
+        .foreign
+        .values()
+        .filter(|it| it.is_led && it.directory > own.directory)
+        .max_by_key(|it| it.rank())
+        .cloned();
+
+    if let Some(guide) = guide
+        && let Some(url) = &guide.profile.url
+    {
+        let question = Question::Rejoin(own.profile.clone());
+        let answer = local
+            .ask_at(url, Some(guide.id), question, 2 * local.quorum_within())
+            .await;
+        if let Answer::Rejected(reason) = answer {
+            set_exclusion(local, &guide, Some(reason));
+        }
+    }
+}
+
+fn set_exclusion(local: &Local, guide: &Hello, reason: Option<String>) {
+    let exclusion = guide.directory.zip(reason);
+    lock(&local.contacts).exclusion = exclusion.map(|(directory, reason)| Exclusion {
+        directory,
+        url: guide.profile.url.clone(),
+        reason,
+    });
+}
+
 fn all_urls(local: &Local) -> BTreeSet<String> {
     let mut urls = BTreeSet::from_iter(local.environment.configured_urls());
     urls.extend(local.environment.announced_urls());
     urls.extend(
         lock(&local.contacts)
             .hellos
+            .values()
+            .flat_map(|it| it.profile.url.iter().chain(&it.ties.outranked_at))
+            .cloned(),
+    );
+    urls.extend(
+        lock(&local.contacts)
+            .foreign
             .values()
             .filter_map(|it| it.profile.url.clone()),
     );
@@ -222,6 +312,7 @@ async fn suggest_addresses(local: &Local) -> Result<(), Problem> {
 
 /// Begins a new directory on an operator's word, and returns when it has this host's groups.
 pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
+    read_disk(local).await?;
     Formation::new().greet(local).await;
     let mut hellos = Vec::from_iter(lock(&local.contacts).hellos.values().cloned());
     hellos.push(local.hello());
@@ -232,6 +323,13 @@ pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
             witness.id
         )));
     }
+    if hellos.iter().all(|it| it.ties.is_retired) {
+        return Err(rejected(&format!(
+            "host {} was removed from the cluster, and reaches none of its hosts: rebuild the directory at one of those",
+            local.id
+        )));
+    }
+
     begin(local).await?;
     let has_reported = |current: Current| {
         current
@@ -251,10 +349,15 @@ async fn begin(local: &Local) -> Result<(), Problem> {
     let greeted = lock(&local.contacts)
         .hellos
         .values()
-        .filter_map(|it| it.directory)
+        .filter_map(Hello::recorded_directory)
         .max();
-    let former = local.view().directory_id().max(copied).max(greeted);
-    let id = directory_id(former, local.environment.date(), local.id);
+    let former = local.hello().recorded_directory().max(copied).max(greeted);
+
+    let date = local.environment.date();
+    let id = match former {
+        Some(former) => directory_id::successor(former, date, local.id),
+        None => directory_id::first(date, local.id),
+    };
     let membership = Membership::of_voters([(local.id, &local.options.address)])
         .map_err(|error| invalid(&error))?;
     local
@@ -275,20 +378,4 @@ async fn wait_until(local: &Local, is_done: impl Fn() -> bool) {
     while !is_done() && Instant::now() < deadline {
         sleep(PAUSE_MIN).await;
     }
-}
-
-/// Within a generation the older directory has the greater id, so a new host's own never supersedes that of its cluster.
-fn directory_id(former: Option<GroupId>, date: u64, host: u64) -> GroupId {
-    let generation = former.map_or(FIRST_ID, |it| {
-        it.get().saturating_add(1 << GENERATION_SHIFT)
-    });
-    let generation = generation >> GENERATION_SHIFT << GENERATION_SHIFT;
-    let age = u64::from(u32::MAX).saturating_sub(date);
-    GroupId::new(generation | age << DATE_SHIFT | mix(host) >> (u64::BITS - DATE_SHIFT))
-}
-
-/// The time at which a directory was begun, in seconds since 1970.
-pub(in crate::cluster) fn date_of_directory(id: GroupId) -> u64 {
-    let age_max = u64::from(u32::MAX);
-    age_max - ((id.get() >> DATE_SHIFT) & age_max)
 }

@@ -10,7 +10,7 @@
 //! | `orphans` | lets replicas without a leader ask whether they were removed |
 //! | `votes` | gets the votes back that a different disk of this host holds |
 //! | `leaders` | evens out the leaders after this host's restart |
-//! | `roster` | on the directory's leader: keeps its members, retires hosts, and ends stuck creations |
+//! | `roster` | on the directory's leader: keeps its members, retires hosts, and ends stuck creations and destructions |
 //! | `snapshots` | keeps the copy readable after a restart without a quorum |
 
 mod dead;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, select};
 use tokio::task::JoinSet;
 
-pub(super) use self::formation::{date_of_directory, rebuild};
+pub(super) use self::formation::rebuild;
 use self::task::run;
 use super::local::Local;
 use crate::autopilot::Autopilot;

@@ -237,6 +237,13 @@ fn news(state: &State, holding: &Holding, replicas: u8) -> Option<GroupChange> {
     {
         return None;
     }
+
+    // A name passes to a different history only when an operator has given the recorded one up.
+    let record = state.groups.get(&view.info.id.get());
+    if record.is_some_and(|it| it.claims_name() && it.differs_from(view.bootstrap)) {
+        return None;
+    }
+
     GroupChange::of_leader(view, replicas).or_else(|| {
         let mut entry = GroupEntry::of_replica(view, replicas);
         // A catalog of 0.1.2 lacks the bootstrap id, so a replica that did not start may have data. That guess waits for the end

@@ -17,12 +17,16 @@ use crate::cluster::creation::initial_voters;
 use crate::cluster::local::{Current, Inbox, Inboxes, Local};
 use crate::cluster::placement::{is_removed, is_silent, target, without};
 use crate::cluster::report::scan;
-use crate::cluster::state::{Backlog, Command, GroupChange, HostChange, Members, Phase};
+use crate::cluster::state::{
+    Backlog, Command, GroupChange, GroupEntry, HostChange, Members, Phase,
+};
 
 /// A silent voter of the directory gives its vote to a learner after this time. That moves no data.
 const SILENT_VOTER_LASTS: Duration = Duration::from_secs(30);
-/// A creation that no caller completes is given up after this time.
-const CREATION_LASTS: Duration = Duration::from_secs(60);
+/// A creation or a destruction that no caller completes is ended after this time.
+const UNFINISHED_LASTS: Duration = Duration::from_secs(25);
+/// The same for a creation with a silent voter, which cannot elect its first leader.
+const BLOCKED_CREATION_LASTS: Duration = Duration::from_secs(5);
 /// A host retires when no record has named it for this long. The record of a move that has just begun may be on its way.
 const RETIRE_AFTER: Duration = Duration::from_secs(2);
 
@@ -35,8 +39,8 @@ pub(super) struct Roster {
     silent: BTreeMap<u64, Instant>,
     /// Since when each leaving host is in no group.
     unused: BTreeMap<u64, Instant>,
-    /// Since when each group is being created.
-    creating: BTreeMap<u64, Instant>,
+    /// Since when each group is being created, or is half destroyed.
+    unfinished: BTreeMap<u64, Instant>,
     /// The hosts as they were last told to operators.
     told: Vec<HostRecord>,
 }
@@ -98,7 +102,7 @@ impl Task for Roster {
         current.check_complete()?;
 
         let mut commands = self.retirements(&current, &hosts);
-        commands.extend(self.stuck_creations(local, &current, &hosts).await);
+        commands.extend(self.end_unfinished(local, &current, &hosts).await);
         commands.extend(self.dead.look(local, &self.autopilot, &hosts).await?);
         current.update(commands).await?;
 
@@ -109,7 +113,7 @@ impl Task for Roster {
             && is_upgraded
             && self.silent.is_empty()
             && self.unused.is_empty()
-            && self.creating.is_empty();
+            && self.unfinished.is_empty();
         Ok((!is_calm).then_some(SECOND))
     }
 }
@@ -123,7 +127,7 @@ impl Roster {
             backlog: Backlog::default(),
             silent: BTreeMap::new(),
             unused: BTreeMap::new(),
-            creating: BTreeMap::new(),
+            unfinished: BTreeMap::new(),
             told: Vec::new(),
         }
     }
@@ -249,7 +253,7 @@ impl Roster {
             .collect()
     }
 
-    async fn stuck_creations(
+    async fn end_unfinished(
         &mut self,
         local: &Local,
         current: &Current,
@@ -261,33 +265,46 @@ impl Roster {
         } = std::mem::take(&mut self.backlog);
         if has_all {
             scan(&current.copy, None, |id, entry| {
-                groups.extend((entry.phase == Phase::Creating).then_some(id));
+                groups.extend(is_unfinished(entry).then_some(id));
                 true
             })
             .await;
         }
-        groups.extend(self.creating.keys());
+        groups.extend(self.unfinished.keys());
 
-        let creation = |id: &u64| {
+        let unfinished = |id: &u64| {
             current
                 .copy
                 .read()
                 .groups
                 .get(id)
-                .filter(|it| it.phase == Phase::Creating)
+                .filter(|it| is_unfinished(it))
                 .cloned()
         };
         track(
-            &mut self.creating,
-            groups.into_iter().filter(|id| creation(id).is_some()),
+            &mut self.unfinished,
+            groups.into_iter().filter(|id| unfinished(id).is_some()),
         );
 
-        let overdue = self
-            .creating
-            .iter()
-            .filter(|(_, since)| since.elapsed() >= CREATION_LASTS);
-        let commands = overdue.filter_map(|(id, _)| {
-            let entry = creation(id)?;
+        let commands = self.unfinished.iter().filter_map(|(id, since)| {
+            let entry = unfinished(id)?;
+            let is_blocked = entry.phase == Phase::Creating
+                && entry.members.all().any(|it| is_silent(hosts, it));
+            let lasts = if is_blocked {
+                BLOCKED_CREATION_LASTS
+            } else {
+                UNFINISHED_LASTS
+            };
+            if since.elapsed() < lasts {
+                return None;
+            }
+
+            if entry.is_destroyed_alone() {
+                return Some(Command::Group(
+                    *id,
+                    GroupChange::Forget { label: entry.label },
+                ));
+            }
             if !entry.has_given_id {
                 return Some(Command::Group(*id, GroupChange::Abandon));
             }
@@ -303,6 +320,10 @@ impl Roster {
         });
         commands.collect()
     }
+}
+
+fn is_unfinished(entry: &GroupEntry) -> bool {
+    entry.phase == Phase::Creating || entry.is_destroyed_alone()
 }
 
 /// The hosts that should have a replica of the directory, with their addresses.

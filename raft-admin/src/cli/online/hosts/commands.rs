@@ -72,8 +72,9 @@ pub enum HostCommand {
     DiscardGroup(DeleteGroup),
     /// Delete a group with its data on every host, permanently.
     ///
-    /// If the group has no quorum, one host acts alone, and the hosts set the data aside. Without --yes, only describes the
-    /// group.
+    /// A group with a name needs its quorum. For any other group without one, one host acts alone, and the hosts set the data
+    /// aside. Without --yes, only describes the group.
+    #[command(arg = ExtraFlags::of_destruction())]
     DestroyGroup(DeleteGroup),
     /// List the copies that hosts keep of deleted replicas.
     Copies(ListCopies),

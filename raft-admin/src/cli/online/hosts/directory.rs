@@ -12,6 +12,7 @@ use crate::cli::online::client::{Miss, PAUSE, Session};
 use crate::cluster::{
     DirectoryReport, DirectoryState, GroupRecord, MoveList, MoveReport, RecordList,
 };
+use crate::health::second_cluster;
 
 /// The directory as one host has it. Only the host that has taken a change is sure to show it at once.
 pub(crate) struct DirectoryClient<'a> {
@@ -66,6 +67,9 @@ impl<'a> DirectoryClient<'a> {
         let began = Instant::now();
         loop {
             let fleet = Fleet::survey(session).await?;
+            if let Some(trouble) = second_cluster(&fleet.0) {
+                return Err(Failure::new(format!("nothing was done: {trouble}")));
+            }
             if let Some(found) = Self::find(session, &fleet, leaving).await {
                 return Ok(found);
             }

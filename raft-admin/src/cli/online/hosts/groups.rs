@@ -209,7 +209,7 @@ impl DeleteGroup {
         let Target { host, name, .. } = &target;
         if !self.confirmation.yes {
             let effect = format!(
-                "this deletes the data on every host of {name}. If the group cannot commit that, host {host} acts alone"
+                "this deletes the data on every host of {name}. If a group without a name cannot commit that, host {host} acts alone"
             );
             return self.confirmation.preview(&session, target.group, &effect);
         }
@@ -234,6 +234,7 @@ impl DeleteGroup {
         let mut found = replicas(session, &fleet, id).await?;
         // A replica that runs can tell the other members.
         found.sort_by_key(|(_, replica)| replica.members.is_empty());
+        found.retain(|(_, replica)| self.host.is_some() || !replica.is_rival);
         let Some((host, GroupReport { label, .. })) = found.first() else {
             return Err(not_found(session, &fleet, id).await);
         };

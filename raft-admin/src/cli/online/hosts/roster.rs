@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use axum::http::StatusCode;
 use clap::{Args, Subcommand, value_parser};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -18,8 +19,8 @@ use crate::cli::online::flags::ExtraFlags;
 use crate::cli::terminal::{Table, complain, say_text, thousands};
 use crate::cluster::PlacementConfig;
 use crate::cluster::{
-    DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostRemoval, HostState, MoveReport,
-    NewHost, RecordState,
+    DirectoryReport, DirectoryState, GroupRecord, HostChanges, HostRecord, HostRemoval, HostState,
+    MoveReport, NewHost, RecordState,
 };
 
 /// The number of moves that `hosts plan` prints. The JSON has all.
@@ -236,6 +237,30 @@ impl RosterChange {
         &self,
         directory: &DirectoryClient<'_>,
     ) -> Result<Vec<HostRecord>, Failure> {
+        let mut changes = HostChanges::default();
+        changes.add.clone_from(&self.added);
+        changes.remove.clone_from(&self.removed);
+        changes.moves_pinned = self.moves_pinned;
+        changes.are_lost = self.are_lost;
+
+        match directory.change("/roster", &changes).await {
+            Err(failure) if is_unknown_route(&failure) => self.record_in_steps(directory).await,
+            recorded => recorded,
+        }
+    }
+
+    /// A host of 0.1.3 takes the change of only one host at a time.
+    async fn record_in_steps(
+        &self,
+        directory: &DirectoryClient<'_>,
+    ) -> Result<Vec<HostRecord>, Failure> {
+        let revised = self.applied_to(directory.report.hosts.clone());
+        if revised.iter().all(|host| host.state != HostState::Active) {
+            return Err(Failure::new(
+                "nothing was done: no active host would be left. Add a different one first",
+            ));
+        }
+
         let mut hosts = Vec::new();
         if let Some(new) = &self.added {
             hosts.push(directory.change("/hosts", new).await?);
@@ -253,7 +278,7 @@ impl RosterChange {
         Ok(hosts)
     }
 
-    /// The directory checks this too, but only for one host at a time, and not in a dry run.
+    /// The directory checks this too, but not in a dry run.
     async fn require_silence(&self, session: &Session<'_>) -> Result<(), Failure> {
         let fleet = Fleet::survey(session).await?;
         let mut answering = fleet.answering().map(|(host, _)| host.id);
@@ -377,6 +402,12 @@ impl ShowPlan {
     }
 }
 
+fn is_unknown_route(failure: &Failure) -> bool {
+    failure
+        .problem()
+        .is_some_and(|it| it.status() == StatusCode::NOT_FOUND)
+}
+
 fn table_of(moves: &[MoveReport]) -> Table {
     let mut table = Table::new(["group", "label", "from", "to", ""]);
     for next in moves.iter().take(MOVES_SHOWN) {
@@ -445,7 +476,8 @@ async fn rebuild(session: &Session<'_>) -> Result<(), Failure> {
     let fleet = Fleet::survey(session).await?;
     let (_, url) = fleet
         .answering()
-        .next()
+        // A retired host has no replicas.
+        .min_by_key(|(host, _)| host.groups.total() == 0)
         .ok_or_else(|| Failure::new("no host answers"))?;
     let done: Value = session.post(url, "/directory/rebuild", &json!({})).await?;
     session.tell(

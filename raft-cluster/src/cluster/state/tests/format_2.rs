@@ -9,7 +9,7 @@ use crate::api::restore::{LastRestore, Subject};
 use crate::cluster::state::format::command_versions;
 use crate::cluster::state::restores::{Reservation, Row};
 use crate::cluster::state::{
-    Command, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,
+    Command, HostChange, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,
 };
 
 const FIXTURE: &str = concat!(
@@ -98,6 +98,7 @@ fn commands() -> Vec<Command> {
     let mut commands = vec![Command::Upgrade];
     commands.extend(of_restores.map(Command::Restore));
     commands.extend(of_reservations.map(Command::Restore));
+    commands.push(Command::Hosts(vec![(3, HostChange::Lost)]));
     commands
 }
 

@@ -98,9 +98,9 @@ fn a_creation_without_its_caller_is_given_up_if_a_host_stays_away() {
         timeout(SECOND / 2, world.at(1).get_or_create("acme"))
             .await
             .unwrap_err();
-        assert_eq!(world.report_after(30).await.creating.count, 1);
+        assert_eq!(world.report_after(2).await.creating.count, 1);
         assert_eq!(world.at(1).find("acme").await, Ok(None));
-        assert_eq!(world.report_after(40).await.creating.count, 0);
+        assert_eq!(world.report_after(8).await.creating.count, 0);
         assert_eq!(
             world
                 .host(1)

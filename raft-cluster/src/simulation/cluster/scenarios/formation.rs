@@ -273,7 +273,7 @@ fn a_replica_that_does_not_start_confirms_no_creation_in_a_census() {
         timeout(SECOND / 2, world.at(1).get_or_create("acme"))
             .await
             .unwrap_err();
-        assert_eq!(world.report_after(10).await.creating.count, 1);
+        assert_eq!(world.report_after(4).await.creating.count, 1);
         world.server(2, |it| {
             it.machines.fail_to_open.store(true, Ordering::Relaxed);
         });

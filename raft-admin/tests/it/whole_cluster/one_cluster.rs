@@ -1,0 +1,73 @@
+//! The commands and routes count only the recorded group, and acknowledge only what is committed.
+
+use raft_core::Membership;
+use raft_core::id::GroupId;
+
+use super::site::Site;
+use crate::common::address;
+
+#[tokio::test]
+async fn a_rival_is_not_taken_for_the_tenant_and_can_be_discarded() {
+    let mut site = Site::with_tenants(&[1, 2], &["acme"]).await;
+    site.run("pin --groups all", 0, "1 of 1").await;
+    site.start(&[3]).await;
+
+    let id = site.directory().cached_id("acme").unwrap();
+    let alone = Membership::of_voters([(3, address(3))]).unwrap();
+    site.host(3).create(id, alone).label("acme").await.unwrap();
+    site.comes_to("status", 1, "wrong replicas are on host 3")
+        .await;
+
+    site.run("groups --host 3", 0, "not of the recorded group")
+        .await;
+    site.run("discard-group acme --host 1 --yes", 1, "nothing was done")
+        .await;
+    site.comes_to("discard-group acme --host 3 --yes", 0, "set aside")
+        .await;
+
+    site.run("wait --within 60s", 0, "healthy").await;
+    assert_eq!(site.state("acme").await, "acme");
+}
+
+#[tokio::test]
+async fn a_tenant_without_a_quorum_is_destroyed_only_if_the_operator_accepts_that() {
+    let mut site = Site::with_tenants(&[1, 2], &["acme"]).await;
+    let id = site.directory().cached_id("acme").unwrap();
+    site.stop(&[2]).await;
+
+    let destroy = format!("destroy-group {id} --yes");
+    site.run(&destroy, 1, "quorum").await;
+    assert!(site.host(1).node(id).is_some());
+
+    site.run(&format!("{destroy} --accept-loss"), 0, "acted alone")
+        .await;
+}
+
+#[tokio::test]
+async fn a_rejected_removal_leaves_every_host_active_and_a_retired_one_is_not_ready() {
+    let site = Site::with_tenants(&[1, 2, 3], &[]).await;
+
+    site.run("hosts remove 1 2 3", 1, "nothing was done").await;
+    assert!(
+        site.directory()
+            .hosts()
+            .iter()
+            .all(|it| !it.state.is_removed())
+    );
+
+    site.run("hosts remove 3", 0, "retired").await;
+    site.comes_to("status --json", 0, "host 3 was removed")
+        .await;
+}
+
+#[tokio::test]
+async fn a_group_is_not_called_absent_without_the_cluster_directory() {
+    let site = Site::with_tenants(&[1], &[]).await;
+    let unknown = GroupId::new(7);
+    assert_eq!(site.admin().absence(unknown).await.status(), 404);
+
+    let directory = site.directory().report().await.group.unwrap();
+    site.host(1).erase(GroupId::new(directory)).await.unwrap();
+    site.comes_to("status", 1, "hosts rebuild").await;
+    assert_eq!(site.admin().absence(unknown).await.status(), 503);
+}

@@ -1,0 +1,145 @@
+//! Destroys a group through its own log.
+//!
+//! That one commit decides. Every member then deletes its replica and tells the directory, so nothing depends on the caller, and
+//! a destruction outlasts the loss of the directory.
+
+use std::time::Duration;
+
+use raft_core::id::{FoundingId, GroupId};
+use tokio::time::{Instant, sleep};
+
+use super::local::{ANSWER_WITHIN, Local, no_group, rejected};
+use super::messages::{Answer, Question};
+use super::placement::{is_silent, without};
+use super::report::is_reachable;
+use super::state::{Command, GroupChange, GroupEntry, Phase};
+use crate::api::Problem;
+
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// One attempt, which succeeds only if the directory has the group as destroyed. Repeat it after an error with the status 503.
+///
+/// `bootstrap` is the one that the record had before the first attempt: a different group may take over the id afterwards.
+pub(super) async fn destroy(
+    local: &Local,
+    id: u64,
+    bootstrap: Option<FoundingId>,
+) -> Result<(), Problem> {
+    let is_gone = |entry: &GroupEntry| !entry.exists() || entry.differs_from(bootstrap);
+
+    let entry = current_entry(local, id).await?;
+    if is_gone(&entry) {
+        return Ok(());
+    }
+    if let Some(host) = entry.rivals().next().filter(|_| entry.is_named) {
+        return Err(rejected(&format!(
+            "nothing was done: host {host} has a different group with the id of group {id}, which would take over the name. Use \
+             `raftctl discard-group {id} --host {host}` first"
+        )));
+    }
+
+    let answer = ask_voters(local, id, &entry).await;
+
+    // Only the directory tells the outcome: the answer may be lost, or from a host that has acted alone.
+    let entry = current_entry(local, id).await?;
+    let reason = match answer {
+        _ if is_gone(&entry) => return Ok(()),
+        Answer::Done if entry.phase == Phase::Creating => {
+            let forget = GroupChange::Forget { label: entry.label };
+            return local
+                .current()?
+                .update(vec![Command::Group(id, forget)])
+                .await;
+        }
+        Answer::Done => NOT_COMMITTED.to_owned(),
+        answer => answer.into_reason(),
+    };
+    Err(Problem::unavailable(&format!(
+        "the destruction of group {id} is not confirmed: {reason}. Repeat it when the group has a quorum, or use \
+         `raftctl forget-group {id}` if the group is lost"
+    )))
+}
+
+async fn ask_voters(local: &Local, id: u64, entry: &GroupEntry) -> Answer {
+    let hosts = local.roster();
+    let group = entry.record(id);
+
+    let mut answer = Answer::Failed("too few of its voters can be reached".to_owned());
+    if entry.phase == Phase::Live && !is_reachable(&hosts, &group) {
+        return answer;
+    }
+
+    for voter in without(&group.voters, &group.missing) {
+        if voter == local.id {
+            let answered = destroy_here(local, id).await;
+            answer = answered.unwrap_or_else(|problem| Answer::Failed(problem.message));
+        } else if !is_silent(&hosts, voter) {
+            let within = 2 * local.quorum_within() + ANSWER_WITHIN;
+            answer = local.ask(voter, Question::Destroy(id), within).await;
+        }
+
+        if matches!(answer, Answer::Done) {
+            break;
+        }
+    }
+    answer
+}
+
+/// Answers [`Question::Destroy`].
+pub(super) async fn destroy_here(local: &Local, id: u64) -> Result<Answer, Problem> {
+    let group = GroupId::new(id);
+    let is_unused = current_entry(local, id).await?.phase == Phase::Creating;
+    if !is_unused {
+        commit_destruction(local, group).await?;
+    } else if local.host.destroyed(group).await?.is_none() {
+        // No caller has got this group, and it may never have a log to commit to.
+        local.host.destroy(group).await?;
+    }
+
+    let holdings = local.holdings(&[id]).await?;
+    let commands = holdings
+        .iter()
+        .filter_map(GroupChange::of_tombstone)
+        .map(|report| Command::Group(id, report))
+        .collect();
+    local.current()?.update(commands).await?;
+    Ok(Answer::Done)
+}
+
+/// Returns when the group has committed its destruction, and this host has deleted its replica. Needs no directory.
+pub(super) async fn commit_destruction(local: &Local, group: GroupId) -> Result<(), Problem> {
+    let deadline = Instant::now() + local.quorum_within();
+    let mut pause = PAUSE_MIN;
+
+    loop {
+        let holdings = local.holdings(&[group.get()]).await?;
+        if holdings
+            .first()
+            .and_then(GroupChange::of_tombstone)
+            .is_some()
+        {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(Problem::unavailable(&NOT_COMMITTED));
+        }
+
+        // The host hides a replica of a different group with this id.
+        if local.host.node(group).is_some() {
+            local.layer.propose_destruction(group).await?;
+        }
+        sleep(pause).await;
+        pause = PAUSE_MAX.min(2 * pause);
+    }
+}
+
+async fn current_entry(local: &Local, id: u64) -> Result<GroupEntry, Problem> {
+    let current = local.refreshed().await?;
+    current.check_complete()?;
+
+    let entry = current.copy.read().groups.get(&id).cloned();
+    entry.ok_or_else(|| no_group(GroupId::new(id)))
+}
+
+const NOT_COMMITTED: &str = "no quorum of the group has committed its destruction in time";

@@ -1,0 +1,78 @@
+//! Describes split brains: two clusters with one name, and two groups with one id or name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::api::HostView;
+use crate::api::directory::DirectoryReport;
+use crate::printable;
+
+/// The problem and its remedy, if these hosts have different cluster directories, or one of them knows of a second.
+pub fn second_cluster(hosts: &[HostView]) -> Option<String> {
+    let reports = || hosts.iter().flat_map(|host| &host.report);
+    if let Some(told) = reports().find_map(|it| it.second_cluster.as_deref()) {
+        return Some(printable::line(told));
+    }
+
+    let mut by_directory = BTreeMap::<u64, BTreeSet<u64>>::new();
+    for report in reports() {
+        if let Some(directory) = report.directory {
+            by_directory.entry(directory).or_default().insert(report.id);
+        }
+    }
+
+    let clusters = Vec::from_iter(by_directory.values().rev().map(listed));
+    (clusters.len() > 1).then(|| {
+        format!(
+            "there are several cluster directories, on hosts {}: check --nodes. If these hosts are meant to be one cluster, stop \
+             those of the wrong one, correct their `join` or `[peers]`, and empty their data directories",
+            clusters.join(" and on hosts ")
+        )
+    })
+}
+
+/// The remedy for the groups that the directory reports as conflicts.
+pub(super) fn remedy_for_groups(directory: &DirectoryReport) -> String {
+    if directory.rival_hosts.is_empty() {
+        return "these have lost their name to the other group. Back them up if you need their data, and use `destroy-group` \
+                with their ids"
+            .to_owned();
+    }
+    format!(
+        "the wrong replicas are on host {}, where `groups --host ID` marks them. Set them aside with `discard-group`",
+        listed(&directory.rival_hosts)
+    )
+}
+
+fn listed(hosts: &BTreeSet<u64>) -> String {
+    Vec::from_iter(hosts.iter().map(u64::to_string)).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::HostReport;
+    use crate::health::hosts::HostsReport;
+
+    #[test]
+    fn two_ready_directories_fail_the_status_although_their_hosts_share_an_id() {
+        let host = |id, directory| HostView {
+            id,
+            report: Some(HostReport {
+                id,
+                directory,
+                ..HostReport::default()
+            }),
+            ..HostView::default()
+        };
+        let mut hosts = vec![host(1, Some(9)), host(2, Some(9)), host(3, None)];
+        assert_eq!(second_cluster(&hosts), None);
+
+        hosts.push(host(1, Some(8)));
+        let health = HostsReport::new(hosts, None).health;
+        assert!(!health.is_available());
+        assert!(
+            health.troubles[0].contains("on hosts 1, 2 and on hosts 1:"),
+            "{health}"
+        );
+    }
+}
