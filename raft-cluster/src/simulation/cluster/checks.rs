@@ -160,6 +160,27 @@ pub(super) async fn no_write_is_lost(world: &World) {
     assert_eq!(world.state().violation, None);
 }
 
+/// A group that a caller has tried to destroy is either gone, or serves with all its writes.
+pub(super) async fn no_destruction_is_half_done(world: &World) {
+    let directory = world.directory(best_report(world).await.0).unwrap();
+    let groups = world.state().destructions.clone();
+
+    for group in groups {
+        let is_live = directory
+            .cached(GroupId::new(group))
+            .is_some_and(|it| it.state == RecordState::Live);
+        if write(world, group).await != is_live {
+            // The last transfer of a leadership may still be under way.
+            sleep(5 * SECOND).await;
+            assert!(
+                is_live && write(world, group).await,
+                "destruction: group {group} contradicts its record"
+            );
+        }
+    }
+    assert_eq!(world.state().violation, None);
+}
+
 pub(super) fn was_directory_harmed(world: &World) -> bool {
     let is_harm = |event: &&str| event.starts_with("directories") || *event == "needless rebuilds";
     world.events().iter().any(is_harm)

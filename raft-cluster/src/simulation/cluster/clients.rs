@@ -53,6 +53,13 @@ async fn request(world: &World, directory: &Directory) {
                 Ok(None) | Err(_) => {}
             }
         }
+        (6, _) => {
+            // A handle may outlast its group.
+            let former = world.chance.pick(&world.state().destructions).copied();
+            if let Some(group) = former {
+                write(world, group).await;
+            }
+        }
         (3..=5, Some(name)) => drop(use_name(world, directory, &name).await),
         _ => drop(use_name(world, directory, &format!("tenant-{period}")).await),
     }
@@ -71,6 +78,7 @@ pub(super) async fn use_name(
 }
 
 fn check_winner(world: &World, name: &str, id: u64) {
+    world.state().histories.note_name(name, id);
     if world.state().doomed.contains(&id) {
         return;
     }
@@ -88,6 +96,7 @@ fn check_winner(world: &World, name: &str, id: u64) {
 /// Writes at any replica. Its response must have all writes that were acknowledged before. Returns whether there is one.
 pub(super) async fn write(world: &World, group: u64) -> bool {
     let before = world.state().writes.entry(group).or_default().clone();
+    let has_ended = world.state().histories.ended.contains(&group);
     let nodes = world
         .ids()
         .into_iter()
@@ -106,8 +115,23 @@ pub(super) async fn write(world: &World, group: u64) -> bool {
     };
 
     let all: BTreeSet<u64> = codec::decode_response(&applied.response).unwrap();
-    if !before.is_subset(&all) && !world.state().doomed.contains(&group) {
+    let is_doomed = world.state().doomed.contains(&group);
+    let is_given_up = is_doomed && !world.state().destructions.contains(&group);
+    if !before.is_subset(&all) && !is_given_up {
         violate(world, format!("durability: group {group} has lost a write"));
+    }
+
+    let bootstrap = node
+        .status()
+        .await
+        .ok()
+        .and_then(|it| it.raft.membership.founding());
+    let is_same = bootstrap.is_none_or(|it| world.state().histories.note_write(group, it));
+    if has_ended || !is_same {
+        violate(
+            world,
+            format!("one history: group {group} has returned, or has a second bootstrap"),
+        );
     }
 
     world.count("writes");

@@ -7,8 +7,10 @@
 mod chance;
 mod checks;
 mod clients;
+mod histories;
 mod late_volume;
 mod machine;
+mod mistakes;
 mod network;
 mod operator;
 mod restores;
@@ -46,6 +48,7 @@ fn run(seed: u64, episodes: usize) -> Run {
             troubles::end(world);
             operator::restore_calm(world).await;
             checks::no_write_is_lost(world).await;
+            checks::no_destruction_is_half_done(world).await;
             checks::only_requested_changes(world);
             checks::nothing_moves(world).await;
             status::calm_is_healthy(world).await;

@@ -45,11 +45,7 @@ pub(super) async fn command(world: &World) {
                 world.note("hosts added that do not exist", ());
                 drop(directory.add_host(NewHost::new(99)).await);
             }
-            4 => {
-                world.note("destructions", group);
-                world.state().doomed.insert(group.get());
-                drop(directory.destroy(group).await);
-            }
+            4 => destroy(world, &directory, group).await,
             5 if !is_pinned => {
                 let replicas = chance.pick([None, Some(3), Some(4), Some(5)]).flatten();
                 world.note("placements changed", (group, replicas));
@@ -79,6 +75,20 @@ pub(super) async fn command(world: &World) {
     };
 
     drop(timeout(chance.millis_below(5_000), Box::pin(given)).await);
+}
+
+pub(super) async fn destroy(world: &World, directory: &Directory, group: GroupId) {
+    world.note("destructions", group);
+    let id = group.get();
+    let was_live = world.state().writes.contains_key(&id);
+    if world.state().doomed.insert(id) && was_live {
+        world.state().destructions.insert(id);
+    }
+
+    if directory.destroy(group).await.is_ok() && world.state().destructions.contains(&id) {
+        world.note("destructions acknowledged", group);
+        world.state().histories.ended.insert(id);
+    }
 }
 
 async fn remove(world: &World, directory: &Directory, host: u64, moves_pinned: bool) {
@@ -170,6 +180,12 @@ fn give_up(world: &World, group: u64) {
     if world.state().doomed.insert(group) {
         world.note("failed attempts given up", group);
         may_be_given_up(world, group);
+    } else if world.state().destructions.remove(&group) {
+        world.note("remains of destructions given up", group);
+        assert!(
+            was_directory_harmed(world),
+            "convergence: the destruction of group {group} does not end by itself"
+        );
     }
 }
 
@@ -203,9 +219,10 @@ async fn follow_advice(world: &World, directory: &Directory, report: &DirectoryR
     }
 }
 
-/// A destruction without a quorum may miss replicas, and so may one that a lost directory has recorded.
+/// Removes the groups that the operator has given up.
 async fn end_destructions(world: &World, directory: &Directory) {
-    let doomed = world.state().doomed.clone();
+    let mut doomed = world.state().doomed.clone();
+    doomed.retain(|it| !world.state().destructions.contains(it));
     for group in doomed.into_iter().map(GroupId::new) {
         let record = directory.cached(group);
         // The record of a committed destruction has no members.

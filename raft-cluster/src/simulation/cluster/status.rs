@@ -32,6 +32,10 @@ pub(super) async fn status(world: &World) -> HostHealth {
 
         let report = HostReport {
             verdict: Some(verdict),
+            directory: world
+                .directory(id)
+                .and_then(|it| Some(it.ready_id()?.get())),
+            second_cluster: world.directory(id).and_then(|it| it.second_cluster()),
             ..HostReport::of(&status)
         };
         known.extend(report.peers.iter().map(|it| it.id));

@@ -14,9 +14,9 @@ use tokio::time::{sleep, timeout};
 use super::checks::{is_directory, is_healthy, members_of};
 use super::clients::create_pinned;
 use super::late_volume::LateVolume;
-use super::operator;
 use super::status::healthy_means_service;
 use super::world::{SECOND, World};
+use super::{mistakes, operator};
 use crate::autopilot::Mode;
 
 const HOSTS_MAX: usize = 8;
@@ -62,7 +62,7 @@ pub(super) async fn cause(world: &World) {
         }
 
         let id = chance.pick(world.ids()).unwrap();
-        match chance.below(20) {
+        match chance.below(23) {
             0..=5 => operator::command(world).await,
             6 | 7 if may_lose_data && can_lose(world, id).await => {
                 may_lose_data = false;
@@ -78,6 +78,11 @@ pub(super) async fn cause(world: &World) {
                 world.note("repairs", ());
                 repair(world);
             }
+            20 if world.ids().len() < HOSTS_MAX && chance.one_in(2) => {
+                mistakes::join_wrongly(world)
+            }
+            21 => mistakes::restart_retired(world).await,
+            22 => mistakes::destroy_without_quorum(world).await,
             _ => disturb(world, id),
         }
     }
@@ -234,6 +239,9 @@ fn repair(world: &World) {
             std::mem::replace(&mut it.limits.groups_max, groups_max)
         }) != groups_max
         {
+            world.crash(id);
+        }
+        if world.server(id, |it| it.join.take()).is_some() {
             world.crash(id);
         }
     }

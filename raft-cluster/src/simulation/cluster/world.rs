@@ -14,6 +14,7 @@ use raft_core::memory::MemoryHostStores;
 use tokio::task::AbortHandle;
 
 use super::chance::Chance;
+use super::histories::Histories;
 use super::machine::Machines;
 use super::network::{Network, Port};
 use crate::autopilot::Autopilot;
@@ -45,6 +46,9 @@ pub(super) struct State {
     pub(super) writes: BTreeMap<u64, BTreeSet<u64>>,
     /// The groups that the operator has tried to destroy.
     pub(super) doomed: BTreeSet<u64>,
+    /// Those of them that were live at that time. The operator does nothing further about these.
+    pub(super) destructions: BTreeSet<u64>,
+    pub(super) histories: Histories,
     /// For each pinned group, the voters that the operator has not asked to move.
     pub(super) pinned: BTreeMap<u64, Vec<u64>>,
     /// The first broken promise that a client has seen.
@@ -61,6 +65,8 @@ pub(super) struct Server {
     pub(super) placement: PlacementConfig,
     /// The hosts in its configuration. With `None`, all that exist at its start.
     pub(super) listed: Option<Vec<u64>>,
+    /// The address in its key `join`, which takes the place of those hosts.
+    pub(super) join: Option<String>,
     /// Whether its program keeps no directory.
     pub(super) is_old: bool,
     process: Option<(Host, AbortHandle)>,
@@ -202,13 +208,18 @@ impl World {
         let mut listed = self
             .server(id, |it| it.listed.clone())
             .unwrap_or_else(|| self.ids());
-        listed.retain(|it| *it != id);
+        let join = self.server(id, |it| it.join.clone());
+        listed.retain(|it| *it != id && join.is_none());
         let port = Port {
             network: Arc::clone(&self.network),
             id,
             boot: self.chance.number(),
             address: self.address(id),
-            configured: listed.iter().map(|it| self.address(*it)).collect(),
+            configured: listed
+                .iter()
+                .map(|it| self.address(*it))
+                .chain(join)
+                .collect(),
         };
 
         let autopilot = self.state().autopilot.clone();
@@ -216,6 +227,7 @@ impl World {
         self.server(id, |server| {
             let options = DirectoryOptions::new(&port.address)
                 .peers(listed.into_iter().zip(&port.configured))
+                .only_joins(server.join.is_some())
                 .placement(server.placement.clone());
             let builder = Host::builder(
                 id,

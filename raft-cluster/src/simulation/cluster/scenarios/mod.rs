@@ -2,6 +2,8 @@
 
 mod chores;
 mod creation;
+mod destruction;
 mod formation;
 mod moves;
+mod one_cluster;
 mod setting;

@@ -1,0 +1,229 @@
+//! There is one cluster, and one group for a name.
+
+use raft_core::id::GroupId;
+use raft_core::memory::MemoryHostStores;
+use tokio::time::sleep;
+
+use super::setting::hosts_in;
+use crate::api::directory::{DirectoryState, HostState, NewHost};
+use crate::cluster::HostChanges;
+use crate::simulation::cluster::world::{SECOND, World, simulate};
+
+const FIRST: [u64; 3] = [1, 2, 3];
+
+fn removal_of(hosts: &[u64]) -> HostChanges {
+    HostChanges {
+        remove: hosts.to_vec(),
+        ..HostChanges::default()
+    }
+}
+
+/// Hosts 4 to 6 join through host 1, and take a tenant over from the first three, which are retired.
+async fn replace_first_hosts(world: &World) {
+    for _ in FIRST {
+        world.server(world.add_server(), |it| it.listed = Some(FIRST.into()));
+    }
+    world.grow(0).await;
+    world.tenants(1).await;
+
+    for _ in 0..3 {
+        let join = Some(world.address(1));
+        world.server(world.add_server(), |it| it.join = join);
+    }
+    world.grow(0).await;
+    world.at(4).change_hosts(removal_of(&FIRST)).await.unwrap();
+    world.calm().await;
+}
+
+/// The host neither denies nor creates a name, and gives this reason for not being ready.
+async fn assert_outside(world: &World, host: u64, words: &str) {
+    let directory = world.at(host);
+    assert_eq!(directory.find("new").await.unwrap_err().status(), 503);
+    assert_eq!(
+        directory.get_or_create("new").await.unwrap_err().status(),
+        503
+    );
+
+    let reason = directory.outsider_reason().unwrap();
+    assert!(reason.contains(words), "{reason}");
+}
+
+#[test]
+fn retired_hosts_bootstrap_no_second_cluster_although_one_has_a_new_disk() {
+    simulate(0, async |world| {
+        replace_first_hosts(world).await;
+        world.isolate(&FIRST);
+        for host in FIRST {
+            world.restart(host, |_| ());
+        }
+        sleep(20 * SECOND).await;
+        assert_outside(world, 1, "was removed").await;
+        assert_eq!(world.at(1).rebuild().await.unwrap_err().status(), 409);
+
+        world.wipe(1);
+        sleep(20 * SECOND).await;
+        assert_eq!(world.at(1).report().await.state, DirectoryState::Absent);
+    });
+}
+
+#[test]
+fn retired_hosts_on_new_disks_stop_serving_when_their_cluster_reaches_one() {
+    simulate(0, async |world| {
+        replace_first_hosts(world).await;
+        world.isolate(&FIRST);
+        for host in FIRST {
+            world.restart(host, |it| it.disk = MemoryHostStores::new());
+        }
+        let second = world.at(1).get_or_create("tenant-0").await.unwrap();
+
+        world.heal();
+        world.restart(4, |_| ());
+        sleep(30 * SECOND).await;
+        for host in FIRST {
+            assert_outside(world, host, "was removed").await;
+            assert!(
+                world
+                    .host(host)
+                    .unwrap()
+                    .node(GroupId::new(second.id))
+                    .is_none()
+            );
+        }
+        world.at(4).get_or_create("other").await.unwrap();
+    });
+}
+
+#[test]
+fn hosts_that_join_themselves_or_each_other_bootstrap_nothing() {
+    simulate(0, async |world| {
+        for address in ["host-1", "host-3", "host-2"] {
+            world.restart(world.add_server(), |it| it.join = Some(address.into()));
+        }
+        sleep(20 * SECOND).await;
+        for host in world.ids() {
+            assert_outside(world, host, "check that `join`").await;
+        }
+    });
+}
+
+#[test]
+fn a_first_host_does_not_wait_for_a_joining_one_with_a_lower_id() {
+    simulate(0, async |world| {
+        world.server(world.add_server(), |it| it.join = Some("host-2".into()));
+        world.server(world.add_server(), |it| it.listed = Some(Vec::new()));
+        world.grow(0).await;
+        assert_eq!(world.at(1).outsider_reason(), None);
+    });
+}
+
+#[test]
+fn an_established_cluster_reports_an_older_one_and_does_not_join_it() {
+    simulate(0, async |world| {
+        world.restart(world.add_server(), |it| it.listed = Some(Vec::new()));
+        world.at(1).get_or_create("acme").await.unwrap();
+        sleep(5 * SECOND).await;
+        for _ in 0..2 {
+            world.server(world.add_server(), |it| it.listed = Some(vec![2, 3]));
+        }
+        world.start_all();
+        let acme = world.at(2).get_or_create("acme").await.unwrap();
+
+        world.restart(1, |it| it.join = Some("host-2".into()));
+        sleep(30 * SECOND).await;
+        for host in [1, 2] {
+            assert!(world.at(host).second_cluster().is_some());
+            let problem = world.at(host).get_or_create("new").await.unwrap_err();
+            assert!(problem.message.contains("two clusters"), "{problem}");
+        }
+        assert_eq!(world.at(2).find("acme").await, Ok(Some(acme)));
+
+        world.wipe(1);
+        world.calm().await;
+        world.at(2).get_or_create("new").await.unwrap();
+    });
+}
+
+#[test]
+fn a_rival_neither_serves_nor_inherits_the_name() {
+    simulate(0, async |world| {
+        world.grow(3).await;
+        let recorded = world.tenants(1).await.remove(0);
+        let id = GroupId::new(recorded.id);
+        world.restart(world.add_server(), |it| it.listed = Some(Vec::new()));
+        world.at(4).get_or_create("tenant-0").await.unwrap();
+
+        world.restart(4, |it| it.join = Some("host-1".into()));
+        sleep(SECOND / 2).await;
+        for _ in 0..200 {
+            assert!(world.host(4).unwrap().node(id).is_none());
+            sleep(SECOND / 20).await;
+        }
+        assert_eq!(world.report_after(10).await.rival_hosts, [4].into());
+        assert_eq!(world.at(1).destroy(id).await.unwrap_err().status(), 409);
+
+        for host in FIRST {
+            world.isolate(&[host]);
+            world.host(host).unwrap().erase(id).await.unwrap();
+        }
+        world.heal();
+        assert_eq!(world.report_after(30).await.unreachable.count, 1);
+        assert_eq!(
+            world.at(4).cached(id).unwrap().bootstrap_id,
+            recorded.bootstrap_id
+        );
+    });
+}
+
+#[test]
+fn a_rejected_change_of_the_hosts_changes_none() {
+    simulate(0, async |world| {
+        world.grow(3).await;
+        world.tenants(1).await;
+
+        for hosts in [[1, 2, 3].as_slice(), &[1, 9], &[1, 2]] {
+            let outcome = world.at(3).change_hosts(removal_of(hosts)).await;
+            assert_eq!(outcome.unwrap_err().status(), 409);
+            assert_eq!(
+                hosts_in(&world.report_after(1).await, HostState::Active),
+                FIRST
+            );
+        }
+    });
+}
+
+#[test]
+fn of_two_concurrent_changes_that_exclude_each_other_one_takes_effect_whole() {
+    simulate(0, async |world| {
+        world.grow(4).await;
+        world.network.state().delay_millis_max = 20;
+        let directory = world.at(1);
+
+        let (one, other) = tokio::join!(
+            directory.change_hosts(removal_of(&[1, 2])),
+            directory.change_hosts(removal_of(&[3, 4])),
+        );
+        assert_ne!(one.is_ok(), other.is_ok());
+        assert_eq!(
+            hosts_in(&directory.report().await, HostState::Active).len(),
+            2
+        );
+    });
+}
+
+#[test]
+fn no_group_is_created_on_one_disk_while_the_other_hosts_are_leaving() {
+    simulate(0, async |world| {
+        world.grow(3).await;
+        world.tenants(1).await;
+
+        let mut replacement = removal_of(&[1, 2]);
+        replacement.add = Some(NewHost::new(4));
+        world.at(3).change_hosts(replacement).await.unwrap();
+
+        let problem = world.at(3).get_or_create("acme").await.unwrap_err();
+        assert!(
+            problem.message.contains("too many are leaving"),
+            "{problem}"
+        );
+    });
+}
