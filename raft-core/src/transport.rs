@@ -33,6 +33,10 @@ use crate::message::Message;
 /// `send` is called on the event loop: it never blocks and never waits. If a bounded queue is full, the
 /// message is dropped and counted; Raft sends again what matters.
 ///
+/// **Connections.** A working connection delivers a message without waiting for a later one. A client that stays
+/// silent or sends garbage keeps no node from connecting. A node that joins knows no addresses yet, so a peer with an
+/// empty address is reached if it has connected to this node.
+///
 /// **Lanes.** Messages whose body [is control](crate::message::Body::is_control) never queue behind
 /// entries, and neither kind queues behind a snapshot (rule 7).
 #[doc(alias("RaftNetwork", "RaftNetworkFactory"))]

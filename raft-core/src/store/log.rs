@@ -24,6 +24,14 @@ use crate::id::{ChainLink, LogIndex};
 /// whenever it reads the record, and returns [`StoreError::Damaged`] with the index if they fail. It never
 /// hides corruption by returning fewer entries.
 ///
+/// **Loss.** A store never opens with less than it has made durable, even if its process was killed. If a file
+/// is corrupt, missing or replaced by an older copy, the store returns an error or still has everything. A
+/// [`Watermark`](super::Watermark) detects the losses that checksums cannot.
+///
+/// **Numbers.** Terms use all 64 bits, and indexes 63: a single restore can raise the index by 2^32 or more.
+///
+/// **Lock.** While a store on files is open, a second opening fails with [`StoreError::InUse`].
+///
 /// **Errors.** After any error the owner drops the store; it may open it again. After an error the effect
 /// of the failed call, and of those since the last sync, is unknown.
 #[doc(alias("RaftLogStorage", "Storage", "WAL"))]
