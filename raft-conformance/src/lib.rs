@@ -1,8 +1,33 @@
 //! Test suites that every backend must pass. Each property is one function and one named test.
 //!
-//! To test a store, implement [`Backend`] in a test file and call a macro for each suite. The macro expands
-//! to one `#[test]` for each property. A property that fails panics with the expected and the actual
-//! result. Some suites need more control over the backend:
+//! For a backend that is registered with `raft-backends`, one macro runs every suite that applies, and ends with a
+//! [cluster under faults](cluster):
+//!
+//! ```no_run
+//! mod store {
+//!     use raft_backends::StoreKind;
+//!     use raft_conformance::{RegisteredStore, full_store_conformance};
+//!
+//!     // For your own store, pass the result of `register_store`.
+//!     full_store_conformance!(RegisteredStore::new(StoreKind::Wal));
+//! }
+//!
+//! mod transport {
+//!     use raft_backends::TransportKind;
+//!     use raft_conformance::{RegisteredTransport, full_transport_conformance};
+//!
+//!     full_transport_conformance!(RegisteredTransport::new(TransportKind::Tcp).on_streams());
+//! }
+//! # fn main() {}
+//! ```
+//!
+//! A test that fails shows the expected and the actual result, the sentences of the contract that it tests, and the
+//! usual cause. A test that cannot run prints the reason to the standard error, and passes.
+//!
+//! # Single suites
+//!
+//! For a store that is not registered, implement [`Backend`] and call a macro for each suite. Some suites need more
+//! control over the backend:
 //!
 //! | the backend can | implement | macros |
 //! |---|---|---|
@@ -13,9 +38,6 @@
 //! | store its files on a [`medium::Medium`] | [`CrashBackend`] | [`crash_conformance!`](crate::crash_conformance) |
 //! | be opened by another process | a function | [`kill_conformance!`](crate::kill_conformance), [`snapshot_kill_conformance!`](crate::snapshot_kill_conformance) |
 //! | the same, on Linux, with a C compiler | a function | `disk_conformance!` |
-//!
-//! Each capability is a trait of its own. So a suite that cannot be run is not called, and never passes
-//! without testing anything.
 //!
 //! # A store
 //!
@@ -161,13 +183,19 @@
 //! The suite for transports is in the module [`transport`], and the one for state machines in [`state_machine`].
 //!
 //! The suites themselves are tested, too: `tests/it/broken_stores` and `tests/it/broken_transports` contain a
-//! faulty backend for each property.
+//! faulty backend for each property, and `src/contract` assigns the properties to the sentences of the traits.
 
+pub mod cluster;
+mod contract;
 mod deprecated;
+mod registered;
 pub mod state_machine;
 mod store;
 pub mod transport;
 
+#[doc(hidden)]
+pub use contract::explained;
+pub use registered::{RegisteredStore, RegisteredTransport, provider};
 pub use state_machine::TestedMachine;
 #[cfg(target_os = "linux")]
 pub use store::cost;
@@ -179,6 +207,6 @@ pub use store::files::{FileBackend, OnDirectory};
 pub use store::host_store::HostStoreBackend;
 pub use store::{Backend, command, directory, entries_after, sized, store_snapshot};
 pub use store::{
-    crash, faults, files, host_store, kill, kill_snapshots, log, medium, model, reading, snapshot,
-    snapshot_files, stable,
+    crash, extremes, faults, files, host_store, kill, kill_snapshots, log, loss, medium, model,
+    reading, snapshot, snapshot_files, stable,
 };

@@ -2,7 +2,7 @@
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
-use raft_core::store::{LogBounds, StoreError, Stores};
+use raft_core::store::{HostStore, LogBounds, SpaceUse, StoreError, Stores};
 
 use super::{Backend, entries_after};
 
@@ -16,17 +16,24 @@ pub(super) fn filled(backend: &mut dyn Backend, count: usize) -> (Stores, Vec<En
 }
 
 pub(super) fn assert_refused(backend: &mut dyn Backend, stored: &[Entry], refused: &[Entry]) {
-    let mut stores = backend.open();
-    if bounds(&stores).is_empty() {
-        commit(&mut stores, stored);
+    for is_shared in [false, true] {
+        let mut stores = backend.open();
+        if bounds(&stores).is_empty() {
+            commit(&mut stores, stored);
+        }
+
+        let result = if is_shared {
+            stores.log.append_shared(&refused.iter().cloned().collect())
+        } else {
+            stores.log.append(refused)
+        };
+        assert!(
+            matches!(result, Err(StoreError::Misuse { .. })),
+            "{refused:?} after {stored:?}: {result:?}"
+        );
+        assert_eq!(bounds(&stores).last, last_link(stored));
+        assert_log(&reopen(backend, stores), ChainLink::ORIGIN, stored);
     }
-    let result = stores.log.append(refused);
-    assert!(
-        matches!(result, Err(StoreError::Misuse { .. })),
-        "{refused:?} after {stored:?}: {result:?}"
-    );
-    assert_eq!(bounds(&stores).last, last_link(stored));
-    assert_log(&reopen(backend, stores), ChainLink::ORIGIN, stored);
 }
 
 /// Checks the bounds of the log and every entry in it.
@@ -100,4 +107,23 @@ pub(super) fn link(index: u64, term: u64) -> ChainLink {
         id: LogId::new(Term::new(term), LogIndex::new(index)),
         checksum: 0xabcd,
     }
+}
+
+/// The situation in which a store has the most reason to give space back.
+pub(super) fn full_disk() -> SpaceUse {
+    let mut space = SpaceUse::default();
+    space.is_disk_full = true;
+    space.log_bytes_max = 1;
+    space
+}
+
+/// Reclaims space as a host does, until no work is left.
+pub(super) fn reclaim_all(host: &mut dyn HostStore) -> Result<(), StoreError> {
+    let mut calls = 0;
+    while host.reclaim(full_disk())? {
+        host.commit()?;
+        calls += 1;
+        assert!(calls < 10_000, "reclaim always has more work");
+    }
+    Ok(())
 }

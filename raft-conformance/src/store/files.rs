@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use memchr::memmem;
 use raft_core::store::{StoreError, Stores};
 use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
@@ -13,6 +14,7 @@ use rand_pcg::Pcg64;
 use super::Backend;
 use super::history::{Call, History, State, Step, run, vote};
 use super::medium::Files;
+use crate::transport::Verdict;
 
 /// A backend on files that can be copied, changed, and opened in another place.
 pub trait FileBackend: Backend {
@@ -26,6 +28,18 @@ pub trait FileBackend: Backend {
     /// # Errors
     /// [`StoreError`] if the stores cannot be opened. These properties test that error.
     fn open_copy(&mut self, files: &Files) -> Result<Stores, StoreError>;
+
+    /// As [`FileBackend::files`], for the latest copy, also if that did not open. Returns `None`, the default, if the
+    /// backend cannot list them. The suites then do not check what an opening leaves behind.
+    fn files_of_copy(&mut self) -> Option<Files> {
+        None
+    }
+
+    /// Tries to open the stores of [`Backend::open`] while they are open. Returns `None`, the default, if the backend
+    /// cannot try that.
+    fn open_twice(&mut self) -> Option<Result<Stores, StoreError>> {
+        None
+    }
 }
 
 /// A [`FileBackend`] whose stores have a directory for themselves. Copies are opened in another directory.
@@ -105,6 +119,14 @@ impl<D: AsRef<Path>> FileBackend for OnDirectory<D> {
         write_files(self.copy.as_ref(), files).expect("the copy is written");
         (self.open)(self.copy.as_ref())
     }
+
+    fn files_of_copy(&mut self) -> Option<Files> {
+        Some(read_files(self.copy.as_ref()).expect("the directory is read"))
+    }
+
+    fn open_twice(&mut self) -> Option<Result<Stores, StoreError>> {
+        Some((self.open)(self.directory.as_ref()))
+    }
 }
 
 /// Makes a test for each property of logs and stable records on files. `$backend` makes a new, empty
@@ -117,6 +139,13 @@ macro_rules! file_conformance {
             a_flipped_byte_is_noticed_before_it_is_used,
             a_file_cut_short_is_noticed_before_it_is_used,
             damage_is_named_by_place_and_record,
+            an_open_store_is_locked,
+        ] }
+        $crate::conformance_tests! { loss, $backend, [
+            corruption_after_a_kill_is_not_taken_for_a_torn_write,
+            a_corrupt_record_of_any_kind_is_noticed,
+            a_lost_file_is_not_taken_for_a_new_store,
+            an_older_copy_of_a_file_is_noticed,
         ] }
     };
 }
@@ -264,7 +293,31 @@ pub fn damage_is_named_by_place_and_record(backend: &mut dyn FileBackend) {
     assert!(named > 0, "no corruption was reported as such");
 }
 
-const STEPS: [Step; 8] = [
+/// Two nodes on the same files could vote twice. A rejected opening neither releases the lock nor changes the data.
+pub fn an_open_store_is_locked(backend: &mut dyn FileBackend) -> Verdict {
+    let mut stores = backend.open();
+    let mut history = History::default();
+    for term in 1..=2 {
+        let Some(second) = backend.open_twice() else {
+            return Verdict::Skipped("FileBackend::open_twice");
+        };
+        assert!(
+            matches!(second, Err(StoreError::InUse { .. })),
+            "a second opening returns {second:?}"
+        );
+        run(
+            &mut stores,
+            &mut history,
+            &[Step::Append { term, count: 2 }],
+        );
+    }
+
+    drop(stores);
+    assert_eq!(State::read(&backend.open()).expect("read"), history.now());
+    Verdict::Held
+}
+
+pub(super) const STEPS: [Step; 8] = [
     Step::Append { term: 1, count: 20 },
     vote(1, 24),
     Step::Replace {
@@ -283,7 +336,7 @@ const STEPS: [Step; 8] = [
 ];
 
 /// The files of a closed store, and their contents.
-fn filled(backend: &mut dyn FileBackend) -> (Files, State) {
+pub(super) fn filled(backend: &mut dyn FileBackend) -> (Files, State) {
     let mut stores = backend.open();
     let mut history = History::default();
     run(&mut stores, &mut history, &STEPS);
@@ -292,7 +345,7 @@ fn filled(backend: &mut dyn FileBackend) -> (Files, State) {
 }
 
 /// Damage that the store has reported.
-struct Noticed {
+pub(super) struct Noticed {
     error: StoreError,
     /// The entry that could not be read.
     entry: Option<u64>,
@@ -300,7 +353,11 @@ struct Noticed {
 
 /// Opens the stores and reads everything. Returns `None` if the damage did no harm.
 #[track_caller]
-fn examine(backend: &mut dyn FileBackend, damaged: &Damaged, expected: &State) -> Option<Noticed> {
+pub(super) fn examine(
+    backend: &mut dyn FileBackend,
+    damaged: &Damaged,
+    expected: &State,
+) -> Option<Noticed> {
     let stores = match backend.open_copy(&damaged.files) {
         Ok(stores) => stores,
         Err(error) => return Some(noticed(damaged, error, None)),
@@ -345,7 +402,7 @@ fn first_unreadable(stores: &Stores, expected: &State) -> Option<u64> {
 /// Files with one change.
 pub(super) struct Damaged {
     pub(super) files: Files,
-    what: String,
+    pub(super) what: String,
 }
 
 impl fmt::Display for Damaged {
@@ -373,6 +430,52 @@ pub(super) fn cuts(files: &Files, most: usize) -> impl Iterator<Item = Damaged> 
     at_some_places(files, most, |bytes, at, _| {
         bytes.truncate(at);
         format!("cut off at byte {at}")
+    })
+}
+
+/// Copies of the files, each with one flipped bit in a place that holds one of the `records`.
+pub(super) fn flips_within(files: &Files, records: &[&[u8]]) -> impl Iterator<Item = Damaged> {
+    let mut places = Vec::new();
+    for (name, bytes) in files {
+        for record in records {
+            // A long record may be split between pages.
+            let start = record.get(..32).unwrap_or(record);
+            let mut next = 0;
+            for at in memmem::find_iter(bytes, start) {
+                if at >= next {
+                    places.push((name, at + start.len() / 2));
+                    next = at + record.len();
+                }
+            }
+        }
+    }
+
+    places.into_iter().map(|(name, at)| {
+        let mut files = files.clone();
+        let byte = files.get_mut(name).and_then(|bytes| bytes.get_mut(at));
+        *byte.expect("it was found there") ^= 1;
+        let what = format!("{name}, byte {at} ^ 0x01");
+        Damaged { files, what }
+    })
+}
+
+/// Copies of the files, each with one file that is missing, empty or all zeros.
+pub(super) fn losses(files: &Files) -> impl Iterator<Item = Damaged> {
+    files.iter().flat_map(move |(name, bytes)| {
+        let remains = [
+            ("missing", None),
+            ("empty", Some(0)),
+            ("all zeros", Some(bytes.len())),
+        ];
+        remains.into_iter().map(move |(state, zeros)| {
+            let mut files = files.clone();
+            match zeros {
+                Some(count) => files.insert(name.clone(), vec![0; count]),
+                None => files.remove(name),
+            };
+            let what = format!("{name} is {state}");
+            Damaged { files, what }
+        })
     })
 }
 

@@ -89,6 +89,10 @@ pub(super) enum Step {
 impl Call {
     pub(super) fn make(&self, stores: &mut Stores) -> Result<(), StoreError> {
         match self {
+            // A store may implement the two methods separately, so both are used.
+            Self::Append(entries) if entries.len().is_multiple_of(2) => {
+                stores.log.append_shared(&entries.iter().cloned().collect())
+            }
             Self::Append(entries) => stores.log.append(entries),
             Self::Truncate(from) => stores.log.truncate_suffix(*from),
             Self::Purge(through) => stores.log.purge_prefix(*through),

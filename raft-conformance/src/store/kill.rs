@@ -58,7 +58,9 @@ macro_rules! kill_tests {
             #[test]
             fn $property() {
                 let test = concat!(module_path!(), "::", stringify!($property));
-                $crate::$suite::$property(test, || $directory, &$open, $cycles);
+                $crate::explained(stringify!($property), &mut || {
+                    $crate::$suite::$property(test, || $directory, &$open, $cycles);
+                });
             }
         )*
     };

@@ -2,15 +2,16 @@
 
 #![expect(clippy::indexing_slicing, reason = "a property that fails panics")]
 
-use raft_core::entry::{Entry, Payload, Proposal};
+use raft_core::entry::{Entries, Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, LogIndex, Term};
-use raft_core::store::{LogBounds, StoreError};
+use raft_core::store::{LogBounds, StableKey, StoreError};
 use raft_core::time::ClusterTime;
 
 use super::calls::{
-    append, assert_log, assert_refused, bounds, commit, filled, last_link, link, purge, reopen,
-    sync, truncate,
+    append, assert_log, assert_refused, bounds, commit, filled, full_disk, last_link, link, purge,
+    reopen, sync, truncate,
 };
+use super::history::{Call, History, State, Step, run, vote};
 use super::{Backend, command, entries_after, sized};
 
 /// Makes a test for each property of a [`LogStore`](raft_core::store::LogStore). `$backend` makes a new, empty
@@ -39,6 +40,9 @@ macro_rules! log_conformance {
             purging_through_another_entry_drops_the_log,
             purging_again_changes_nothing,
             calls_between_two_syncs_may_cross,
+            shared_entries_are_appended_like_others,
+            unsynced_calls_leave_a_prefix,
+            reclaiming_changes_no_data,
         ] }
         $crate::conformance_tests! { reading, $backend, [
             a_read_gives_at_least_one_entry_within_its_bytes,
@@ -49,9 +53,16 @@ macro_rules! log_conformance {
             an_outline_has_no_replaced_entry,
             readers_see_whole_entries_while_another_thread_writes,
             a_long_log_is_kept_and_found,
+            a_read_has_no_limit_but_its_bytes,
         ] }
         $crate::conformance_tests! { model, $backend, [
             random_calls_agree_with_a_simple_model,
+        ] }
+        $crate::conformance_tests! { extremes, $backend, [
+            indexes_of_every_width_are_kept,
+            terms_and_checksums_of_every_width_are_kept,
+            every_field_of_an_entry_is_kept,
+            entries_of_every_size_are_kept,
         ] }
     };
 }
@@ -311,4 +322,91 @@ pub fn calls_between_two_syncs_may_cross(backend: &mut dyn Backend) {
     let expected = [&new[2..3], &newer].concat();
     assert_log(&stores, new[1].link(), &expected);
     assert_log(&reopen(backend, stores), new[1].link(), &expected);
+}
+
+/// The node appends only by `append_shared`, and often passes a part of a batch.
+pub fn shared_entries_are_appended_like_others(backend: &mut dyn Backend) {
+    let entries = entries_after(ChainLink::ORIGIN, 1, 9);
+    let batch: Entries = entries.iter().cloned().collect();
+
+    let mut stores = backend.open();
+    for (from, to) in [(0, 1), (1, 4), (4, 9)] {
+        let mut part = batch.clone();
+        part.truncate(to);
+        part.advance(from);
+        stores.log.append_shared(&part).expect("append");
+        assert_eq!(bounds(&stores).last, entries[to - 1].link());
+    }
+    truncate(&mut stores, 8);
+    purge(&mut stores, entries[1].link());
+    sync(&mut stores);
+
+    assert_log(&stores, entries[1].link(), &entries[2..7]);
+    assert_log(&reopen(backend, stores), entries[1].link(), &entries[2..7]);
+}
+
+/// The store is dropped after a vote, a truncation, an append and a purge, or after the first of them, without a sync.
+pub fn unsynced_calls_leave_a_prefix(backend: &mut dyn Backend) {
+    let mut state = State::default();
+    for count in 1..=4_u8 {
+        let term = 2 * u64::from(count);
+        let mut stores = backend.open();
+        let mut history = History::of(state);
+        run(
+            &mut stores,
+            &mut history,
+            &[Step::Append { term, count: 6 }],
+        );
+
+        let old = history.now().log.entries;
+        let calls = [
+            Call::SetWithLog(StableKey::HardState, vec![count]),
+            Call::Truncate(old[4].index()),
+            Call::Append(entries_after(old[3].link(), term + 1, 4)),
+            Call::Purge(old[1].link()),
+        ];
+        for call in &calls[..count.into()] {
+            history.make(call, &mut stores).expect("the call");
+        }
+
+        state = State::read(&reopen(backend, stores)).expect("everything is readable");
+        history.check(&state, &format!("dropped after {count} calls"));
+    }
+}
+
+/// Entries, records and open readers outlast it, and later writes go to the right place.
+pub fn reclaiming_changes_no_data(backend: &mut dyn Backend) {
+    let mut stores = backend.open();
+    let mut reader = stores.log.reader().expect("open a reader");
+    let mut history = History::default();
+    for term in 1..=2 {
+        let steps = [
+            vote(term, 20),
+            Step::Large {
+                term,
+                bytes: 2 << 20,
+            },
+            Step::Append { term, count: 3 },
+        ];
+        run(&mut stores, &mut history, &steps);
+        let count = history.now().log.entries.len() - 3;
+        run(&mut stores, &mut history, &[Step::Purge { count }]);
+
+        stores.log.reclaim(full_disk()).expect("reclaim");
+        assert_eq!(State::read(&stores).expect("read"), history.now());
+
+        run(
+            &mut stores,
+            &mut history,
+            &[Step::Append { term, count: 1 }],
+        );
+        let found = reader.read(bounds(&stores).range(), usize::MAX);
+        assert_eq!(found.expect("read"), history.now().log.entries);
+    }
+
+    drop(reader);
+    assert_eq!(
+        State::read(&reopen(backend, stores)).expect("read"),
+        history.now()
+    );
 }

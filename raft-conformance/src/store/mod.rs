@@ -6,6 +6,7 @@ pub mod cost;
 pub mod crash;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 pub mod disk;
+pub mod extremes;
 pub mod faults;
 pub mod files;
 mod history;
@@ -13,6 +14,7 @@ pub mod host_store;
 pub mod kill;
 pub mod kill_snapshots;
 pub mod log;
+pub mod loss;
 mod make;
 pub mod medium;
 pub mod model;
@@ -45,8 +47,8 @@ macro_rules! conformance_tests {
     ($suite:ident, $backend:expr, [$($property:ident,)*]) => {
         $(
             #[test]
-            fn $property() {
-                $crate::$suite::$property(&mut $backend);
+            fn $property() -> impl ::std::process::Termination {
+                $crate::explained(stringify!($property), &mut || $crate::$suite::$property(&mut $backend))
             }
         )*
     };

@@ -33,6 +33,7 @@ pub fn a_read_gives_at_least_one_entry_within_its_bytes(backend: &mut dyn Backen
         (3, record(2) + record(3), 2),
         (3, record(2) + record(3) - 1, 1),
         (1, record(0) + record(1), 2),
+        (1, record(0) + record(2), 1),
         (1, usize::MAX, 5),
     ] {
         let expected = &entries[from - 1..from - 1 + count];
@@ -41,6 +42,19 @@ pub fn a_read_gives_at_least_one_entry_within_its_bytes(backend: &mut dyn Backen
     }
     let found = read(&stores, 2, 4, usize::MAX).expect("entries are there");
     assert_eq!(found, entries[1..3]);
+}
+
+/// One read returns thousands of entries, and a limit above 4 GiB is not a small one.
+pub fn a_read_has_no_limit_but_its_bytes(backend: &mut dyn Backend) {
+    let (stores, entries) = filled(backend, 4_200);
+    for bytes_max in [usize::MAX, usize::MAX / 2 + 1] {
+        let found = read(&stores, 1, 4_201, bytes_max).expect("entries are there");
+        assert!(
+            found == entries,
+            "{} of 4200 entries within {bytes_max} bytes",
+            found.len()
+        );
+    }
 }
 
 /// Reading purged entries returns an error of its own, so that a leader can distinguish a follower that is
@@ -52,7 +66,8 @@ pub fn a_read_of_purged_entries_says_so(backend: &mut dyn Backend) {
     for from in [1, 3] {
         let refused = read(&stores, from, 5, usize::MAX);
         assert!(
-            matches!(refused, Err(StoreError::Purged { .. })),
+            matches!(refused, Err(StoreError::Purged { requested, purged })
+                if requested.get() == from && purged.get() == 3),
             "{refused:?}"
         );
     }
@@ -60,7 +75,9 @@ pub fn a_read_of_purged_entries_says_so(backend: &mut dyn Backend) {
 
 /// Reading beyond the end is misuse. A store never returns fewer entries without an error.
 pub fn a_read_beyond_the_end_is_misuse(backend: &mut dyn Backend) {
-    let (stores, _) = filled(backend, 3);
+    let (mut stores, _) = filled(backend, 4);
+    truncate(&mut stores, 4);
+    sync(&mut stores);
     for (from, to) in [(4, 5), (2, 6)] {
         let refused = read(&stores, from, to, usize::MAX);
         assert!(

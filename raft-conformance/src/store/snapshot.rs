@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::slice;
 use std::sync::Arc;
+use std::thread;
 
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
 use raft_core::membership::Membership;
@@ -12,6 +13,7 @@ use raft_core::time::ClusterTime;
 
 use super::Backend;
 use super::calls::reopen;
+use crate::transport::Verdict;
 
 /// Makes a test for each property of a [`SnapshotStore`](raft_core::store::SnapshotStore). `$backend` makes a
 /// new, empty [`Backend`].
@@ -35,6 +37,16 @@ macro_rules! snapshot_conformance {
             a_reader_that_starts_later_gives_the_rest,
             a_snapshot_that_is_not_there_is_misuse,
             an_open_reader_reads_on_after_removal,
+            an_abandoned_replacement_leaves_the_finished_snapshot,
+            a_kept_part_is_removed_by_a_newer_snapshot,
+            a_removed_snapshot_stays_removed,
+            readers_of_one_snapshot_are_independent,
+            threads_share_the_snapshot_store,
+            skipping_bytes_keeps_the_position,
+            the_reported_sizes_are_plausible,
+        ] }
+        $crate::conformance_tests! { extremes, $backend, [
+            snapshots_with_numbers_of_every_width_are_kept,
         ] }
     };
 }
@@ -92,6 +104,9 @@ pub fn finishing_the_same_snapshot_again_replaces_it(backend: &mut dyn Backend) 
     let second = write(&stores, 7, b"the second one");
     assert_eq!(list(&stores), slice::from_ref(&second));
     assert_eq!(read(&stores, &second), b"the second one");
+
+    let shorter = write(&stores, 7, b"third");
+    assert_eq!(read(&reopen(backend, stores), &shorter), b"third");
 }
 
 /// Both may end with the same entry: this node may take one while it receives the other from the leader.
@@ -221,10 +236,13 @@ pub fn a_reader_that_starts_later_gives_the_rest(backend: &mut dyn Backend) {
         kept.add(part(&data, 0..from));
         let (_, mut reader) = stores.snapshots.open(meta.id()).expect("open");
         let mut found = Vec::new();
-        if reader.start_after(kept).expect("start") {
-            reader.read_to_end(&mut found).expect("read");
-            assert_eq!(found, rest(&data, from));
-        }
+        let has_moved = reader.start_after(kept).expect("start");
+        reader.read_to_end(&mut found).expect("read");
+        let position = if has_moved { from } else { 0 };
+        assert!(
+            found == rest(&data, position),
+            "the bytes after {position} differ"
+        );
     }
 }
 
@@ -232,11 +250,14 @@ pub fn a_reader_that_starts_later_gives_the_rest(backend: &mut dyn Backend) {
 pub fn a_snapshot_that_is_not_there_is_misuse(backend: &mut dyn Backend) {
     let stores = backend.open();
     write(&stores, 3, b"x");
-    let refused = stores.snapshots.open(header(4).last.id).err();
-    assert!(
-        matches!(refused, Some(StoreError::Misuse { .. })),
-        "{refused:?}"
-    );
+    let of_other_term = LogId::new(Term::new(1), LogIndex::new(3));
+    for id in [header(2).last.id, header(4).last.id, of_other_term] {
+        let refused = stores.snapshots.open(id).err();
+        assert!(
+            matches!(refused, Some(StoreError::Misuse { .. })),
+            "snapshot {id}: {refused:?}"
+        );
+    }
 }
 
 /// A reader that was opened for a transfer can read the snapshot to its end.
@@ -250,6 +271,145 @@ pub fn an_open_reader_reads_on_after_removal(backend: &mut dyn Backend) {
     let mut data = Vec::new();
     reader.read_to_end(&mut data).expect("read");
     assert_eq!(data, [9; 700_000]);
+}
+
+/// A snapshot is replaced when its successor is finished, not when that is begun.
+pub fn an_abandoned_replacement_leaves_the_finished_snapshot(backend: &mut dyn Backend) {
+    let stores = backend.open();
+    let finished = write(&stores, 7, b"finished");
+
+    let mut sink = create(&stores, 7);
+    sink.write_all(&[1; 300_000]).expect("write");
+    sink.flush().expect("flush");
+    assert_eq!(read(&stores, &finished), b"finished");
+
+    sink.discard();
+    drop(create(&stores, 7));
+    assert_eq!(read(&reopen(backend, stores), &finished), b"finished");
+}
+
+/// Otherwise the part takes space until the next transfer.
+pub fn a_kept_part_is_removed_by_a_newer_snapshot(backend: &mut dyn Backend) {
+    let data = pattern(3_000_000);
+    let meta = announced(8, &data);
+    let stores = backend.open();
+    let mut sink = stores.snapshots.receive(&meta).expect("receive");
+    sink.write_all(part(&data, 0..2_500_000)).expect("write");
+    drop(sink);
+
+    write(&stores, 9, &data);
+    let sink = stores.snapshots.receive(&meta).expect("receive");
+    assert_eq!(sink.kept(), ContentDigest::NOTHING);
+}
+
+/// The newest snapshot can be removed, and the others stay.
+pub fn a_removed_snapshot_stays_removed(backend: &mut dyn Backend) -> Verdict {
+    let stores = backend.open();
+    let older = write(&stores, 1, b"older");
+    let newest = write(&stores, 2, b"newest");
+    match stores.snapshots.remove_snapshot(&newest) {
+        Err(StoreError::Misuse { .. }) => {
+            return Verdict::Skipped("SnapshotStore::remove_snapshot");
+        }
+        removed => removed.expect("remove"),
+    }
+
+    assert_eq!(indexes(&stores), [1]);
+    assert_eq!(list(&reopen(backend, stores)), [older]);
+    Verdict::Held
+}
+
+/// A leader sends one snapshot to several followers, in pieces of any size.
+pub fn readers_of_one_snapshot_are_independent(backend: &mut dyn Backend) {
+    let data = pattern(600_000);
+    let stores = backend.open();
+    let meta = write(&stores, 1, &data);
+
+    let mut readers = [(); 2].map(|()| stores.snapshots.open(meta.id()).expect("open").1);
+    for range in [0..1, 1..4_098, 4_098..300_000, 300_000..600_000] {
+        for reader in &mut readers {
+            let mut found = vec![0; range.len()];
+            reader.read_exact(&mut found).expect("read");
+            assert!(
+                found == part(&data, range.clone()),
+                "the bytes {range:?} differ"
+            );
+        }
+    }
+}
+
+/// Threads write, list and read at the same time. Retention leaves a snapshot alone that is still being written.
+pub fn threads_share_the_snapshot_store(backend: &mut dyn Backend) {
+    let stores = backend.open();
+    let mut unfinished = create(&stores, 99);
+    unfinished.write_all(&[9; 300_000]).expect("write");
+
+    let snapshots = &stores.snapshots;
+    let write_and_find = |index| {
+        let sink = snapshots.create(&header(index)).expect("create");
+        let meta = sink.finish().expect("finish");
+        assert!(
+            snapshots.list().expect("list").contains(&meta),
+            "{meta} is not listed"
+        );
+        assert_eq!(snapshots.open(meta.id()).expect("open").0, meta);
+    };
+    thread::scope(|scope| {
+        for first in [10, 20, 30] {
+            scope.spawn(move || (first..first + 5).for_each(write_and_find));
+        }
+    });
+    assert_eq!(list(&stores).len(), 15);
+
+    retain(&stores, 1, 50);
+    let meta = unfinished.finish().expect("finish");
+    assert!(read(&stores, &meta) == [9; 300_000], "the bytes differ");
+}
+
+/// A sink or a reader that skips bytes says so, and continues right after them.
+pub fn skipping_bytes_keeps_the_position(backend: &mut dyn Backend) {
+    let data = pattern(100_000);
+    let meta = announced(8, &data);
+    let stores = backend.open();
+
+    let mut sink = stores.snapshots.receive(&meta).expect("receive");
+    let held = sink.skip_held().expect("skip");
+    assert_eq!(
+        held.unwrap_or(ContentDigest::NOTHING),
+        ContentDigest::NOTHING,
+        "a new store holds no bytes"
+    );
+    sink.write_all(&data).expect("write");
+    sink.finish().expect("finish");
+
+    let (_, mut reader) = stores.snapshots.open(meta.id()).expect("open");
+    let has_moved = reader.skip_to(70_000).expect("skip");
+    let position = if has_moved { 70_000 } else { 0 };
+    let mut found = Vec::new();
+    reader.read_to_end(&mut found).expect("read");
+    assert!(
+        found == rest(&data, position),
+        "the bytes after {position} differ"
+    );
+}
+
+/// A size is unknown, or in bytes. A store that reports no room makes its group reject commands.
+pub fn the_reported_sizes_are_plausible(backend: &mut dyn Backend) {
+    let stores = backend.open();
+    let free = stores.snapshots.free_bytes().expect("the free space");
+    let size = write(&stores, 1, &pattern(1 << 20)).size;
+    let stored = stores.snapshots.stored_bytes().expect("the stored size");
+
+    // The store may compress.
+    let is_plausible = |bytes| bytes >= size / 100;
+    assert!(
+        free.is_none_or(is_plausible),
+        "{size} bytes fit into {free:?}"
+    );
+    assert!(
+        stored.is_none_or(is_plausible),
+        "{size} bytes are stored in {stored:?}"
+    );
 }
 
 pub(super) fn header(index: u64) -> SnapshotHeader {

@@ -1,11 +1,14 @@
 //! Properties of snapshots on files that are copied, corrupt or truncated.
 
-use raft_core::snapshot::SnapshotMeta;
+use memchr::memmem;
+use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 use raft_core::store::{StoreError, Stores};
 
-use super::files::{Damaged, FileBackend, cuts, flips};
+use super::files::{Damaged, FileBackend, cuts, flips, flips_within};
 use super::medium::Files;
-use super::snapshot::{announced, complete, create, list, pattern, read, write};
+use super::snapshot::{
+    announced, complete, create, list, part, pattern, read, rest, retain, write,
+};
 
 /// Makes a test for each property of snapshots on files. `$backend` makes a new, empty [`FileBackend`].
 #[macro_export]
@@ -16,6 +19,10 @@ macro_rules! snapshot_file_conformance {
             a_copy_taken_while_a_snapshot_is_received_goes_on_with_it,
             a_flipped_byte_of_a_snapshot_is_noticed_before_it_is_used,
             a_snapshot_cut_short_is_noticed_before_it_is_used,
+            a_corrupt_kept_part_is_not_continued,
+            a_resumed_read_notices_corruption,
+            a_corrupt_snapshot_stays_for_inspection,
+            unfinished_snapshots_leave_no_files,
         ] }
     };
 }
@@ -63,13 +70,117 @@ pub fn a_copy_taken_while_a_snapshot_is_received_goes_on_with_it(backend: &mut d
 /// store must never return other bytes or fewer bytes, and never lose a snapshot silently.
 pub fn a_flipped_byte_of_a_snapshot_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let two = Two::written(backend);
-    two.examine_all(backend, flips(&two.files, 300));
+    two.examine_all(
+        backend,
+        flips(&two.files, 300).chain(flips_within(&two.files, &DATA)),
+    );
 }
 
 /// Tries files of any length.
 pub fn a_snapshot_cut_short_is_noticed_before_it_is_used(backend: &mut dyn FileBackend) {
     let two = Two::written(backend);
     two.examine_all(backend, cuts(&two.files, 300));
+}
+
+/// The bytes of an interrupted transfer are verified before the next one relies on them.
+pub fn a_corrupt_kept_part_is_not_continued(backend: &mut dyn FileBackend) {
+    let data = pattern(3_000_000);
+    let meta = announced(8, &data);
+    let stores = backend.open();
+    let mut sink = stores.snapshots.receive(&meta).expect("receive");
+    sink.write_all(part(&data, 0..2_500_000)).expect("write");
+    drop(sink);
+    drop(stores);
+
+    for damaged in flips_within(&backend.files(), &[rest(&data, 500_000)]) {
+        let stores = open(backend, &damaged.files);
+        complete(&stores, &meta, &data);
+        assert!(read(&stores, &meta) == data, "{damaged}: the bytes differ");
+    }
+}
+
+/// A reader that starts in the middle still verifies the rest.
+pub fn a_resumed_read_notices_corruption(backend: &mut dyn FileBackend) {
+    let data = pattern(300_000);
+    let meta = write(&backend.open(), 8, &data);
+    let mut kept = ContentDigest::NOTHING;
+    kept.add(part(&data, 0..100_000));
+
+    for damaged in flips_within(&backend.files(), &[rest(&data, 200_000)]) {
+        let mut found = Vec::new();
+        let outcome = backend.open_copy(&damaged.files).and_then(|stores| {
+            let (_, mut reader) = stores.snapshots.open(meta.id())?;
+            reader
+                .start_after(kept)
+                .and_then(|_| reader.read_to_end(&mut found))
+                .map_err(StoreError::reading("the snapshot"))
+        });
+        assert!(
+            outcome.is_err() || data.ends_with(&found),
+            "{damaged}: altered bytes were read"
+        );
+    }
+}
+
+/// Retention neither removes a corrupt snapshot, nor counts it among those to keep.
+pub fn a_corrupt_snapshot_stays_for_inspection(backend: &mut dyn FileBackend) {
+    let two = Two::written(backend);
+    for mut damaged in flips(&two.files, 12) {
+        damaged.files.extend(two.others.clone());
+        let Ok(stores) = backend.open_copy(&damaged.files) else {
+            continue;
+        };
+
+        let corrupt = || stores.snapshots.damaged().map_or(0, |errors| errors.len());
+        if corrupt() == 1 {
+            retain(&stores, 1, u64::MAX);
+            assert_eq!(corrupt(), 1, "{damaged}: the corrupt snapshot was removed");
+            assert_eq!(
+                list(&stores).len(),
+                1,
+                "{damaged}: the intact snapshot was removed"
+            );
+        }
+    }
+}
+
+/// The file of a dropped sink is removed at once, and that of a killed process at the next opening.
+pub fn unfinished_snapshots_leave_no_files(backend: &mut dyn FileBackend) {
+    const SINKS: usize = 8;
+    let data = pattern(300_000);
+    // A database may keep the bytes in its own few files.
+    let remains = |files: Files| {
+        files
+            .values()
+            .filter(|bytes| memmem::find(bytes, part(&data, 800..832)).is_some())
+            .count()
+    };
+
+    let stores = backend.open();
+    let mut sinks: Vec<_> = (1..)
+        .take(SINKS)
+        .map(|index| create(&stores, index))
+        .collect();
+    for sink in &mut sinks {
+        sink.write_all(&data).expect("write");
+        sink.flush().expect("flush");
+    }
+    let killed = backend.files();
+
+    drop(sinks);
+    assert!(
+        remains(backend.files()) < SINKS,
+        "each dropped sink has left a file"
+    );
+
+    let copy = open(backend, &killed);
+    assert_eq!(list(&copy), []);
+    if let Some(files) = backend.files_of_copy() {
+        assert!(
+            remains(files) < SINKS,
+            "each sink of a killed process has left a file"
+        );
+    }
 }
 
 const DATA: [&[u8]; 2] = [b"the state of the machine", b"and of another day"];
@@ -91,8 +202,11 @@ impl Two {
         let stores = backend.open();
         let metas = [(9, DATA[0]), (5, DATA[1])].map(|(index, data)| write(&stores, index, data));
         drop(stores);
-        let files = backend.files().into_iter();
-        let (others, files) = files.partition(|(name, _)| others.contains_key(name));
+
+        // The snapshots may be in a file that existed before, such as a database.
+        let (files, others) = backend.files().into_iter().partition(|(name, bytes)| {
+            !others.contains_key(name) || memmem::find(bytes, DATA[0]).is_some()
+        });
         Self {
             metas,
             files,
@@ -115,15 +229,23 @@ fn is_harmless(
     damaged: &Damaged,
     metas: &[SnapshotMeta; 2],
 ) -> bool {
-    let stores = match backend.open_copy(&damaged.files) {
-        Ok(stores) => stores,
+    let opened = backend
+        .open_copy(&damaged.files)
+        .and_then(|stores| Ok((stores.snapshots.list()?, stores)));
+    let (listed, stores) = match opened {
+        Ok(opened) => opened,
         Err(error) => {
             assert_honest(damaged, &error);
             return false;
         }
     };
 
-    let listed = list(&stores);
+    for meta in &listed {
+        assert!(
+            metas.contains(meta),
+            "{damaged}: an altered description is listed: {meta:?}"
+        );
+    }
     let spoilt = stores
         .snapshots
         .damaged()

@@ -3,7 +3,7 @@
 use raft_core::id::ChainLink;
 use raft_core::store::{StableKey, Stores};
 
-use super::calls::{append, assert_log, commit, reopen, sync};
+use super::calls::{append, assert_log, commit, link, purge, reopen, sync, truncate};
 use super::{Backend, entries_after};
 
 /// Makes a test for each property of a [`StableStore`](raft_core::store::StableStore). `$backend` makes a new,
@@ -18,6 +18,10 @@ macro_rules! stable_conformance {
             records_do_not_touch_each_other_or_the_log,
             an_empty_record_is_not_an_absent_one,
             a_record_that_is_set_with_the_log_is_durable_after_the_sync,
+            records_outlive_the_entries_around_them,
+        ] }
+        $crate::conformance_tests! { extremes, $backend, [
+            every_key_keeps_any_bytes,
         ] }
     };
 }
@@ -103,6 +107,28 @@ pub fn a_record_that_is_set_with_the_log_is_durable_after_the_sync(backend: &mut
     sync(&mut stores);
     let stores = reopen(backend, stores);
     assert_eq!(get(&stores, StableKey::HardState), some(b"new"));
+}
+
+/// Several records wait for one sync. Neither a truncation nor a purge of the whole log removes them.
+pub fn records_outlive_the_entries_around_them(backend: &mut dyn Backend) {
+    let entries = entries_after(ChainLink::ORIGIN, 1, 3);
+    let mut stores = backend.open();
+    append(&mut stores, &entries);
+    for key in StableKey::ALL {
+        stores
+            .stable
+            .set_with_log(key, key.name().as_bytes())
+            .expect("set");
+    }
+    truncate(&mut stores, 1);
+    commit(&mut stores, &entries);
+    purge(&mut stores, link(100, 2));
+    sync(&mut stores);
+
+    let stores = reopen(backend, stores);
+    for key in StableKey::ALL {
+        assert_eq!(get(&stores, key), some(key.name().as_bytes()), "{key:?}");
+    }
 }
 
 fn some(value: &[u8]) -> Option<Vec<u8>> {

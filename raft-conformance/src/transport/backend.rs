@@ -69,8 +69,24 @@ pub trait TransportBackend {
         Delivery::AnyHow
     }
 
+    /// Whether the transport implements [`Transport::set_fallback_addresses`], as one on `Streams` does. The default is no.
+    fn dials_fallback_addresses(&self) -> bool {
+        false
+    }
+
+    /// Whether the transport implements [`Transport::set_snapshot_rate`], as one on `Streams` does. The default is no.
+    fn limits_snapshot_rate(&self) -> bool {
+        false
+    }
+
+    /// Whether the transport implements [`Transport::start_host`]. If not, the properties of hosts are skipped. It is
+    /// called on the suite's runtime. The default is yes.
+    fn serves_hosts(&mut self) -> bool {
+        true
+    }
+
     /// Whether the backend supports everything that the properties may use. If so, a
-    /// [skipped](Verdict::Skipped) property fails. The default is no.
+    /// [skipped](Verdict::Skipped) property fails, unless it does not apply to this kind of transport. The default is no.
     fn lacks_nothing(&self) -> bool {
         false
     }
@@ -144,7 +160,7 @@ impl Endpoint {
         self.address.clone().unwrap_or_else(local)
     }
 
-    pub(super) fn transport(&self) -> &Arc<dyn Transport> {
+    pub(crate) fn transport(&self) -> &Arc<dyn Transport> {
         &self.transport
     }
 
@@ -152,7 +168,7 @@ impl Endpoint {
         self.dropped.as_ref().map(|count| count())
     }
 
-    pub(super) fn end(&self) -> Option<Ended> {
+    pub(crate) fn end(&self) -> Option<Ended> {
         self.ended.as_ref().map(|wait| wait())
     }
 }
@@ -169,7 +185,7 @@ impl fmt::Debug for Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Verdict {
-    /// The transport has the property.
+    /// The backend has the property.
     Held,
     /// The property was not tested, because the backend does not support what is named here.
     Skipped(&'static str),

@@ -11,7 +11,7 @@ use raft_core::membership::Peer;
 use raft_core::message::{Body, Message};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::store::SnapshotStore;
-use raft_core::transport::{Inbound, Inbox, InboxReceiver};
+use raft_core::transport::{Inbound, Inbox, InboxReceiver, Transport};
 use tokio::time::timeout;
 
 use super::backend::Endpoint;
@@ -152,6 +152,10 @@ impl End {
         }
     }
 
+    pub(super) fn transport(&self) -> &dyn Transport {
+        self.voice.endpoint.transport().as_ref()
+    }
+
     pub(super) fn address(&self) -> String {
         self.voice.endpoint.address()
     }
@@ -232,18 +236,35 @@ impl End {
     pub(super) async fn told_unreachable(&mut self, peer: &Peer) {
         let what = format!("the node is told that node {} is unreachable", peer.id);
         let voice = self.voice.clone();
-        let is_it = |notice: &Inbound| {
-            matches!(notice, Inbound::Unreachable(id) if *id == peer.id).then_some(())
+        let is_it = |notice: &Inbound| matches!(notice, Inbound::Unreachable(id) if *id == peer.id);
+        let send = || {
+            voice.say(peer, make::heartbeat());
         };
+        self.told(&what, send, is_it).await;
+    }
+
+    /// Calls `provoke` repeatedly, until a notice arrives for which `is_it` is true.
+    pub(super) async fn told(
+        &mut self,
+        what: &str,
+        provoke: impl Fn(),
+        is_it: impl Fn(&Inbound) -> bool,
+    ) {
+        let patience = self.voice.patience;
+        let pick = |notice: &Inbound| is_it(notice).then_some(());
         let told = async {
-            loop {
-                if timeout(AGAIN, self.seek(is_it)).await.is_ok() {
-                    return;
-                }
-                voice.say(peer, make::heartbeat());
+            while timeout(AGAIN, self.seek(pick)).await.is_err() {
+                provoke();
             }
         };
-        voice.patience.wait(told, &what).await;
+        patience.wait(told, what).await;
+    }
+
+    /// Whether the notices that have arrived include a stated address.
+    pub(super) fn was_told_an_address(&self) -> bool {
+        self.notices
+            .iter()
+            .any(|notice| matches!(notice, Inbound::AddressStated { .. }))
     }
 
     /// Whether the notices that have arrived include a lost connection.
@@ -369,7 +390,11 @@ impl Voice {
 
     /// Sends a new message to the node at `peer` repeatedly, until it has arrived at `to`.
     pub(super) async fn tell_at(&self, peer: &Peer, to: &mut End, body: Body) {
-        let message = self.message(peer, body);
+        self.repeat(peer, to, self.message(peer, body)).await;
+    }
+
+    /// Sends `message` to the node at `peer` repeatedly, until it has arrived at `to`.
+    pub(super) async fn repeat(&self, peer: &Peer, to: &mut End, message: Message) {
         let (from, kind, bytes) = (self.local.node, message.body.name(), message.bytes());
         let what = format!(
             "{kind} of node {from} ({bytes} bytes) arrives at node {}",

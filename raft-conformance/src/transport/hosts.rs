@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::backend::{TransportBackend, Verdict};
 use super::make::{append, bodies, heartbeat, identity, payload};
-use super::running::run;
+use super::running::run_with_hosts;
 use super::sending::State;
 use super::station::{INBOX_BYTES, Station, of_group};
 
@@ -20,20 +20,23 @@ const GREETING: Bytes = Bytes::from_static(b"greeting");
 
 /// The receiver gets the messages of groups that it lacks, and of different epochs, because it answers them itself.
 pub fn messages_of_any_group_and_epoch_arrive(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
         two.add(identity(2));
         for (number, body) in (0..).zip(bodies()) {
             let from = in_epoch(one.mouth.in_group(6 + number % 3), number % 4);
             two.hear((&one.mouth, from), body).await;
         }
+
+        let widest = in_epoch(one.mouth.in_group(u64::MAX), u64::MAX);
+        two.hear((&one.mouth, widest), heartbeat()).await;
         Verdict::Held
     })
 }
 
 /// A host sends thousands of small messages in one turn. A working connection with an idle receiver loses none.
 pub fn a_burst_of_small_messages_arrives_whole(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
         let (peer, within) = (two.peer(), net.patience().0 / 3);
         for (body, count) in [(heartbeat(), 10_000), (append(10), 4_000)] {
@@ -70,7 +73,7 @@ pub fn a_burst_of_small_messages_arrives_whole(backend: &mut dyn TransportBacken
 
 /// Host messages of every size arrive, and a later one does not replace an earlier one that waits.
 pub fn each_host_message_arrives(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
         for bytes in [0, HOST_MESSAGE_BYTES_MAX, 1] {
             two.hear_host(&one.mouth, &payload(bytes)).await;
@@ -95,7 +98,7 @@ pub fn each_host_message_arrives(backend: &mut dyn TransportBackend) -> Verdict 
 pub fn host_messages_pass_a_receiver_that_takes_no_entries(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (one, mut two) = (net.host(1), net.host(2));
         let (from, entries) = (one.mouth.local, append(INBOX_BYTES as usize / 4));
         two.hear((&one.mouth, from), append(1)).await;
@@ -110,7 +113,7 @@ pub fn host_messages_pass_a_receiver_that_takes_no_entries(
 
 /// The groups are added after the start, and send at the same time.
 pub fn each_snapshot_reaches_its_own_group(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (mut one, mut two) = (net.host(1), net.host(2));
         two.hear_host(&one.mouth, &GREETING).await;
         let groups = [(1, 0), (2, 1_000), (3, 1 << 20)].map(|(group, size)| {
@@ -138,7 +141,7 @@ pub fn each_snapshot_reaches_its_own_group(backend: &mut dyn TransportBackend) -
 
 /// The receiver lacks the group, or has a different epoch of it.
 pub fn a_snapshot_without_a_matching_replica_fails(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (mut one, two) = (net.host(1), net.host(2));
         let receiver = two.add(in_epoch(identity(2), 1));
         let [usual, unknown] = [7, 8].map(|group| one.add(one.mouth.in_group(group)));
@@ -159,7 +162,7 @@ pub fn a_snapshot_without_a_matching_replica_fails(backend: &mut dyn TransportBa
 pub fn a_host_that_restarts_is_reported_and_reached_again(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (mut one, mut two) = (net.host(1), net.host(2));
         let (mouth, peer) = (one.mouth.clone(), two.peer());
         two.hear_host(&mouth, &GREETING).await;
@@ -176,7 +179,7 @@ pub fn a_host_that_restarts_is_reported_and_reached_again(
 
 /// Two clusters have each other's addresses. The friend's messages take as long as the stranger's would.
 pub fn a_host_of_a_different_cluster_is_not_heard(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (mut one, friend) = (net.host(1), net.host(3));
         let cluster = ClusterId::from_name("another");
         let stranger = net
@@ -202,7 +205,7 @@ pub fn a_host_of_a_different_cluster_is_not_heard(backend: &mut dyn TransportBac
 
 /// Messages and snapshots pass in both directions, although the host first sends for a different group.
 pub fn a_host_and_a_lone_node_serve_one_group(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (mut host, (mut lone, alone)) = (net.host(1), net.lone(2, None));
         let (other, hosted) = (host.add(host.mouth.in_group(8)), host.add(identity(1)));
         for body in [heartbeat(), append(100_000)] {
@@ -223,7 +226,7 @@ pub fn a_host_and_a_lone_node_serve_one_group(backend: &mut dyn TransportBackend
 
 /// A lone node cannot check the epoch of a message itself.
 pub fn a_lone_node_hears_only_its_group_and_epoch(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (host, (mut lone, _)) = (net.host(1), net.lone(2, None));
         let own = host.add(identity(1)).identity;
         for round in 0..ROUNDS {
@@ -243,7 +246,7 @@ pub fn a_lone_node_hears_only_its_group_and_epoch(backend: &mut dyn TransportBac
 
 /// The host is told each time that the node has started, also while it lacks the node's group. At last the node is a host.
 pub fn a_host_message_finds_a_lone_node(backend: &mut dyn TransportBackend) -> Verdict {
-    run(backend, async |net| {
+    run_with_hosts(backend, async |net| {
         let (mut host, (lone, _)) = (net.host(1), net.lone(2, None));
         let address = lone.peer().address;
         finds(&mut host, &lone).await;
@@ -257,6 +260,35 @@ pub fn a_host_message_finds_a_lone_node(backend: &mut dyn TransportBackend) -> V
         lone.stop().await;
         let mut upgraded = net.host_at(identity(2), Some(&address));
         upgraded.hear_host(&host.mouth, &GREETING).await;
+        Verdict::Held
+    })
+}
+
+/// A host sends to two lone nodes with one id in turn, and disconnects from neither.
+pub fn lone_nodes_of_one_id_are_reached_at_their_addresses(
+    backend: &mut dyn TransportBackend,
+) -> Verdict {
+    run_with_hosts(backend, async |net| {
+        let host = net.host(1);
+        let (first, _) = net.lone(2, None);
+        let (second, _) = net.lone_as(first.mouth.in_group(8), None);
+        if first.peer() == second.peer() {
+            return Verdict::Skipped("second address for one node id");
+        }
+
+        let senders = [7, 8].map(|group| host.add(host.mouth.in_group(group)).identity);
+        let peers = [first.peer(), second.peer()];
+        let send_to_both = || {
+            for (sender, peer) in senders.iter().zip(&peers) {
+                host.mouth.say(*sender, peer, heartbeat());
+            }
+        };
+        let mut nodes = [first, second];
+        for node in &mut nodes {
+            let is_message = |next: &Inbound| matches!(next, Inbound::Message(..));
+            node.expect("both lone nodes hear the host", send_to_both, is_message)
+                .await;
+        }
         Verdict::Held
     })
 }

@@ -12,7 +12,7 @@ use raft_core::message::{Body, ForwardId, MESSAGE_BYTES, ReadId, Rejection, Roun
 use raft_core::time::ClusterTime;
 
 /// A node of the cluster that most properties use.
-pub(super) fn identity(node: u64) -> Identity {
+pub(crate) fn identity(node: u64) -> Identity {
     Identity {
         cluster: ClusterId::from_name("conformance"),
         group: GroupId::new(7),

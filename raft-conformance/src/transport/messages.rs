@@ -1,5 +1,6 @@
 //! Properties of messages: every message arrives as it was sent, whatever its kind and size.
 
+use raft_core::id::{FoundingId, GroupId, Incarnation, NodeId, RecoveryEpoch, Term};
 use raft_core::membership::Peer;
 use raft_core::message::{COMMAND_BYTES, MESSAGE_BYTES};
 
@@ -164,6 +165,31 @@ pub fn a_message_larger_than_the_inbox_passes_alone(backend: &mut dyn TransportB
         let mut two = net.start(Setup::of(2).with_inbox(10_000));
         for bytes in [500_000, 9_000, 500_000, 1] {
             one.voice.tell(&mut two, append(bytes)).await;
+        }
+        Verdict::Held
+    })
+}
+
+/// The ids of the receivers differ only in their high bits, and every number of the message's header is large.
+pub fn ids_and_terms_of_every_width_arrive(backend: &mut dyn TransportBackend) -> Verdict {
+    run(backend, async |net| {
+        let [sender, mut receivers @ ..] = [u64::MAX, 1, (1 << 32) + 1, (1 << 63) + 1].map(|id| {
+            net.start(Setup::of(1).named(|local| {
+                local.node = NodeId::new(id);
+                local.group = GroupId::new(u64::MAX - 1);
+                local.incarnation = Incarnation::new(u64::MAX - 2);
+                local.epoch = RecoveryEpoch::new(u64::MAX - 3);
+            }))
+        });
+
+        for body in [heartbeat(), append(10)] {
+            for receiver in &mut receivers {
+                let peer = receiver.peer();
+                let mut message = sender.voice.message(&peer, body.clone());
+                message.term = Term::new(message.term.get() + (1 << 63));
+                message.founding = Some(FoundingId::new(u64::MAX - 4));
+                sender.voice.repeat(&peer, receiver, message).await;
+            }
         }
         Verdict::Held
     })

@@ -54,8 +54,10 @@
 //! transport may lose and repeat messages as the contract permits. A property that fails panics with the
 //! expected and the actual result.
 
+pub mod addresses;
 mod backend;
 mod blocking_reader;
+pub mod connections;
 pub mod delivery;
 pub mod disturbed;
 mod endpoint;
@@ -75,14 +77,16 @@ pub mod stopping;
 pub mod strangers;
 
 pub use backend::{Delivery, Endpoint, Heal, TransportBackend, Verdict};
+pub(crate) use make::identity;
+pub(crate) use running::{run, run_with_hosts};
 
 #[cfg(doc)]
 use raft_core::transport::Transport;
 
 /// Makes a test for each property of a [`raft_core::transport::Transport`]. `$backend` makes a new
 /// [`TransportBackend`] for each of them. If `$rough` is given, the properties of a network that is cut or
-/// disturbed use it instead. So the other properties need nothing between the nodes that can cut their
-/// links.
+/// disturbed, and those of stated addresses, use it instead. So the other properties need nothing between the
+/// nodes that can cut their links.
 #[macro_export]
 macro_rules! transport_conformance {
     ($backend:expr $(,)?) => {
@@ -98,6 +102,23 @@ macro_rules! transport_conformance {
             a_message_at_the_limit_arrives,
             a_message_over_the_limit_is_dropped_and_breaks_nothing,
             a_message_larger_than_the_inbox_passes_alone,
+            ids_and_terms_of_every_width_arrive,
+        ] }
+        $crate::transport_conformance_tests! { addresses, $backend, [
+            a_node_without_addresses_answers_its_caller,
+            a_fallback_address_is_dialed,
+            the_own_address_has_the_declared_form,
+        ] }
+        $crate::transport_conformance_tests! { addresses, $rough, [
+            connecting_announces_the_node,
+            a_copy_of_a_member_is_not_taken_for_a_move,
+        ] }
+        $crate::transport_conformance_tests! { connections, $backend, [
+            a_silent_or_foreign_client_holds_up_no_node,
+            a_message_does_not_wait_for_the_next_one,
+            connections_are_counted_and_closed,
+            no_call_waits_for_the_network,
+            a_failed_second_start_leaves_the_first_running,
         ] }
         $crate::transport_conformance_tests! { lanes, $backend, [
             heartbeats_pass_while_a_huge_snapshot_is_under_way,
@@ -156,6 +177,7 @@ macro_rules! transport_conformance {
             bytes_that_are_not_the_announced_ones_are_told_as_not_sent,
             a_receiver_that_cannot_write_is_told_as_not_sent,
             a_snapshot_to_an_absent_node_is_told_as_not_sent,
+            the_snapshot_rate_is_shared_and_can_be_lifted,
         ] }
         $crate::transport_conformance_tests! { resuming, $backend, [
             a_snapshot_that_was_cut_off_is_gone_on_with,
@@ -186,6 +208,7 @@ macro_rules! host_transport_conformance {
             a_host_and_a_lone_node_serve_one_group,
             a_lone_node_hears_only_its_group_and_epoch,
             a_host_message_finds_a_lone_node,
+            lone_nodes_of_one_id_are_reached_at_their_addresses,
         ] }
     };
 }
@@ -198,7 +221,7 @@ macro_rules! transport_conformance_tests {
         $(
             #[test]
             fn $property() -> $crate::transport::Verdict {
-                $crate::transport::$suite::$property(&mut $backend)
+                $crate::explained(stringify!($property), &mut || $crate::transport::$suite::$property(&mut $backend))
             }
         )*
     };

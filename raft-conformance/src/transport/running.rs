@@ -9,8 +9,8 @@ use super::endpoint::{End, Ledger, Patience, Setup};
 use super::receiving::Shelf;
 
 /// The nodes and the backend of a property.
-pub(super) struct Net<'a> {
-    pub(super) backend: &'a mut dyn TransportBackend,
+pub(crate) struct Net<'a> {
+    pub(crate) backend: &'a mut dyn TransportBackend,
     ledger: Ledger,
 }
 
@@ -18,21 +18,12 @@ pub(super) struct Net<'a> {
 struct Running(Option<Runtime>);
 
 /// Runs `story` on a runtime of its own.
-pub(super) fn run(
+pub(crate) fn run(
     backend: &mut dyn TransportBackend,
     story: impl AsyncFnOnce(&mut Net<'_>) -> Verdict,
 ) -> Verdict {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let running = Running(Some(runtime.expect("a runtime")));
     let lacks_nothing = backend.lacks_nothing();
-    let mut net = Net {
-        backend,
-        ledger: Ledger::default(),
-    };
-    let verdict = match &running.0 {
-        Some(runtime) => runtime.block_on(story(&mut net)),
-        None => Verdict::Skipped("runtime"),
-    };
+    let verdict = run_if_applicable(backend, story);
     if let Verdict::Skipped(want) = verdict {
         assert!(
             !lacks_nothing,
@@ -40,6 +31,36 @@ pub(super) fn run(
         );
     }
     verdict
+}
+
+/// As [`run_if_applicable`], for a property of hosts.
+pub(crate) fn run_with_hosts(
+    backend: &mut dyn TransportBackend,
+    story: impl AsyncFnOnce(&mut Net<'_>) -> Verdict,
+) -> Verdict {
+    run_if_applicable(backend, async |net| {
+        if !net.backend.serves_hosts() {
+            return Verdict::Skipped("Transport::start_host");
+        }
+        story(net).await
+    })
+}
+
+/// As [`run`], for a property that only some kinds of transport have. Any backend may skip it.
+pub(super) fn run_if_applicable(
+    backend: &mut dyn TransportBackend,
+    story: impl AsyncFnOnce(&mut Net<'_>) -> Verdict,
+) -> Verdict {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let running = Running(Some(runtime.expect("a runtime")));
+    let mut net = Net {
+        backend,
+        ledger: Ledger::default(),
+    };
+    match &running.0 {
+        Some(runtime) => runtime.block_on(story(&mut net)),
+        None => Verdict::Skipped("runtime"),
+    }
 }
 
 impl Net<'_> {

@@ -1,11 +1,15 @@
 //! Properties of snapshots. A snapshot arrives completely, or its sender is told that it did not.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+
 use super::backend::{TransportBackend, Verdict};
 use super::blocking_reader::Valve;
 use super::endpoint::{End, Setup};
 use super::make::{append, heartbeat};
 use super::receiving::Shelf;
-use super::running::run;
+use super::running::{run, run_if_applicable};
 use super::sending::{SENT_IN, Source, State};
 
 /// The snapshot arrives byte for byte, with its sender and the term in which it was sent.
@@ -143,6 +147,44 @@ pub fn a_snapshot_to_an_absent_node_is_told_as_not_sent(
         two.stop().await;
         let source = Source::from(State::of(100));
         fails(&mut one, &two, source, "its receiver has stopped").await;
+        Verdict::Held
+    })
+}
+
+/// Four receivers share one limit. A snapshot that would take minutes ends once the limit is removed.
+pub fn the_snapshot_rate_is_shared_and_can_be_lifted(
+    backend: &mut dyn TransportBackend,
+) -> Verdict {
+    run_if_applicable(backend, async |net| {
+        if !net.backend.limits_snapshot_rate() {
+            return Verdict::Skipped("limit on the rate of snapshots");
+        }
+        let (mut valve, mut one, two) = net.pair_with_valve(1);
+        let others = [3, 4, 5, 6].map(|node| net.end(node));
+
+        // This takes two seconds. A limiter may allow a burst of one second, and a slow machine only adds time.
+        one.transport().set_snapshot_rate(Some(4 << 20));
+        let began = Instant::now();
+        let ids = others
+            .each_ref()
+            .map(|other| one.voice.send_snapshot(&other.peer(), State::of(2 << 20)));
+        for (other, id) in others.iter().zip(ids) {
+            assert_eq!(one.outcome(&other.peer(), id).await, Ok(()));
+        }
+        let taken = began.elapsed();
+        assert!(
+            taken > Duration::from_millis(700),
+            "8 MiB passed in {taken:?}, at a limit of 4 MiB/s"
+        );
+
+        one.transport().set_snapshot_rate(Some(128 << 10));
+        let id = one.voice.send_snapshot(&two.peer(), State::of(24 << 20));
+        net.patience()
+            .wait(valve.reached(1), "the first bytes of a snapshot arrive")
+            .await;
+        one.transport().set_snapshot_rate(None);
+        drop(valve);
+        assert_eq!(one.outcome(&two.peer(), id).await, Ok(()));
         Verdict::Held
     })
 }

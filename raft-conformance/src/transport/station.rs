@@ -70,7 +70,15 @@ impl Net<'_> {
 
     /// Starts a lone node of the usual group.
     pub(super) fn lone(&mut self, node: u64, listen: Option<&str>) -> (Station, Replica) {
-        let (identity, (shelf, _)) = (make::identity(node), Shelf::keeping(u64::MAX));
+        self.lone_as(make::identity(node), listen)
+    }
+
+    pub(super) fn lone_as(
+        &mut self,
+        identity: Identity,
+        listen: Option<&str>,
+    ) -> (Station, Replica) {
+        let (shelf, _) = Shelf::keeping(u64::MAX);
         let inbox = Inbox::new(INBOX_BYTES, Arc::new(shelf.clone()));
         let lone = self.station(identity, false, listen, inbox);
         let inbox = lone.inbox.clone();

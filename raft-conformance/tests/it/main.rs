@@ -5,6 +5,8 @@ mod broken_stores;
 #[cfg(test)]
 mod broken_transports;
 #[cfg(test)]
+mod contract;
+#[cfg(test)]
 mod host_stores;
 mod quiet;
 mod state_machines;

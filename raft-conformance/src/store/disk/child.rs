@@ -63,6 +63,8 @@ pub(super) struct Run {
     pub(super) failure: Option<Failure>,
     /// The number of calls that could have failed.
     pub(super) calls: u64,
+    /// The number of those calls that the opening has made.
+    pub(super) opening_calls: u64,
     /// The calls that the shim has failed, by name and path.
     pub(super) faults: Vec<String>,
 }
@@ -242,6 +244,9 @@ impl Run {
     fn take(&mut self, disk: &mut Disk, record: &Record) {
         match record.kind {
             b'T' => {
+                if self.told.begun == 0 {
+                    self.opening_calls = record.number;
+                }
                 let text = String::from_utf8_lossy(&record.bytes);
                 for line in text.lines() {
                     self.hear(line);
@@ -292,12 +297,7 @@ impl Way {
 
 /// The work of the child: the whole script, or the part before the disk fails.
 pub(super) fn work(order: &Order, open: Open<'_>) {
-    let variable = |name| env::var(name).expect("the parent has set it");
-    let mut told = File::create(variable(TOLD)).expect("the parent listens");
-    let mut tell = |line: &str| {
-        let line = format!("{line}\n");
-        told.write_all(line.as_bytes()).expect("the parent listens");
-    };
+    let mut tell = reporter();
     let mut stores = match open(&order.directory) {
         Ok(stores) => stores,
         Err(error) => return tell(&in_words(&error)),
@@ -316,6 +316,19 @@ pub(super) fn work(order: &Order, open: Open<'_>) {
     }
 }
 
+/// In a child: the function that reports a line to the parent.
+pub(super) fn reporter() -> impl FnMut(&str) {
+    let mut told = File::create(variable(TOLD)).expect("the parent listens");
+    move |line| {
+        let line = format!("{line}\n");
+        told.write_all(line.as_bytes()).expect("the parent listens");
+    }
+}
+
+fn variable(name: &str) -> String {
+    env::var(name).expect("the parent has set it")
+}
+
 /// Whether stores in which a call has failed refuse both a repetition of that call and any other.
 fn refuses(stores: &mut Stores, failed: &Call) -> bool {
     let again = [failed, failed].map(|call| call.make(stores).is_err());
@@ -330,7 +343,7 @@ fn refuses(stores: &mut Stores, failed: &Call) -> bool {
     again == [true, true] && vote.is_err() && synced.is_err()
 }
 
-fn in_words(error: &StoreError) -> String {
+pub(super) fn in_words(error: &StoreError) -> String {
     let text = error.to_string().replace(['\n', '\t'], " ");
     match error {
         StoreError::Io {

@@ -72,7 +72,11 @@ fn fail_everywhere(
     errno: Errno,
     way: Way,
 ) {
-    let calls = sample(whole.calls, runs);
+    // A small sample may miss the few calls of the opening.
+    let mut calls = vec![1];
+    calls.extend(sample(whole.calls, runs));
+    calls.dedup();
+
     let seen = bench.in_lanes(&calls, &|bench, &call| {
         fail_at(bench, open, Fault { call, errno, way })
     });
@@ -99,7 +103,7 @@ fn fail_at(bench: &Bench, open: Open<'_>, fault: Fault) -> Seen {
 }
 
 /// About `runs` of the calls, evenly spread from the first to the last.
-fn sample(calls: u64, runs: usize) -> Vec<u64> {
+pub(super) fn sample(calls: u64, runs: usize) -> Vec<u64> {
     let chance = &mut Pcg64::seed_from_u64(calls);
     let runs = (runs as u64).min(calls);
     let stride =
@@ -116,7 +120,7 @@ fn assert_healthy(bench: &Bench, run: &Run) {
 }
 
 #[track_caller]
-fn assert_honest(failure: &Failure, moment: &str) {
+pub(super) fn assert_honest(failure: &Failure, moment: &str) {
     let Failure {
         is_io,
         is_final,

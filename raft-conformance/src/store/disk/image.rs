@@ -165,12 +165,15 @@ impl Disk {
         let paths = text(record);
         let (from, to) = paths.split_once('\n').expect("two paths");
         let ((folder, from), (folder_to, to)) = (self.split(from), self.split(to));
-        assert_eq!(
-            folder, folder_to,
-            "a rename into another folder is not modelled"
-        );
-        if let Some(node) = self.look_up(folder, &from) {
+        let Some(node) = self.look_up(folder, &from) else {
+            return;
+        };
+        if folder == folder_to {
             self.happen(folder, vec![(from, None), (to, Some(node))]);
+        } else {
+            // Each half is durable once its own folder is synced.
+            self.happen(folder_to, vec![(to, Some(node))]);
+            self.happen(folder, vec![(from, None)]);
         }
     }
 

@@ -31,14 +31,20 @@
 //! Works only on 64-bit Linux.
 
 mod child;
+mod durable;
 mod failing;
 mod image;
+mod plan;
 mod power;
 mod script;
 mod trace;
 
 use std::path::Path;
 
+pub use durable::{
+    a_finished_snapshot_is_durable, each_call_is_durable_by_itself,
+    each_call_of_a_host_is_durable_by_itself,
+};
 pub use failing::{
     a_disk_that_fails_once_loses_nothing, a_disk_that_fills_up_loses_nothing,
     a_write_that_is_cut_short_loses_nothing,
@@ -80,9 +86,11 @@ macro_rules! disk_conformance {
             a_write_that_is_cut_short_loses_nothing,
             a_loss_of_power_at_any_call_leaves_what_was_acknowledged,
             a_loss_of_power_while_opening_after_one_leaves_what_was_acknowledged,
+            each_call_is_durable_by_itself,
+            a_finished_snapshot_is_durable,
         ] }
     };
 }
 
 /// Opens the stores below a directory.
-type Open<'a> = &'a (dyn Fn(&Path) -> Result<Stores, StoreError> + Sync);
+type Open<'a, S = Stores> = &'a (dyn Fn(&Path) -> Result<S, StoreError> + Sync);

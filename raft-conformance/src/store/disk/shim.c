@@ -13,7 +13,7 @@
 // W wrote the bytes at offset NUMBER        L set the length to NUMBER
 // S synced                                  X failed to sync
 // R renamed, bytes are "FROM\nTO"           U removed, bytes are the path
-// T the child reported the bytes            F failed call NUMBER, bytes are "CALL PATH"
+// T reported the bytes after NUMBER calls   F failed call NUMBER, bytes are "CALL PATH"
 // E the process ended after NUMBER calls
 
 #define _GNU_SOURCE
@@ -278,7 +278,7 @@ static ssize_t write_any(int fd, const void *bytes, size_t length, off_t at)
     ssize_t done = write_through(fd, bytes, is_short ? part_of(length, flags) : length, at);
     int kept = errno;
     if (done > 0)
-        record(tells ? 'T' : 'W', file.st_ino, offset, bytes, done);
+        record(tells ? 'T' : 'W', file.st_ino, tells ? calls : offset, bytes, done);
     if (done > 0 && (flags & O_DSYNC))
         record(fails_late ? 'X' : 'S', file.st_ino, 0, "", 0);
     if (fails_late)

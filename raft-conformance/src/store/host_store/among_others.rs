@@ -4,13 +4,18 @@ use std::fmt;
 
 use raft_core::entry::{Entries, Entry, LogOutline};
 use raft_core::id::{ChainLink, GroupId, LogIndex};
-use raft_core::store::{HostStore, LogBounds, LogReader, LogStore, StableKey, StoreError, Stores};
+use raft_core::store::{
+    HostStore, LogBounds, LogReader, LogStore, SpaceUse, StableKey, StoreError, Stores,
+};
 
 use super::opened::{HostStoreBackend, entries_of, vote_of};
 use crate::store::Backend;
+use crate::store::calls::reclaim_all;
 
 const TESTED: GroupId = GroupId::new(7);
 const NEIGHBORS: [GroupId; 2] = [GroupId::new(6), GroupId::new(8)];
+/// The record of all three groups, which a property can find in the files.
+pub(crate) const CATALOG_RECORD: &[u8] = b"a record of the catalog";
 
 /// A [`Backend`] that opens one group [among others](among_others()).
 pub struct AmongOthers<B>(B);
@@ -44,13 +49,27 @@ impl<B> fmt::Debug for AmongOthers<B> {
 /// log is dropped.
 ///
 /// # Errors
-/// Those of the store.
+/// Those of the store, and [`StoreError::Misuse`] if the record of one of these groups has changed.
 ///
 /// # Panics
 /// If a neighbor has changed.
 pub fn among_others(mut host: Box<dyn HostStore>) -> Result<Stores, StoreError> {
-    if host.catalog()?.iter().any(|(group, _)| *group == TESTED) {
+    let catalog = host.catalog()?;
+    let altered = catalog
+        .iter()
+        .filter(|(group, _)| *group == TESTED || NEIGHBORS.contains(group))
+        .find(|(_, record)| record != CATALOG_RECORD);
+    if let Some((group, record)) = altered {
+        return Err(StoreError::Misuse {
+            place: "the catalog".to_owned(),
+            detail: format!("group {group} has the record {record:?}, which was never put"),
+        });
+    }
+
+    let is_listed = |wanted| catalog.iter().any(|(group, _)| *group == wanted);
+    if is_listed(TESTED) {
         for group in NEIGHBORS {
+            assert!(is_listed(group), "the catalog leaves out group {group}");
             verify(group, &host.open(group)?)?;
         }
     } else {
@@ -58,7 +77,7 @@ pub fn among_others(mut host: Box<dyn HostStore>) -> Result<Stores, StoreError> 
             fill(group, host.as_mut())?;
         }
         host.commit()?;
-        host.put(TESTED, b"tested")?;
+        host.put(TESTED, CATALOG_RECORD)?;
         host.commit()?;
     }
     let stores = host.open(TESTED)?;
@@ -69,7 +88,7 @@ pub fn among_others(mut host: Box<dyn HostStore>) -> Result<Stores, StoreError> 
 
 /// A crash may have interrupted an earlier attempt.
 fn fill(group: GroupId, host: &mut dyn HostStore) -> Result<(), StoreError> {
-    host.put(group, b"neighbor")?;
+    host.put(group, CATALOG_RECORD)?;
     let mut stores = host.open(group)?;
     let (vote, entries) = (vote_of(group.get()), entries_of(group.get()));
     stores.stable.set_with_log(StableKey::HardState, &vote)?;
@@ -125,5 +144,10 @@ impl LogStore for Committing {
 
     fn outline(&mut self) -> Result<LogOutline, StoreError> {
         self.log.outline()
+    }
+
+    fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {
+        self.log.reclaim(space)?;
+        reclaim_all(self.host.as_mut())
     }
 }

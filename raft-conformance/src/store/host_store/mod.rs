@@ -31,13 +31,16 @@ use std::thread;
 
 use bytes::Bytes;
 use raft_core::id::ChainLink;
+use raft_core::store::StableKey;
 
+pub(super) use self::among_others::CATALOG_RECORD;
 pub use self::among_others::{AmongOthers, among_others};
 pub use self::opened::HostStoreBackend;
 use self::opened::{
     GROUPS, Opened, assert_empty, assert_filled, entries_of, snapshots, stage, vote, vote_of, voted,
 };
-use super::calls::{append, assert_log, last_link, purge, sync, truncate};
+use super::calls::{append, assert_log, last_link, link, purge, reclaim_all, sync, truncate};
+use super::snapshot::{pattern, write};
 use super::{entries_after, store_snapshot};
 
 /// Makes a test for each property of a [`HostStore`](raft_core::store::HostStore), and runs the suites for logs, stable
@@ -58,6 +61,12 @@ macro_rules! host_store_conformance {
             erasing_a_group_without_data_does_nothing,
             an_erased_group_begins_again_before_the_commit,
             each_group_keeps_a_prefix_of_its_calls,
+            an_interrupted_erasure_spares_a_group_with_its_old_record,
+            erasing_covers_every_key_and_the_bounds,
+            group_ids_of_every_width_are_distinct,
+            the_catalog_lists_a_thousand_groups,
+            a_group_is_opened_and_erased_while_its_snapshot_is_read,
+            the_oldest_groups_exist_and_lose_nothing,
         ] }
         $crate::log_conformance!($crate::host_store::AmongOthers::new($backend));
         $crate::stable_conformance!($crate::host_store::AmongOthers::new($backend));
@@ -239,4 +248,149 @@ pub fn an_erased_group_begins_again_before_the_commit(backend: &mut dyn HostStor
 /// Makes random calls on several groups, and closes the store at random moments, with or without a commit.
 pub fn each_group_keeps_a_prefix_of_its_calls(backend: &mut dyn HostStoreBackend) {
     prefixes::run(backend);
+}
+
+/// The process ends between `erase` and `commit`. If the tombstone is lost, the host starts the replica again, which
+/// then needs all its data.
+pub fn an_interrupted_erasure_spares_a_group_with_its_old_record(
+    backend: &mut dyn HostStoreBackend,
+) {
+    let mut host = Opened::new(backend);
+    let stores = host.filled(1);
+    write(&stores, 1, b"small");
+    write(&stores, 2, &pattern(300_000));
+    drop(stores);
+    host.commit();
+
+    host.put(1, b"tombstone");
+    host.erase(1);
+    let mut host = host.reopen(backend);
+
+    if host.catalog[&1] == "tombstone" {
+        host.erase(1);
+        assert_empty(&host.open(1));
+    } else {
+        let stores = host.open(1);
+        assert_filled(&stores, 1);
+        assert_eq!(
+            snapshots(&stores),
+            2,
+            "the snapshots of a group without a tombstone"
+        );
+    }
+}
+
+/// The erasure covers every stable key, and a log that is empty because it was purged.
+pub fn erasing_covers_every_key_and_the_bounds(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let mut stores = host.filled(1);
+    for key in StableKey::ALL {
+        stores.stable.set(key, b"old").expect("set");
+    }
+    purge(&mut stores, link(1 << 40, 20));
+    sync(&mut stores);
+    drop(stores);
+
+    // The group is not open in this process, as when a start repeats an erasure.
+    let mut host = host.reopen(backend);
+    host.erase(1);
+    host.commit();
+
+    let mut host = host.reopen(backend);
+    let stores = host.open(1);
+    assert_empty(&stores);
+    for key in StableKey::ALL {
+        assert_eq!(stores.stable.get(key).expect("get"), None, "{key:?}");
+    }
+}
+
+/// Some ids differ only in their high bits, and some are prefixes of others when written as text.
+pub fn group_ids_of_every_width_are_distinct(backend: &mut dyn HostStoreBackend) {
+    let ids = [
+        1,
+        10,
+        11,
+        0x10,
+        0xff,
+        (1 << 16) + 1,
+        (1 << 32) + 1,
+        1 << 63,
+        (1 << 63) + 1,
+    ];
+    let mut host = Opened::new(backend);
+    for id in ids {
+        store_snapshot(&host.filled(id), entries_of(id)[0].link());
+    }
+    host.commit();
+
+    let erased = [1, 0xff];
+    for id in erased {
+        host.erase(id);
+    }
+    host.commit();
+
+    let mut host = host.reopen(backend);
+    assert_eq!(host.groups(), ids);
+    for id in ids {
+        let stores = host.open(id);
+        if erased.contains(&id) {
+            assert_empty(&stores);
+        } else {
+            assert_filled(&stores, id);
+            assert_eq!(snapshots(&stores), 1, "group {id}");
+        }
+    }
+}
+
+/// The catalog is longer than one page of a query, and its records are not text.
+pub fn the_catalog_lists_a_thousand_groups(backend: &mut dyn HostStoreBackend) {
+    let expected: BTreeMap<u64, Bytes> = (0..1_100_u64)
+        .map(|id| (id, id.to_le_bytes().to_vec().into()))
+        .collect();
+    let mut host = Opened::new(backend);
+    for (id, record) in &expected {
+        host.put(*id, record);
+    }
+    host.commit();
+
+    let found = host.reopen(backend).catalog;
+    assert_eq!(found.len(), expected.len(), "the number of groups");
+    assert!(found == expected, "a record has changed");
+}
+
+/// A transfer may outlast the replica that began it.
+pub fn a_group_is_opened_and_erased_while_its_snapshot_is_read(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let stores = host.filled(1);
+    host.commit();
+    let meta = write(&stores, 1, &pattern(300_000));
+    let _reader = stores.snapshots.open(meta.id()).expect("open");
+    drop(stores);
+
+    assert_filled(&host.open(1), 1);
+    host.erase(1);
+    assert_empty(&host.open(1));
+}
+
+/// A store that is over its limit names groups to the host, and purges nothing by itself.
+pub fn the_oldest_groups_exist_and_lose_nothing(backend: &mut dyn HostStoreBackend) {
+    let mut host = Opened::new(backend);
+    let groups = GROUPS.map(|id| host.filled(id));
+    host.commit();
+
+    assert_eq!(
+        host.store.oldest_groups(u64::MAX),
+        [],
+        "the logs are within their limit"
+    );
+    for group in host.store.oldest_groups(1) {
+        assert!(GROUPS.contains(&group.get()), "there is no group {group}");
+    }
+    reclaim_all(host.store.as_mut()).expect("reclaim");
+    drop(groups);
+
+    let mut host = host.reopen(backend);
+    for id in GROUPS {
+        assert_filled(&host.open(id), id);
+    }
 }

@@ -29,7 +29,7 @@ pub(super) const GROUPS: [u64; 4] = [0, 1, 256, u64::MAX];
 
 /// An open store.
 pub(super) struct Opened {
-    store: Box<dyn HostStore>,
+    pub(super) store: Box<dyn HostStore>,
     /// The catalog at the opening.
     pub(super) catalog: BTreeMap<u64, Bytes>,
 }

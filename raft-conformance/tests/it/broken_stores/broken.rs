@@ -7,8 +7,8 @@ use raft_conformance::Backend;
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogId};
 use raft_core::memory::MemoryStores;
-use raft_core::snapshot::ContentDigest;
-use raft_core::store::{LogBounds, Stores};
+use raft_core::snapshot::{ContentDigest, SnapshotMeta};
+use raft_core::store::{LogBounds, SnapshotRead, Stores};
 
 use crate::broken_stores::log::BrokenLog;
 use crate::broken_stores::snapshots::BrokenSnapshots;
@@ -37,6 +37,11 @@ pub(crate) enum Fault {
     PurgeThroughAnotherEntryKeepsTheLog,
     PurgeMovesBack,
     BoundsIgnoreBufferedCalls,
+    BoundsHaveIndexesOf32Bits,
+    BoundsHaveSignedTerms,
+    SharedAppendTakesOneEntry,
+    PurgeOvertakesBufferedCalls,
+    ReclaimDropsTheLastEntry,
     // Faults of the log's readers.
     GivesNothingOverTheLimit,
     GivesOneEntryTooFew,
@@ -48,6 +53,9 @@ pub(crate) enum Fault {
     OutlinesReplacedEntries,
     ShowsGarbageUntilTheSync,
     CountsIndexesInSixteenBits,
+    ForgetsTheCommandVersion,
+    LosesPayloadsOfOnePage,
+    ReadsAThousandEntries,
     // Faults of the stable records.
     AbsentIsEmpty,
     RecordIsNotDurable,
@@ -55,6 +63,8 @@ pub(crate) enum Fault {
     RecordsTouchEachOther,
     ForgetsRecordsSetWithTheLog,
     EmptyIsAbsent,
+    RecordsAreText,
+    BuffersOnlyTheVote,
     // Faults of the snapshots.
     ListsAPhantom,
     ForgetsSnapshotsOnReopening,
@@ -74,6 +84,13 @@ pub(crate) enum Fault {
     ReaderEndsWithTheRemoval,
     HidesDamage,
     FinishesLater,
+    SortsIndexesAsText,
+    RemovesBeforeReplacing,
+    RemovalDoesNothing,
+    ReadersShareAPosition,
+    ListsOnlyOnce,
+    SkipsWithoutMoving,
+    CountsMebibytes,
 }
 
 /// The memory of a fault. A clone is another handle to it.
@@ -96,6 +113,9 @@ pub(crate) struct Memory {
     pub(crate) hidden: BTreeSet<LogId>,
     pub(crate) attempts: usize,
     pub(crate) late: Vec<u8>,
+    pub(crate) early_purge: Option<ChainLink>,
+    pub(crate) listed: Option<Vec<SnapshotMeta>>,
+    pub(crate) shared_reader: Option<Box<dyn SnapshotRead>>,
 }
 
 impl Remembered {
@@ -160,6 +180,10 @@ fn spoil(stores: &mut Stores, remembered: &Remembered) {
     let bounds = stores.log.bounds().unwrap();
     if remembered.is(Fault::LosesTheLastEntryOnReopening) && !bounds.is_empty() {
         stores.log.truncate_suffix(bounds.last.id.index).unwrap();
+        stores.log.sync().unwrap();
+    }
+    if let Some(through) = remembered.get().early_purge.take() {
+        stores.log.purge_prefix(through).unwrap();
         stores.log.sync().unwrap();
     }
     let removed = std::mem::take(&mut remembered.get().removed);

@@ -22,6 +22,13 @@ pub(crate) enum Fault {
     ErasesTheNextGroupToo,
     ErasingNothingFails,
     ErasesAtTheCommit,
+    ErasesSnapshotsFirst,
+    ErasesOnlyOpenedGroups,
+    CountsGroupsIn32Bits,
+    ListsAThousandGroups,
+    RejectsItsOwnCatalog,
+    LocksAnOpenedGroup,
+    NamesAnUnknownGroup,
 }
 
 pub(crate) fn broken_host(fault: Option<Fault>) -> impl HostStoreBackend {
@@ -53,6 +60,16 @@ impl HostStore for BrokenHost {
         if self.fault == Some(Fault::ListsAPhantom) {
             catalog.push((GroupId::default(), Bytes::new()));
         }
+        if self.fault == Some(Fault::ListsAThousandGroups) {
+            catalog.truncate(1_000);
+        }
+        if self.fault == Some(Fault::RejectsItsOwnCatalog) && !catalog.is_empty() {
+            return Err(StoreError::damaged(
+                "host",
+                "the catalog",
+                &"it is not text",
+            ));
+        }
         Ok(catalog)
     }
 
@@ -61,7 +78,7 @@ impl HostStore for BrokenHost {
             Some(Fault::CutsLongRecords) => {
                 self.inner.put(group, record.get(..4096).unwrap_or(record))
             }
-            Some(Fault::RecordsWaitForTheCommit) => {
+            Some(Fault::RecordsWaitForTheCommit | Fault::ErasesSnapshotsFirst) => {
                 self.records.push((group, record.to_vec()));
                 Ok(())
             }
@@ -75,6 +92,12 @@ impl HostStore for BrokenHost {
         match self.fault {
             Some(Fault::OpeningDropsStagedWrites) if is_again => self.inner.erase(group)?,
             Some(Fault::CountsGroupsInEightBits) => group = GroupId::new(group.get() % 256),
+            Some(Fault::CountsGroupsIn32Bits) => group = GroupId::new(group.get() % (1 << 32)),
+            Some(Fault::LocksAnOpenedGroup) if is_again => {
+                return Err(StoreError::InUse {
+                    place: "host".to_owned(),
+                });
+            }
             Some(Fault::StagesNothing) => stages = 0,
             Some(Fault::StagesOnlyOnce) => stages = 1,
             _ => {}
@@ -88,6 +111,14 @@ impl HostStore for BrokenHost {
     fn erase(&mut self, group: GroupId) -> Result<(), StoreError> {
         match self.fault {
             Some(Fault::ErasesNothing) => {}
+            Some(Fault::ErasesOnlyOpenedGroups) if !self.opened.contains(&group) => {}
+            Some(Fault::ErasesSnapshotsFirst) => {
+                let snapshots = self.inner.open(group)?.snapshots;
+                for meta in snapshots.list()? {
+                    snapshots.remove_snapshot(&meta)?;
+                }
+                self.erased.push(group);
+            }
             Some(Fault::ErasesAtTheCommit) => self.erased.push(group),
             Some(Fault::ErasesTheNextGroupToo) => {
                 self.inner.erase(group)?;
@@ -100,6 +131,13 @@ impl HostStore for BrokenHost {
             _ => self.inner.erase(group)?,
         }
         Ok(())
+    }
+
+    fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
+        if self.fault == Some(Fault::NamesAnUnknownGroup) {
+            return vec![GroupId::new(99)];
+        }
+        self.inner.oldest_groups(log_bytes_max)
     }
 
     fn commit(&mut self) -> Result<(), StoreError> {

@@ -38,6 +38,9 @@ pub(crate) enum Fault {
     KeepsTheLastFrameToItself,
     TakesDamageForTheEnd,
     NamelessDamage,
+    MissingJournalIsNew,
+    TakesNoLock,
+    SyncsOnlyAppends,
 }
 
 /// A file.
@@ -123,6 +126,16 @@ impl FileBackend for Journal {
         self.medium.files()
     }
 
+    /// A medium has no locks, so this stands in for one.
+    fn open_twice(&mut self) -> Option<Result<Stores, StoreError>> {
+        if self.fault == Some(Fault::TakesNoLock) {
+            return Some(open_on(&self.medium, self.fault));
+        }
+        Some(Err(StoreError::InUse {
+            place: "journal".to_owned(),
+        }))
+    }
+
     fn open_copy(&mut self, files: &Files) -> Result<Stores, StoreError> {
         open_on(&Medium::holding(files.clone()), self.fault)
     }
@@ -182,7 +195,8 @@ fn open(
 
     let mut stores = MemoryStores::new().open();
     let (end, frames) = replay(&content, &mut stores, fault)?;
-    if frames < counted && fault != Some(Fault::TakesDamageForTheEnd) {
+    let seems_new = content.is_empty() && fault == Some(Fault::MissingJournalIsNew);
+    if frames < counted && !seems_new && fault != Some(Fault::TakesDamageForTheEnd) {
         let place = match fault {
             Some(Fault::NamelessDamage) => "",
             _ => "journal",
@@ -326,7 +340,8 @@ impl Writer {
         ]
         .map(Some)
         .contains(&self.fault);
-        if is_careless {
+        let is_append = frame.get(8) == Some(&1);
+        if is_careless || self.fault == Some(Fault::SyncsOnlyAppends) && !is_append {
             return Ok(());
         }
         self.journal.sync()?;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use raft_core::entry::{Entry, LogOutline, Payload, Proposal};
+use raft_core::entry::{Entries, Entry, LogOutline, Payload, Proposal};
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
-use raft_core::store::{LogBounds, LogReader, LogStore, StoreError};
+use raft_core::store::{LogBounds, LogReader, LogStore, SpaceUse, StoreError};
 
 use crate::broken_stores::broken::{Fault, Remembered};
 
@@ -52,6 +52,14 @@ impl LogStore for BrokenLog {
             Some(Fault::PurgeMovesBack) => {
                 bounds.purged = memory.moved_back.unwrap_or(bounds.purged);
             }
+            Some(Fault::BoundsHaveIndexesOf32Bits) => {
+                for link in [&mut bounds.purged, &mut bounds.last] {
+                    link.id.index = LogIndex::new(link.id.index.get() % (1 << 32));
+                }
+            }
+            Some(Fault::BoundsHaveSignedTerms) => {
+                bounds.last.id.term = bounds.last.id.term.min(Term::new(u64::MAX / 2));
+            }
             Some(Fault::BoundsIgnoreBufferedCalls) => bounds = memory.synced,
             _ => {}
         }
@@ -75,6 +83,20 @@ impl LogStore for BrokenLog {
         let mut memory = self.remembered.get();
         memory.appended.extend(entries.iter().cloned());
         memory.is_dirty = true;
+        Ok(())
+    }
+
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        if self.remembered.is(Fault::SharedAppendTakesOneEntry) {
+            return self.append(&entries[..1]);
+        }
+        self.append(entries)
+    }
+
+    fn reclaim(&mut self, _: SpaceUse) -> Result<(), StoreError> {
+        if self.remembered.is(Fault::ReclaimDropsTheLastEntry) {
+            self.inner.truncate_suffix(self.last().id.index)?;
+        }
         Ok(())
     }
 
@@ -107,6 +129,9 @@ impl LogStore for BrokenLog {
             }
             Some(Fault::PurgeThroughAnotherEntryKeepsTheLog) => {
                 through = self.entry(index).map_or(through, |entry| entry.link());
+            }
+            Some(Fault::PurgeOvertakesBufferedCalls) => {
+                self.remembered.get().early_purge = Some(through);
             }
             Some(Fault::PurgeMovesBack) if index < bounds.purged.id.index => {
                 self.remembered.get().moved_back = Some(through);
@@ -204,6 +229,7 @@ impl LogReader for BrokenReader {
                 found.clear();
             }
             Some(Fault::GivesOneEntryTooFew) if found.len() > 1 => drop(found.pop()),
+            Some(Fault::ReadsAThousandEntries) => found.truncate(1_000),
             Some(Fault::ReadsPastTheRange) => {
                 let more = range.end..range.end.next();
                 found.extend(self.inner.read(more, 0).unwrap_or_default());
@@ -247,6 +273,14 @@ fn alter(entry: Entry, fault: Option<Fault>, is_dirty: bool) -> Entry {
         (Some(Fault::AltersAPayload), _) if entry.index().get() == 50 => replace(b"x".to_vec()),
         (Some(Fault::CutsLargeEntries), Payload::Command(bytes)) if bytes.len() > 1 << 20 => {
             replace(bytes[..1 << 20].to_vec())
+        }
+        (Some(Fault::ForgetsTheCommandVersion), Payload::Command(bytes))
+            if entry.command_version() > 0 =>
+        {
+            replace(bytes.to_vec())
+        }
+        (Some(Fault::LosesPayloadsOfOnePage), Payload::Command(bytes)) if bytes.len() == 4_096 => {
+            replace(Vec::new())
         }
         (Some(Fault::ShowsGarbageUntilTheSync), _) if is_dirty => replace(b"garbage".to_vec()),
         _ => entry,

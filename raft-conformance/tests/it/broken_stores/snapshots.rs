@@ -1,5 +1,6 @@
 //! A snapshot store with one fault.
 
+use std::cmp::Reverse;
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex};
 
@@ -64,6 +65,11 @@ impl BrokenSnapshots {
         if self.remembered.is(Fault::ShowsUnfinishedSnapshots) {
             self.inner.create(header)?.finish()?;
         }
+        if self.remembered.is(Fault::RemovesBeforeReplacing)
+            && let Ok((old, _)) = self.inner.open(header.last.id)
+        {
+            self.inner.remove_snapshot(&old)?;
+        }
         let late = self.unfinished.lock().unwrap().take();
         late.map_or(Ok(()), |sink| sink.finish().map(drop))
     }
@@ -72,8 +78,12 @@ impl BrokenSnapshots {
 impl SnapshotStore for BrokenSnapshots {
     fn list(&self) -> Result<Vec<SnapshotMeta>, StoreError> {
         let mut listed = self.inner.list()?;
-        let memory = self.remembered.get();
+        let mut memory = self.remembered.get();
         match memory.fault {
+            Some(Fault::ListsOnlyOnce) => listed = memory.listed.get_or_insert(listed).clone(),
+            Some(Fault::SortsIndexesAsText) => {
+                listed.sort_by_key(|meta| Reverse(meta.id().index.to_string()));
+            }
             Some(Fault::ListsAPhantom) if listed.is_empty() => listed.push(phantom()),
             Some(Fault::ForgetsSnapshotsOnReopening) if memory.openings > 1 => listed.clear(),
             Some(Fault::LeavesOutEmptySnapshots) => listed.retain(|meta| meta.size > 0),
@@ -117,6 +127,21 @@ impl SnapshotStore for BrokenSnapshots {
             remembered: self.remembered.clone(),
         };
         Ok((meta, Box::new(reader)))
+    }
+
+    fn stored_bytes(&self) -> Result<Option<u64>, StoreError> {
+        let bytes: u64 = self.inner.list()?.iter().map(|meta| meta.size).sum();
+        if self.remembered.is(Fault::CountsMebibytes) {
+            return Ok(Some(bytes >> 20));
+        }
+        Ok(Some(bytes))
+    }
+
+    fn remove_snapshot(&self, meta: &SnapshotMeta) -> Result<(), StoreError> {
+        if self.remembered.is(Fault::RemovalDoesNothing) {
+            return Ok(());
+        }
+        self.inner.remove_snapshot(meta)
     }
 
     fn retain(&self, keep: usize, through: LogIndex) -> Result<(), StoreError> {
@@ -225,11 +250,24 @@ impl Read for BrokenRead {
         if self.remembered.is(Fault::ReaderEndsWithTheRemoval) && is_gone() {
             return Err(io::Error::other("the snapshot was removed"));
         }
+        if self.remembered.is(Fault::ReadersShareAPosition) {
+            let open = || self.store.open(self.id).unwrap().1;
+            return self
+                .remembered
+                .get()
+                .shared_reader
+                .get_or_insert_with(open)
+                .read(out);
+        }
         self.reader.read(out)
     }
 }
 
 impl SnapshotRead for BrokenRead {
+    fn skip_to(&mut self, _: u64) -> io::Result<bool> {
+        Ok(self.remembered.is(Fault::SkipsWithoutMoving))
+    }
+
     fn start_after(&mut self, kept: ContentDigest) -> io::Result<bool> {
         match self.remembered.is(Fault::ReaderStartsElsewhere) {
             true => Ok(true),

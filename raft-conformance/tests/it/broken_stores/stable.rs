@@ -21,6 +21,9 @@ impl StableStore for BrokenStable {
         let memory = self.remembered.get();
         Ok(match memory.fault {
             Some(Fault::AbsentIsEmpty) => Some(found.unwrap_or_default()),
+            Some(Fault::RecordsAreText) => {
+                found.map(|value| String::from_utf8_lossy(&value).as_bytes().to_vec())
+            }
             Some(Fault::EmptyIsAbsent) => found.filter(|value| !value.is_empty()),
             Some(Fault::RecordIsNotDurable) if key == StableKey::HardState => memory.record.clone(),
             _ => found,
@@ -45,6 +48,7 @@ impl StableStore for BrokenStable {
 
     fn set_with_log(&mut self, key: StableKey, value: &[u8]) -> Result<(), StoreError> {
         match self.remembered.get().fault {
+            Some(Fault::BuffersOnlyTheVote) if key != StableKey::HardState => Ok(()),
             Some(Fault::ForgetsRecordsSetWithTheLog) => Ok(()),
             _ => self.inner.set_with_log(key, value),
         }

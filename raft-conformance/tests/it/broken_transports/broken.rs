@@ -12,7 +12,7 @@ use std::time::Duration;
 use raft_conformance::transport::{Delivery, Endpoint, Heal, TransportBackend};
 use raft_core::Identity;
 use raft_core::entry::{Entry, Proposal};
-use raft_core::id::{ChainLink, NodeId};
+use raft_core::id::{ChainLink, NodeId, Term};
 use raft_core::membership::Peer;
 use raft_core::memory::{MemoryStores, Network, NetworkTransport};
 use raft_core::message::{Body, Message};
@@ -325,6 +325,12 @@ impl Transport for BrokenTransport {
         }
     }
 
+    fn connect(&self, _: &Peer) {
+        if self.fault == Some(Fault::WaitsInConnect) {
+            self.world.wait_until(|| self.world.all().is_empty());
+        }
+    }
+
     fn stop(&self) {
         match self.fault {
             Some(Fault::StopDoesNothing) => return,
@@ -409,6 +415,10 @@ impl BrokenTransport {
         let is_disturbed = self.world.is_disturbed();
         let repeated = |message: Message| vec![message.clone(), message];
         match self.fault {
+            Some(Fault::CutsTermsTo32Bits) => {
+                let term = Term::new(message.term.get() % (1 << 32));
+                vec![Message { term, ..message }]
+            }
             Some(Fault::Repeats) => repeated(message),
             Some(Fault::RepeatsWhenDisturbed) if is_disturbed => repeated(message),
             Some(Fault::Reorders) => self.swapped(to, message),

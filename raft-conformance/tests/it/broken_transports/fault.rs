@@ -5,6 +5,8 @@
 pub(crate) enum Fault {
     /// A byte of an entry's payload changes on its way.
     AltersPayloads,
+    /// A term loses its high bits.
+    CutsTermsTo32Bits,
     /// An append without entries is lost.
     LosesEmptyAppends,
     /// Every message reaches every node.
@@ -29,6 +31,8 @@ pub(crate) enum Fault {
     OneQueue,
     /// `send` blocks until the receiver has room.
     WaitsInSend,
+    /// `connect` blocks until the peer answers.
+    WaitsInConnect,
     /// The queue for entries has no limit.
     HoldsWithoutBound,
     /// Dropped messages are not counted.

@@ -1,0 +1,51 @@
+//! Explains a failed property by the sentences of the contract that it tests, and by the usual cause.
+//!
+//! The text files of this folder consist of paragraphs. Each line has a key:
+//!
+//! | key | value |
+//! |---|---|
+//! | the name of a trait or method | a sentence of its documentation |
+//! | `property` | a property that tests the paragraph's sentences |
+//! | `cause` | the mistake that usually makes those properties fail |
+//! | `exempt` | the reason why the sentences have no property |
+//!
+//! `tests/it/contract.rs` compares them with the traits, the macros and the broken backends.
+
+use std::panic::{self, AssertUnwindSafe};
+
+const CONTRACTS: [&str; 2] = [include_str!("stores.txt"), include_str!("transports.txt")];
+
+/// Runs the property of this name. If it panics, panics again with the explanation.
+#[doc(hidden)]
+#[track_caller]
+#[expect(clippy::panic, reason = "a property that fails panics")]
+pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
+    let failure = match panic::catch_unwind(AssertUnwindSafe(property)) {
+        Ok(outcome) => return outcome,
+        Err(failure) => failure,
+    };
+    match explanation(name) {
+        Some(explanation) => panic!("{explanation}"),
+        None => panic::resume_unwind(failure),
+    }
+}
+
+fn explanation(name: &str) -> Option<String> {
+    let wanted = format!("property: {name}");
+    let lines: Vec<&str> = CONTRACTS.into_iter().flat_map(str::lines).collect();
+    let paragraph = lines
+        .split(|line| line.is_empty())
+        .find(|paragraph| paragraph.contains(&wanted.as_str()))?;
+
+    let mut text = vec![format!(
+        "`{name}` has failed, as shown above. The contract says:"
+    )];
+    for line in paragraph {
+        if let Some(cause) = line.strip_prefix("cause: ") {
+            text.push(format!("Usual cause: {cause}"));
+        } else if !line.starts_with("property: ") {
+            text.push(format!("  {line}"));
+        }
+    }
+    Some(text.join("\n"))
+}

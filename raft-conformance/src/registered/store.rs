@@ -1,0 +1,180 @@
+//! Adapts a registered store to the suites.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+use raft_backends::{StoreName, StoreProvider};
+use raft_core::store::{HostStore, StoreError, Stores};
+use tempfile::TempDir;
+
+use crate::cluster::Parts;
+use crate::store::host_store::{HostStoreBackend, among_others};
+use crate::store::{Backend, directory};
+
+/// The store that [`full_store_conformance!`](crate::full_store_conformance) tests, and the size of the tests.
+#[derive(Clone)]
+#[must_use]
+pub struct RegisteredStore {
+    pub(super) name: StoreName,
+    pub(super) provider: Arc<dyn StoreProvider>,
+    open_lone: Option<Open<Stores>>,
+    open_host: Option<Open<Box<dyn HostStore>>>,
+    runs: usize,
+    long_log_entries: usize,
+    survives_torn_sectors: bool,
+}
+
+type Open<S> = fn(&Path) -> Result<S, StoreError>;
+
+impl RegisteredStore {
+    /// The store of this name, with the settings that it was registered with.
+    ///
+    /// # Panics
+    /// If this build lacks the store, or if the store is not durable.
+    pub fn new(name: impl Into<StoreName>) -> Self {
+        let name = name.into();
+        let provider = name.provider().expect("this build has the store");
+        assert!(
+            provider.is_durable(),
+            "the store {name} is not durable, so the suites cannot open it again: implement `Backend` for it, and call \
+             log_conformance!, stable_conformance! and snapshot_conformance!"
+        );
+        Self {
+            name,
+            provider,
+            open_lone: None,
+            open_host: None,
+            runs: 40,
+            long_log_entries: 70_000,
+            survives_torn_sectors: false,
+        }
+    }
+
+    /// Opens the store of a lone node and that of a host by these functions. Use it for settings with small files and
+    /// buffers, which the tests then fill and replace.
+    pub fn opened_by(mut self, lone: Open<Stores>, host: Open<Box<dyn HostStore>>) -> Self {
+        self.open_lone = Some(lone);
+        self.open_host = Some(host);
+        self
+    }
+
+    /// Sets the number of failed system calls, losses of power or kills in each test. The default is 40, and the least is
+    /// 16. `usize::MAX` tries every system call. There are at most 200 kills.
+    pub fn runs(mut self, runs: usize) -> Self {
+        self.runs = runs.max(16);
+        self
+    }
+
+    /// Sets the number of entries in the test of a long log. The default is 70,000, and the least is ten.
+    pub fn long_log_entries(mut self, entries: usize) -> Self {
+        self.long_log_entries = entries.max(10);
+        self
+    }
+
+    /// Claims that the store never writes to a sector of 4 KiB that holds acknowledged data, and tests that.
+    pub fn survives_torn_sectors(mut self) -> Self {
+        self.survives_torn_sectors = true;
+        self
+    }
+}
+
+/// The calls of the macros.
+#[doc(hidden)]
+impl RegisteredStore {
+    pub fn open(&self, directory: &Path) -> Result<Stores, StoreError> {
+        match self.open_lone {
+            Some(open) => open(directory),
+            None => self.provider.open(directory),
+        }
+    }
+
+    pub fn open_host(&self, directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+        match self.open_host {
+            Some(open) => open(directory),
+            None => self.provider.open_host(directory),
+        }
+    }
+
+    pub fn open_among_others(&self, directory: &Path) -> Result<Stores, StoreError> {
+        among_others(self.open_host(directory)?)
+    }
+
+    pub fn backend(self) -> impl Backend {
+        InDirectory {
+            store: self,
+            directory: directory(),
+        }
+    }
+
+    pub fn host_backend(self) -> impl HostStoreBackend {
+        let directory = directory();
+        move || self.open_host(directory.path()).expect("the store opens")
+    }
+
+    pub fn parts(&self) -> Parts {
+        Parts::in_memory()
+            .stores(|| self.clone().backend())
+            .host_stores(|| self.clone().host_backend())
+    }
+
+    pub fn run_count(&self) -> usize {
+        self.runs
+    }
+
+    pub fn kill_count(&self) -> u64 {
+        self.runs.min(200) as u64
+    }
+
+    /// `module` is the path of the module with the calling test.
+    #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+    pub fn tear_sectors(
+        &self,
+        module: &str,
+        open: fn(&Self, &Path) -> Result<Stores, StoreError>,
+    ) -> crate::transport::Verdict {
+        use crate::contract::explained;
+        use crate::store::disk::a_torn_sector_of_4_kib_leaves_what_was_acknowledged as property;
+        use crate::transport::Verdict;
+
+        if !self.survives_torn_sectors {
+            return Verdict::Skipped(
+                "call of `survives_torn_sectors`: the store needs a disk that writes sectors atomically",
+            );
+        }
+
+        let name = "a_torn_sector_of_4_kib_leaves_what_was_acknowledged";
+        let test = format!("{module}::{name}");
+        explained(name, &mut || {
+            property(&test, directory, &|path| open(self, path), self.runs)
+        });
+        Verdict::Held
+    }
+}
+
+impl fmt::Debug for RegisteredStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RegisteredStore")
+            .field("name", &self.name)
+            .field("runs", &self.runs)
+            .field("survives_torn_sectors", &self.survives_torn_sectors)
+            .finish_non_exhaustive()
+    }
+}
+
+struct InDirectory {
+    store: RegisteredStore,
+    directory: TempDir,
+}
+
+impl Backend for InDirectory {
+    fn open(&mut self) -> Stores {
+        self.store
+            .open(self.directory.path())
+            .expect("the store opens")
+    }
+
+    fn long_log_entries(&self) -> usize {
+        self.store.long_log_entries
+    }
+}
