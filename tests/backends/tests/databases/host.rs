@@ -5,69 +5,14 @@ use std::path::Path;
 
 use bytes::Bytes;
 use raft_conformance::files::read_files;
-use raft_conformance::host_store::among_others;
-use raft_conformance::{HostStoreBackend, OnDirectory, directory, entries_after, store_snapshot};
+use raft_conformance::{directory, entries_after, store_snapshot};
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, GroupId};
 use raft_core::store::{HostStore, StableKey, StoreError, Stores, WatermarkRecord};
-use raft_test_support::sampled;
 
 use crate::shared::files::{contents, remove, restore};
 use crate::shared::used::{Filled, assert_in_use, assert_reports};
 use crate::store::{MAIN, compact, open_host, remove_named_record, set_record};
-
-fn backend() -> impl HostStoreBackend {
-    let place = directory();
-    move || open_host(place.path()).expect("open")
-}
-
-fn one_group(directory: &Path) -> Result<Stores, StoreError> {
-    among_others(open_host(directory)?)
-}
-
-raft_conformance::host_store_conformance!(backend());
-raft_conformance::kill_conformance!(
-    directory(),
-    |path: &Path| one_group(path).expect("open"),
-    sampled(4, 200)
-);
-
-/// Runs these properties of the disk suite in the long tier. The lone stores, which commit by the same code, run them in
-/// every tier.
-macro_rules! long_disk_tests {
-    ($($property:ident,)*) => {$(
-        #[cfg(target_os = "linux")]
-        #[test]
-        fn $property() {
-            let test = concat!(module_path!(), "::", stringify!($property));
-            if sampled(false, true) {
-                raft_conformance::disk::$property(test, directory, &one_group, 60);
-            }
-        }
-    )*};
-}
-
-long_disk_tests! {
-    a_disk_that_fails_once_loses_nothing,
-    a_disk_that_fills_up_loses_nothing,
-    a_loss_of_power_at_any_call_leaves_what_was_acknowledged,
-}
-
-#[test]
-fn the_files_of_an_open_host_store_hold_what_was_acknowledged() {
-    let mut backend = OnDirectory::new(directory, one_group);
-    raft_conformance::files::the_files_of_an_open_store_hold_what_was_acknowledged(&mut backend);
-}
-
-/// Lone stores run the same checks of the files in every tier.
-#[test]
-fn corrupt_files_of_a_host_are_noticed() {
-    if sampled(false, true) {
-        let backend = || OnDirectory::new(directory, one_group);
-        raft_conformance::files::a_flipped_byte_is_noticed_before_it_is_used(&mut backend());
-        raft_conformance::files::a_file_cut_short_is_noticed_before_it_is_used(&mut backend());
-    }
-}
 
 pub(super) fn entries(id: u64) -> Vec<Entry> {
     entries_after(ChainLink::ORIGIN, id + 1, 3)

@@ -19,12 +19,11 @@ use self::router::route;
 use crate::quic::kind::{Carrier, TransportConfig, bind};
 use crate::quic::unhurried;
 
-raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind_impatient, route));
-raft_conformance::host_transport_conformance!(Carried(|at, config, local| bind(
-    at,
-    unhurried(config),
-    local
-)));
+raft_conformance::full_transport_conformance!(
+    Carried(bind),
+    rough = Rough::new(bind_impatient, route),
+    hosts = Carried(|at, config, local| bind(at, unhurried(config), local))
+);
 
 /// Detects lost datagrams quickly, because silence is the only sign of them.
 fn bind_impatient(at: &str, mut config: TransportConfig, local: Identity) -> io::Result<Carrier> {

@@ -38,6 +38,14 @@ impl TransportBackend for Carried {
         Delivery::OnceInOrder
     }
 
+    fn dials_fallback_addresses(&self) -> bool {
+        true
+    }
+
+    fn limits_snapshot_rate(&self) -> bool {
+        true
+    }
+
     /// Tests that cut or disturb connections use a [`Rough`](super::rough::Rough) network.
     fn lacks_nothing(&self) -> bool {
         true

@@ -15,22 +15,20 @@ mod plaintext {
     use super::*;
     use crate::loopback::kind::bind;
 
-    raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
-    raft_conformance::host_transport_conformance!(Carried(|at, config, local| bind(
-        at,
-        unhurried(config),
-        local
-    )));
+    raft_conformance::full_transport_conformance!(
+        Carried(bind),
+        rough = Rough::new(bind, relay),
+        hosts = Carried(|at, config, local| bind(at, unhurried(config), local))
+    );
 }
 
 mod tls {
     use super::*;
     use crate::secure::kind::bind;
 
-    raft_conformance::transport_conformance!(Carried(bind), Rough::new(bind, relay));
-    raft_conformance::host_transport_conformance!(Carried(|at, config, local| bind(
-        at,
-        unhurried(config),
-        local
-    )));
+    raft_conformance::full_transport_conformance!(
+        Carried(bind),
+        rough = Rough::new(bind, relay),
+        hosts = Carried(|at, config, local| bind(at, unhurried(config), local))
+    );
 }

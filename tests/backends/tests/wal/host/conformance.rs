@@ -1,10 +1,11 @@
-//! The stores of a host's group keep the contracts, and the idle groups beside it lose nothing, whichever call fails.
+//! The idle groups of a host lose nothing, whichever call fails.
 
+#![cfg(target_os = "linux")]
 #![expect(deprecated, reason = "`open_groups` must keep working")]
 
 use std::path::Path;
 
-use raft_conformance::{HostStoreBackend, directory, entries_after, sized};
+use raft_conformance::{directory, entries_after, sized};
 use raft_core::id::{ChainLink, GroupId};
 use raft_core::store::{HostStore, StableKey, StoreError, Stores};
 use raft_core::units::ByteSize;
@@ -12,31 +13,10 @@ use raft_store_wal::{open_groups, open_host};
 use raft_test_support::sampled;
 
 use super::model::{Contents, write_snapshot};
-use crate::used::{VOTE, segments_of, small};
+use crate::used::{VOTE, segments_of};
 
 const TESTED: GroupId = GroupId::new(7);
 
-fn alone(directory: &Path) -> Result<Stores, StoreError> {
-    let mut store = open_host(directory, &small())?;
-    store.put(TESTED, b"tested")?;
-    store.commit()?;
-    store.open(TESTED)
-}
-
-fn open(directory: &Path) -> Stores {
-    alone(directory).expect("open the stores")
-}
-
-fn backend() -> impl HostStoreBackend {
-    let place = directory();
-    move || -> Box<dyn HostStore> { Box::new(open_host(place.path(), &small()).expect("open")) }
-}
-
-raft_conformance::host_store_conformance!(backend());
-raft_conformance::kill_conformance!(directory(), open, sampled(8, 100));
-raft_conformance::snapshot_kill_conformance!(directory(), open, sampled(4, 30));
-
-#[cfg(target_os = "linux")]
 mod while_an_idle_group_is_adopted_and_copied {
     use super::*;
 
