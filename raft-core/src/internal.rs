@@ -5,6 +5,7 @@
 pub mod cluster;
 pub mod program;
 pub mod sim;
+pub mod stamps;
 pub mod stores;
 
 use crate::entry::Entry;

@@ -14,6 +14,7 @@ mod capabilities;
 mod digest;
 pub(crate) mod meter;
 mod replay;
+pub(crate) mod stamp;
 mod view;
 
 use std::fmt;
@@ -250,6 +251,8 @@ pub struct CommandVersions {
     kind: String,
     /// Reads the shapes of the commands and of the responses. `None` if they are bytes.
     pub(crate) shapes: Option<fn() -> [TypeShape; 2]>,
+    /// `None` unless the machine wants its commands stamped.
+    pub(crate) stamping: Option<Arc<stamp::Stamping>>,
 }
 
 type VersionOf = dyn Fn(&Bytes) -> Option<u16> + Send + Sync;
@@ -295,12 +298,18 @@ impl CommandVersions {
             of,
             kind,
             shapes: None,
+            stamping: None,
         }
     }
 
     /// The same versions, of a machine whose types have these shapes.
     pub(crate) fn with_shapes(self, shapes: Option<fn() -> [TypeShape; 2]>) -> Self {
         Self { shapes, ..self }
+    }
+
+    /// The same versions, of a machine that wants its commands stamped.
+    pub(crate) fn with_stamping(self, stamping: Option<Arc<stamp::Stamping>>) -> Self {
+        Self { stamping, ..self }
     }
 
     /// The same versions, of a machine of this [kind](StateMachine::backup_kind).

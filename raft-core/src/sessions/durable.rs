@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::SessionId;
 use crate::id::LogId;
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::stamp::Stamps;
 use crate::state_machine::{Committed, StateMachine, StateMachineError};
 
 /// A machine that keeps its own state on disk, and the session table with it.
@@ -46,6 +47,12 @@ pub trait DurableSessions: StateMachine {
     /// # Errors
     /// [`StateMachineError`] if they cannot be read.
     fn sessions(&self) -> Result<Vec<SessionRecord>, StateMachineError>;
+
+    /// Gives the machine the stamps of its next batch.
+    #[doc(hidden)]
+    fn set_stamps(&mut self, stamps: Stamps) {
+        drop(stamps);
+    }
 }
 
 /// Returns the records that change with these responses of the machine.

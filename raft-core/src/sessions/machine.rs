@@ -8,13 +8,14 @@ use bytes::Bytes;
 use super::batch::Batch;
 use super::durable::{DurableSessions, RecordsOf, SessionRecord};
 use super::request::{Request, machine_command};
-use super::saved;
 use super::table::Table;
+use super::{saved, stamps};
 use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::membership::Membership;
 use crate::node::SessionMeter;
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::stamp::{Envelope, STAMP_VERSION, Stamps};
 use crate::state_machine::{
     Capabilities, CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
     StateMachineError,
@@ -39,6 +40,8 @@ pub struct Sessions<M> {
 /// The way in which a machine keeps the table.
 struct Keeping<M> {
     is_on_disk: bool,
+    /// `None` for a machine in memory, which gets no stamps.
+    set_stamps: Option<fn(&mut M, Stamps)>,
     apply: Apply<M>,
     restore: Restore<M>,
     advance_to: fn(&mut M, LogId) -> Result<(), StateMachineError>,
@@ -56,6 +59,7 @@ impl<M: StateMachine> Sessions<M> {
             meter: SessionMeter::default(),
             keeping: Keeping {
                 is_on_disk: false,
+                set_stamps: None,
                 apply: apply_in_memory,
                 restore: |machine, meta, from, _| machine.restore(meta, from),
                 advance_to: M::advance_to,
@@ -76,6 +80,20 @@ impl<M: StateMachine> Sessions<M> {
     /// Reads the size of the tables after a node has taken this machine.
     pub fn meter(&self) -> SessionMeter {
         self.meter.clone()
+    }
+
+    fn apply_together(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        let Some(through) = batch.last().map(|committed| committed.id) else {
+            return Ok(Vec::new());
+        };
+        let mut taken = Batch::with_capacity(batch.len());
+        for committed in batch {
+            taken.take(&mut self.table, committed)?;
+        }
+        let apply = self.keeping.apply;
+        let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
+        self.meter.set(self.table.usage());
+        Ok(taken.replies(&responses))
     }
 
     #[cfg(test)]
@@ -108,6 +126,7 @@ impl<M: DurableSessions> Sessions<M> {
             machine,
             keeping: Keeping {
                 is_on_disk: true,
+                set_stamps: Some(M::set_stamps),
                 apply: apply_durably,
                 restore: restore_durably,
                 advance_to: advance_durably,
@@ -118,17 +137,16 @@ impl<M: DurableSessions> Sessions<M> {
 
 impl<M: StateMachine> StateMachine for Sessions<M> {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let Some(through) = batch.last().map(|committed| committed.id) else {
-            return Ok(Vec::new());
+        let Some(set_stamps) = self.keeping.set_stamps else {
+            return self.apply_together(batch);
         };
-        let mut taken = Batch::with_capacity(batch.len());
-        for committed in batch {
-            taken.take(&mut self.table, committed)?;
+
+        let mut replies = Vec::with_capacity(batch.len());
+        for (part, stamps) in stamps::split(batch) {
+            set_stamps(&mut self.machine, stamps);
+            replies.extend(self.apply_together(part)?);
         }
-        let apply = self.keeping.apply;
-        let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
-        self.meter.set(self.table.usage());
-        Ok(taken.replies(&responses))
+        Ok(replies)
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
@@ -198,13 +216,21 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     fn command_versions(&self) -> CommandVersions {
         let machine = self.machine.command_versions();
         let shapes = machine.shapes;
+        let stamping = machine.stamping.clone();
+
         CommandVersions::new(machine.latest(), move |command| {
-            match machine_command(command).ok()? {
-                Some(command) => machine.of(&command),
-                None => Some(0),
+            let version = match machine_command(command).ok()? {
+                Some(command) => machine.of(&command)?,
+                None => 0,
+            };
+            match Envelope::decode(command) {
+                Envelope::Bare(_) => Some(version),
+                _ if machine.stamping.is_some() => version.checked_add(STAMP_VERSION),
+                _ => None,
             }
         })
         .with_shapes(shapes)
+        .with_stamping(stamping)
     }
 
     fn upgrade_first_format(&self, command: Bytes) -> Bytes {

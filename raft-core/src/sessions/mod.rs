@@ -92,6 +92,7 @@ pub(crate) mod reply;
 pub(crate) mod request;
 mod room;
 mod saved;
+mod stamps;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@
 //! | 4 close | session (8) |
 //! | 5 plain | none |
 //! | 6 once | token (16), until in microseconds (8), sessions (4), response bytes (4) |
+//! | 7, 8 | an [`Envelope`] |
 //!
 //! Any other bytes are a command for the machine, including those in the log from before the machine was in
 //! [`super::Sessions`]. The magic is eight random bytes, and the first of them occurs in no text, so no
@@ -29,6 +30,7 @@ use bytes::{Buf, Bytes};
 use super::SessionId;
 use super::limits::{LIMIT_STEP, SessionLimits};
 use crate::id::LogIndex;
+use crate::state_machine::stamp::{Envelope, MAGIC};
 use crate::time::ClusterTime;
 
 /// The number of a command in its session, counted from one.
@@ -126,7 +128,6 @@ pub(crate) fn is_of_a_session(payload: &[u8]) -> bool {
     payload.starts_with(MAGIC)
 }
 
-const MAGIC: &[u8; 8] = &[0xf9, 0xca, 0xdd, 0x19, 0x41, 0x3a, 0x15, 0x3d];
 const FIRST_MAGIC: u8 = 0x5e;
 const VERSION: u8 = 2;
 const OPEN: u8 = 1;
@@ -192,6 +193,15 @@ impl Request {
     /// # Errors
     /// [`UnknownRequest`] if a later version has written it.
     pub fn decode(bytes: &Bytes) -> Result<Self, UnknownRequest> {
+        match Envelope::decode(bytes) {
+            Envelope::Bare(_) => Self::decode_bare(bytes),
+            Envelope::Stamped { payload, .. } => Self::decode_bare(&bytes.slice_ref(payload)),
+            // This changes no session, because none has the index zero.
+            Envelope::Preparation(_) => Ok(Self::KeepAlive(SessionId::new(LogIndex::ZERO))),
+        }
+    }
+
+    fn decode_bare(bytes: &Bytes) -> Result<Self, UnknownRequest> {
         let plain = || Self::Plain(bytes.clone());
         let Some([version, kind, fields @ ..]) = bytes.strip_prefix(MAGIC) else {
             return Ok(plain());

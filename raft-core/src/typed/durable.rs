@@ -1,7 +1,8 @@
 //! A typed state machine that keeps its state on disk, with its position and its sessions.
 
-use std::fmt;
 use std::io::Read;
+use std::sync::Arc;
+use std::{fmt, mem};
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -15,6 +16,7 @@ use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::sessions::{DurableSessions, RecordsOf, SessionRecord, Sessions};
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::stamp::{Stamper, Stamping, Stamps};
 use crate::state_machine::{
     CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
     StateMachineError, default_kind,
@@ -170,6 +172,12 @@ pub trait DurableStateMachine: Sized + Send + 'static {
     fn restore_check(&self) -> Option<RestoreCheck> {
         None
     }
+
+    /// Only for `raft-sqlite`. With a stamper, `COMMAND_VERSION` must include the version of stamps.
+    #[doc(hidden)]
+    fn stamper(&self) -> Option<Arc<dyn Stamper>> {
+        None
+    }
 }
 
 /// The reason why a [`DurableStateMachine`] cannot continue. `?` converts any error into it.
@@ -180,6 +188,7 @@ pub struct Batch<'a, M: DurableStateMachine> {
     commands: Vec<(EntryMeta, M::Command)>,
     /// The same commands, still encoded.
     entries: &'a [Committed],
+    stamps: Stamps,
     finish: &'a mut dyn FnMut(Vec<Bytes>) -> Result<Records, StateMachineError>,
 }
 
@@ -189,6 +198,8 @@ pub struct Durable<M> {
     machine: M,
     stored: StoredKeys,
     applied: Option<LogId>,
+    /// Those of the next batch.
+    stamps: Stamps,
 }
 
 impl<M: DurableStateMachine> Batch<'_, M> {
@@ -208,6 +219,16 @@ impl<M: DurableStateMachine> Batch<'_, M> {
         }
         Ok((self.finish)(responses)?)
     }
+
+    /// Whether the batch has no commands, and so changes only records.
+    pub fn is_empty(&self) -> bool {
+        self.commands.is_empty()
+    }
+
+    #[doc(hidden)]
+    pub fn take_stamps(&mut self) -> Stamps {
+        mem::take(&mut self.stamps)
+    }
 }
 
 impl<M: DurableStateMachine> Durable<M> {
@@ -224,6 +245,7 @@ impl<M: DurableStateMachine> Durable<M> {
             machine,
             stored,
             applied,
+            stamps: Stamps::Absent,
         };
         Sessions::with_records(durable, sessions)
     }
@@ -246,6 +268,7 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         let batch = Batch {
             commands: commands.collect::<Result<_, _>>()?,
             entries: batch,
+            stamps: mem::take(&mut self.stamps),
             finish: &mut |encoded| {
                 let records = self.stored.change(through, sessions(&encoded)?);
                 responses = Some(encoded);
@@ -282,6 +305,10 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
     fn sessions(&self) -> Result<Vec<SessionRecord>, StateMachineError> {
         let records = self.machine.records().map_err(StateMachineError::new)?;
         StoredKeys::read(records).map(|(_, _, sessions)| sessions)
+    }
+
+    fn set_stamps(&mut self, stamps: Stamps) {
+        self.stamps = stamps;
     }
 }
 
@@ -327,7 +354,9 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
     }
 
     fn command_versions(&self) -> CommandVersions {
+        let stamping = self.machine.stamper().map(Stamping::new).map(Arc::new);
         command_versions::<_, M::Response>(M::COMMAND_VERSION, Some(0), M::version_of)
+            .with_stamping(stamping)
     }
 
     fn last_applied(&self) -> Option<LogId> {

@@ -3,5 +3,6 @@
 mod leader;
 mod members;
 pub(super) mod propose;
+mod stamped;
 pub(super) mod subscription;
 mod verify;

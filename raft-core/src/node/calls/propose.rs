@@ -97,8 +97,13 @@ impl Node {
         command: impl Into<Bytes>,
         options: ProposeOptions,
     ) -> Result<Applied, ProposeError> {
-        let deadline = self.deadline_of(options);
         let command = command.into();
+        if let Some(stamping) = &self.shared.command_versions.stamping {
+            let mut results = self.propose_stamped(stamping, vec![command], options).await;
+            return results.pop().expect("each command has a result");
+        }
+
+        let deadline = self.deadline_of(options);
         if let Some(admission) = self.ask_service(&command, options) {
             admission.await?;
         }
@@ -123,8 +128,22 @@ impl Node {
         commands: Vec<Bytes>,
         options: ProposeOptions,
     ) -> Vec<Result<Applied, ProposeError>> {
-        let deadline = self.deadline_of(options);
+        match &self.shared.command_versions.stamping {
+            Some(stamping) => self.propose_stamped(stamping, commands, options).await,
+            None => {
+                self.submit_many(commands, options, self.deadline_of(options))
+                    .await
+            }
+        }
+    }
 
+    /// Proposes the commands as they are.
+    pub(super) async fn submit_many(
+        &self,
+        commands: Vec<Bytes>,
+        options: ProposeOptions,
+        deadline: Option<Timestamp>,
+    ) -> Vec<ProposeResult> {
         // They wait together, so that they share the time limit.
         let admissions: Vec<_> = commands
             .iter()
@@ -157,7 +176,7 @@ impl Node {
         results
     }
 
-    fn deadline_of(&self, options: ProposeOptions) -> Option<Timestamp> {
+    pub(super) fn deadline_of(&self, options: ProposeOptions) -> Option<Timestamp> {
         let within = options.deadline?;
         Some(self.shared.clock.now() + within)
     }

@@ -1,0 +1,38 @@
+//! Cuts a batch into parts whose entries have the same kind of [`Envelope`].
+
+use std::collections::BTreeMap;
+
+use crate::state_machine::Committed;
+use crate::state_machine::stamp::{Envelope, Stamps};
+
+/// The parts of `batch`, each with its stamps. A preparation is always alone.
+pub(super) fn split(batch: &[Committed]) -> impl Iterator<Item = (&[Committed], Stamps)> {
+    batch
+        .chunk_by(|first, second| {
+            matches!(
+                (
+                    Envelope::decode(&first.command),
+                    Envelope::decode(&second.command)
+                ),
+                (Envelope::Bare(_), Envelope::Bare(_))
+                    | (Envelope::Stamped { .. }, Envelope::Stamped { .. })
+            )
+        })
+        .map(|part| (part, stamps_of(part)))
+}
+
+fn stamps_of(part: &[Committed]) -> Stamps {
+    let mut stamps = BTreeMap::new();
+    for entry in part {
+        match Envelope::decode(&entry.command) {
+            Envelope::Bare(_) => return Stamps::Absent,
+            Envelope::Preparation(bytes) => {
+                return Stamps::Preparation(entry.command.slice_ref(bytes));
+            }
+            Envelope::Stamped { stamp, .. } => {
+                stamps.insert(entry.id, entry.command.slice_ref(stamp))
+            }
+        };
+    }
+    Stamps::OfEntries(stamps)
+}

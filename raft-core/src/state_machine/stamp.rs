@@ -1,0 +1,136 @@
+//! Stamps: values that the proposing node adds to a command for its machine, such as the date and a random seed.
+//!
+//! A stamp surrounds the whole payload. So sessions, subscriptions and shapes see the command without it, and the repetitions
+//! of a command may have different stamps. The header continues the kinds of `sessions/request.rs`:
+//!
+//! ```text
+//! stamped:      | magic (8) | 2 | 7 | length of the stamp (4, little endian) | stamp | payload |
+//! preparation:  | magic (8) | 2 | 8 | the machine's own bytes |
+//! ```
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+
+use crate::id::LogId;
+use crate::machine_error::StateMachineError;
+use crate::time::Timestamp;
+
+/// A stamp raises the version of its command by this, so a leader accepts it only if every member knows stamps.
+pub const STAMP_VERSION: u16 = 30_000;
+
+/// The start of each payload that the library has wrapped.
+pub(crate) const MAGIC: &[u8; 8] = &[0xf9, 0xca, 0xdd, 0x19, 0x41, 0x3a, 0x15, 0x3d];
+const STAMPED: [u8; 2] = [2, 7];
+const PREPARATION: [u8; 2] = [2, 8];
+
+/// The part of a machine that its node asks before it proposes a command. No method may block.
+pub trait Stamper: Any + Send + Sync {
+    /// The stamp for one proposal.
+    ///
+    /// # Errors
+    /// [`StateMachineError`] fails only this proposal.
+    fn stamp(&self) -> Result<Vec<u8>, StateMachineError>;
+
+    /// Whether [`Stamper::next_preparation`] is known to return nothing.
+    fn is_prepared(&self) -> bool;
+
+    /// An entry that the machine needs before the next command, such as a migration. The node asks again when it has applied
+    /// that entry.
+    fn next_preparation(&self) -> NextPreparation<'_>;
+
+    /// Whether commands may do without stamps and preparations while a member does not know them.
+    fn is_optional(&self) -> bool;
+}
+
+/// The result of [`Stamper::next_preparation`].
+pub type NextPreparation<'a> =
+    Pin<Box<dyn Future<Output = Result<Option<Vec<u8>>, StateMachineError>> + Send + 'a>>;
+
+/// The stamps of a batch. A batch never mixes these forms.
+#[derive(Debug, Default)]
+pub enum Stamps {
+    /// No entry has a stamp.
+    #[default]
+    Absent,
+    /// Each entry has one.
+    OfEntries(BTreeMap<LogId, Bytes>),
+    /// The batch is this preparation, and has no command.
+    Preparation(Bytes),
+}
+
+/// A stamper, and the state that the proposals of one replica share.
+pub(crate) struct Stamping {
+    pub(crate) stamper: Arc<dyn Stamper>,
+    /// Held while preparations are proposed, so that concurrent commands do not repeat them.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    /// The first time that a stamp was rejected because a member had not told its version.
+    pub(crate) silent_since: OnceLock<Timestamp>,
+}
+
+/// The outermost layer of a payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Envelope<'a> {
+    /// A payload without a stamp.
+    Bare(&'a [u8]),
+    /// A payload with a stamp.
+    Stamped {
+        /// The result of [`Stamper::stamp`].
+        stamp: &'a [u8],
+        /// The bytes that the caller has proposed.
+        payload: &'a [u8],
+    },
+    /// A result of [`Stamper::next_preparation`].
+    Preparation(&'a [u8]),
+}
+
+impl Stamping {
+    pub(crate) fn new(stamper: Arc<dyn Stamper>) -> Self {
+        Self {
+            stamper,
+            turn: tokio::sync::Mutex::default(),
+            silent_since: OnceLock::new(),
+        }
+    }
+}
+
+impl<'a> Envelope<'a> {
+    /// The bytes in the log.
+    pub fn encode(self) -> Bytes {
+        match self {
+            Self::Bare(payload) => Bytes::copy_from_slice(payload),
+            Self::Stamped { stamp, payload } => {
+                // The node rejects an entry that is this large.
+                let length = u32::try_from(stamp.len()).unwrap_or(u32::MAX).to_le_bytes();
+                [MAGIC.as_slice(), &STAMPED, &length, stamp, payload]
+                    .concat()
+                    .into()
+            }
+            Self::Preparation(bytes) => [MAGIC.as_slice(), &PREPARATION, bytes].concat().into(),
+        }
+    }
+
+    /// A truncated envelope counts as bare. Sessions then reject it for its unknown kind.
+    #[inline]
+    pub(crate) fn decode(bytes: &'a [u8]) -> Self {
+        Self::unwrap_layer(bytes).unwrap_or(Self::Bare(bytes))
+    }
+
+    #[inline]
+    fn unwrap_layer(bytes: &'a [u8]) -> Option<Self> {
+        let (kind, fields) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+        match *kind {
+            STAMPED => {
+                let (length, rest) = fields.split_first_chunk()?;
+                let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
+                let (stamp, payload) = rest.split_at_checked(length)?;
+                Some(Self::Stamped { stamp, payload })
+            }
+            PREPARATION => Some(Self::Preparation(fields)),
+            _ => None,
+        }
+    }
+}
