@@ -1,10 +1,14 @@
 //! Checks that a database is intact, and that it can be replicated.
 
-use rusqlite::{Connection, OptionalExtension};
+use std::collections::BTreeSet;
+
+use rusqlite::{Connection, OptionalExtension, ffi};
 
 use crate::error::Error;
+use crate::guard::rules::{MODULES, OTHER_MODULE, is_among};
 use crate::options::Options;
-use crate::tables;
+use crate::schema::{calls, tables};
+use crate::statements::cached;
 
 pub(crate) const LARGEST_ROWID: &str =
     "the largest rowid, 2^63 - 1, is not allowed, because later ones would be random";
@@ -12,17 +16,64 @@ pub(crate) const LARGEST_ROWID: &str =
 /// Reads every page, and compares each index with its table.
 ///
 /// Whatever valid SQL can cause does not count, because it would make all members corrupt at once: a value that violates a
-/// constraint, and an expression of the schema that fails. SQLite checks all pages before it evaluates those.
+/// constraint, an expression of the schema that fails, and a full-text index that does not match its content. SQLite checks all
+/// pages before it evaluates those.
 pub(crate) fn integrity(sql: &Connection) -> Result<(), Error> {
     sql.execute_batch("PRAGMA ignore_check_constraints = ON")?;
-    let mut check = sql.prepare("PRAGMA integrity_check")?;
+    let checked = run_integrity_check(sql, "PRAGMA integrity_check");
+    sql.execute_batch("PRAGMA ignore_check_constraints = OFF")?;
+    checked
+}
+
+/// Fails if `ALTER TABLE` has changed the meaning of an index. That happens if the index has a text in double quotes, and the
+/// table gets a column of that name.
+pub(crate) fn altered_indexes(sql: &Connection, altered: &BTreeSet<String>) -> Result<(), Error> {
+    // The column -2 is an expression, and `hidden` marks a generated column.
+    const COMPUTED: &str = "SELECT DISTINCT tbl_name FROM sqlite_schema AS own,
+            pragma_index_list(own.name) AS list, pragma_index_info(list.name) AS part
+        WHERE own.type = 'table'
+        AND (list.partial OR part.cid = -2 OR part.cid IN (SELECT cid FROM pragma_table_xinfo(own.name) WHERE hidden))";
+
+    if altered.is_empty() {
+        return Ok(());
+    }
+    let mut has_renamed = false;
+    for table in altered {
+        has_renamed |= !sql.table_exists(None, table.as_str())?;
+    }
+
+    let computed: Vec<String> = sql
+        .prepare(COMPUTED)?
+        .query_map([], |row| row.get(0))?
+        .collect::<Result<_, _>>()?;
+    computed
+        .iter()
+        .filter(|table| has_renamed || altered.contains(*table))
+        .try_for_each(|table| {
+            run_integrity_check(
+                sql,
+                &format!("PRAGMA integrity_check({})", tables::quote(table)),
+            )
+        })
+}
+
+fn run_integrity_check(sql: &Connection, pragma: &str) -> Result<(), Error> {
+    const HARMLESS: [&str; 4] = [
+        " value in ",
+        "CHECK constraint failed",
+        "FTS5 table",
+        "fts5: ",
+    ];
+
+    let mut check = sql.prepare(pragma)?;
     for finding in check.query_map([], |row| row.get::<_, String>(0))? {
         match finding.map_err(Error::from) {
-            Ok(text) if text == "ok" || text.contains(" value in ") => {}
+            Ok(text) if text == "ok" || HARMLESS.iter().any(|part| text.contains(part)) => {}
             Ok(text) => {
                 let first = text.lines().find(|line| !line.starts_with("***"));
                 let detail = format!("the integrity check has failed: {}", first.unwrap_or(&text));
-                return Err(Error::Corrupt(detail.into()));
+                let code = ffi::Error::new(ffi::SQLITE_CORRUPT);
+                return Err(rusqlite::Error::SqliteFailure(code, Some(detail)).into());
             }
             Err(Error::Rejected(_)) => break,
             Err(error) => return Err(error),
@@ -34,8 +85,21 @@ pub(crate) fn integrity(sql: &Connection) -> Result<(), Error> {
 /// Rejects a database with something that no command could have created.
 pub(crate) fn replicable(sql: &Connection, options: &Options) -> Result<(), Error> {
     const VIRTUAL: &str =
-        "SELECT name FROM sqlite_schema WHERE type = 'table' AND ifnull(rootpage, 0) = 0";
-    reject_table(sql, VIRTUAL, "virtual tables are not supported: drop it")?;
+        "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND ifnull(rootpage, 0) = 0";
+    for table in sql.prepare(VIRTUAL)?.query_map([], |row| row.try_into())? {
+        let (name, definition): (String, String) = table?;
+        let module = calls::tokens(&definition)
+            .map(|(_, token)| token)
+            .skip_while(|token| !token.eq_ignore_ascii_case("using"))
+            .nth(1)
+            .unwrap_or_default();
+        if !is_among(module.trim_matches(['"', '\'', '`', '[', ']']), &MODULES) {
+            return Err(Error::rejected(format!(
+                "table {name:?}: {OTHER_MODULE}: drop it"
+            )));
+        }
+    }
+
     for table in tables::list(sql)? {
         let name = table.name;
         let Some(rowid) = table.rowid else { continue };
@@ -46,6 +110,32 @@ pub(crate) fn replicable(sql: &Connection, options: &Options) -> Result<(), Erro
     }
     sequences(sql)?;
     foreign_keys(sql, options)
+}
+
+/// Rejects a random name. `CREATE TABLE .. AS` calls repeated columns `id:1` to `id:4`, and draws the further numbers.
+pub(crate) fn column_names(sql: &Connection, created: &BTreeSet<String>) -> Result<(), Error> {
+    for table in created {
+        let mut names = Vec::new();
+        sql.pragma(None, "table_info", table, |column| {
+            names.push(column.get::<_, String>("name")?.to_ascii_lowercase());
+            Ok(())
+        })?;
+
+        let is_random = |(stem, number): (&str, &str)| {
+            number.parse().is_ok_and(|number: u32| number > 99)
+                && names.contains(&format!("{stem}:4"))
+        };
+        if names
+            .iter()
+            .filter_map(|name| name.rsplit_once(':'))
+            .any(is_random)
+        {
+            return Err(Error::rejected(format!(
+                "table {table:?}: a sixth column of the same name gets a random one: name it with AS"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Rejects an exhausted `AUTOINCREMENT`. The next insert would fail like a full disk, and so stop every member.
@@ -81,7 +171,9 @@ pub(crate) fn foreign_keys(sql: &Connection, options: &Options) -> Result<(), Er
 
 /// Fails if `query` returns the name of a table.
 fn reject_table(sql: &Connection, query: &str, reason: &str) -> Result<(), Error> {
-    let table: Option<String> = sql.query_row(query, [], |row| row.get(0)).optional()?;
+    let table: Option<String> = cached(sql, query)?
+        .query_row([], |row| row.get(0))
+        .optional()?;
     match table {
         Some(name) => Err(Error::rejected(format!("table {name:?}: {reason}"))),
         None => Ok(()),

@@ -7,21 +7,23 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
-/// A change of the database, which every member applies. A new database is empty, so commands also create the schema.
+/// A change of the database, which every member applies. [`Migrations`](crate::Migrations) create the schema.
 pub trait Command: Serialize + DeserializeOwned + 'static {
     /// The result of a command that was not rejected.
     type Response: Serialize + DeserializeOwned;
 
-    /// The latest [version](Command::version) that this program knows.
+    /// The latest [version](Command::version) that this program knows. From 30,000 on, commands get no
+    /// date, and the database no migrations.
     const LATEST_VERSION: u16 = 0;
 
     /// Applies the command. `sql` is in a transaction, and a rejected command leaves no change behind.
     ///
-    /// The effect and the response must depend only on the command, the database and `entry`, which has the time. SQL that
-    /// depends on the node is rejected, such as `random()` or a temporary table. The function may be called again for a
-    /// command whose transaction was rolled back, so it must have no side effects.
+    /// The effect and the response must depend only on the command, the database and `entry`. SQL gets the same date and
+    /// the same random numbers on every member. SQL that depends on the node is rejected, such as a temporary table. The
+    /// function may be called again for a command that was rolled back, so it must have no side effects.
     ///
     /// Do not replace the authorizer or the hooks of `sql`. Limits and the progress handler are yours, until you return.
+    /// Do not combine a progress handler with `prepare_cached`: SQLite also counts the steps of a statement's earlier runs.
     ///
     /// # Errors
     /// [`Error::Rejected`] becomes the response, and any other error stops this node. `?` tells them apart. Never ignore an
@@ -32,5 +34,11 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
     /// [version](raft_core::state_machine::CommandVersions).
     fn version(&self) -> u16 {
         0
+    }
+
+    /// Whether the command is rejected while a [migration](crate::Migrations) has failed or was edited. Return `false` for a
+    /// command that corrects the rows on which a migration fails. The migration is tried again afterwards.
+    fn needs_migrations(&self) -> bool {
+        true
     }
 }

@@ -3,20 +3,57 @@
 use std::path::Path;
 
 use rusqlite::config::DbConfig;
-use rusqlite::functions::FunctionFlags;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::error::Error;
+use crate::functions::{dates, impure, maths, random};
 use crate::options::Options;
+use crate::statements::pragma;
+
+/// The functions that a connection for writes has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    /// Those of release 0.1.3, for commands without a stamp. They must never change.
+    Unstamped,
+    Stamped,
+}
+
+/// The library takes about ten of them.
+const CACHED_STATEMENTS_MAX: usize = 64;
 
 /// A connection that can write, and has only deterministic functions. It creates a missing file.
-pub(crate) fn for_writes(file: &Path, options: &Options) -> Result<Connection, Error> {
+pub(crate) fn for_writes(
+    file: &Path,
+    options: &Options,
+    dialect: Dialect,
+) -> Result<Connection, Error> {
     let sql = Connection::open(file)?;
-    disable_impure_functions(&sql)?;
-    (options.on_connect)(&sql)?;
+
+    // The connection must not load its schema before it has its functions.
+    match dialect {
+        Dialect::Unstamped => impure::disable(&sql, &[])?,
+        Dialect::Stamped => {
+            // Both counters are reset before each command.
+            impure::disable(&sql, &["changes", "last_insert_rowid"])?;
+            dates::register(&sql)?;
+            random::register(&sql)?;
+            maths::register(&sql)?;
+        }
+    }
+    configure(&sql, options)?;
+
     sql.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, options.foreign_keys)?;
+    // Protects the tables in which FTS5 keeps its index.
+    sql.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
     // On macOS, fsync leaves the data in the cache of the disk.
-    sql.execute_batch("PRAGMA fullfsync = ON; PRAGMA cell_size_check = ON")?;
+    sql.execute_batch(
+        "PRAGMA fullfsync = ON; PRAGMA cell_size_check = ON; PRAGMA secure_delete = ON",
+    )?;
+
+    if pragma(&sql, "page_count")? == 0 {
+        // For a new file, the preparation suffices. Running the pragma would add a transaction with its fsyncs.
+        sql.prepare("PRAGMA auto_vacuum = FULL")?;
+    }
     Ok(sql)
 }
 
@@ -25,31 +62,15 @@ pub(crate) fn for_reads(file: &Path, options: &Options) -> Result<Connection, Er
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let sql = Connection::open_with_flags(file, flags)?;
     sql.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-    (options.on_connect)(&sql)?;
+    maths::register(&sql)?;
+    configure(&sql, options)?;
     sql.execute_batch("PRAGMA schema_version")?;
     Ok(sql)
 }
 
-/// Replaces the functions that depend on the node by ones that fail. An authorizer would miss those in defaults.
-fn disable_impure_functions(sql: &Connection) -> Result<(), Error> {
-    // The date functions count as deterministic, although they accept 'now' and 'localtime'.
-    const IMPURE: &str =
-        "SELECT name, max(narg, -1), flags FROM pragma_function_list WHERE type = 's'
-        AND (flags & ? = 0 OR name GLOB '*time*' OR name IN ('date', 'julianday', 'unixepoch'))";
-    // `sql` must not load its schema before it has its functions.
-    let empty = Connection::open_in_memory()?;
-    let mut statement = empty.prepare(IMPURE)?;
-    let mut functions = statement.query([FunctionFlags::SQLITE_DETERMINISTIC.bits()])?;
-    while let Some(function) = functions.next()? {
-        let name: String = function.get(0)?;
-        // With laxer rules than the original's, `sql` would accept a schema that no other connection can load.
-        let arguments = function.get(1)?;
-        let flags = FunctionFlags::from_bits_truncate(function.get(2)?);
-        let flags = FunctionFlags::SQLITE_UTF8 | (flags & FunctionFlags::SQLITE_DIRECTONLY);
-        let reason = format!("{name}() differs between nodes: pass its value as a parameter");
-        sql.create_scalar_function(name.as_str(), arguments, flags, move |_| {
-            Err::<bool, _>(rusqlite::Error::UserFunctionError(reason.clone().into()))
-        })?;
-    }
-    Ok(())
+fn configure(sql: &Connection, options: &Options) -> Result<(), Error> {
+    sql.set_prepared_statement_cache_capacity(CACHED_STATEMENTS_MAX);
+    // The system's temporary folder may be read-only or full.
+    sql.execute_batch("PRAGMA temp_store = MEMORY")?;
+    Ok((options.on_connect)(sql)?)
 }

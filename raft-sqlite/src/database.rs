@@ -8,16 +8,20 @@ use std::sync::Arc;
 
 use raft_core::SnapshotView;
 use raft_core::id::GroupId;
+use raft_core::internal::stamps::{STAMP_VERSION, Stamper};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
 
 use crate::command::Command;
 use crate::error::{Error, Rejection};
+use crate::execution::Effect;
 use crate::open::host::Layout;
 use crate::open::slot::Owner;
 use crate::options::Options;
+use crate::proposer::Proposer;
 use crate::reader::Reader;
+use crate::staged::compact;
 use crate::{check, digest, staged};
 
 const CANNOT_LOAD: &str = "cannot load the new database";
@@ -31,6 +35,9 @@ const CANNOT_LOAD: &str = "cannot load the new database";
 pub struct Database<C> {
     slot: Owner,
     reader: Reader,
+    proposer: Arc<Proposer>,
+    /// Whether the file may keep its free pages, and no attempt to convert it has failed.
+    may_need_compaction: bool,
     commands: PhantomData<fn(C)>,
 }
 
@@ -57,8 +64,14 @@ impl<C: Command> Database<C> {
     }
 
     fn of(slot: Owner) -> Self {
+        let reader = Reader::new(Arc::clone(&slot));
         Self {
-            reader: Reader::new(Arc::clone(&slot)),
+            proposer: Arc::new(Proposer::new(
+                slot.options.migrations.clone(),
+                reader.clone(),
+            )),
+            may_need_compaction: true,
+            reader,
             slot,
             commands: PhantomData,
         }
@@ -67,6 +80,23 @@ impl<C: Command> Database<C> {
     /// The handle for reads. It follows restores, and works until this database is dropped.
     pub fn reader(&self) -> Reader {
         self.reader.clone()
+    }
+
+    fn compact_if_due(&mut self) -> Result<(), Error> {
+        let slot = &self.slot;
+        self.may_need_compaction = !slot.write(|writer| compact::shrinks(writer.committed()?))?;
+        if !self.may_need_compaction
+            || !slot.write(|writer| compact::is_due(writer.committed()?))?
+        {
+            return Ok(());
+        }
+
+        self.may_need_compaction = false;
+        slot.stage(|scratch| {
+            let copy = slot
+                .write(|writer| Ok(compact::copy(writer.committed()?, scratch, &slot.options)))?;
+            copy.map_or(Ok(()), |copy| slot.switch_to(&copy))
+        })
     }
 
     fn blame(&self, error: Error) -> DurableError {
@@ -78,16 +108,27 @@ impl<C: Command> DurableStateMachine for Database<C> {
     type Command = C;
     type Response = Result<C::Response, Rejection>;
 
-    const COMMAND_VERSION: u16 = C::LATEST_VERSION;
+    const COMMAND_VERSION: u16 = if C::LATEST_VERSION < STAMP_VERSION {
+        C::LATEST_VERSION + STAMP_VERSION
+    } else {
+        C::LATEST_VERSION
+    };
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
         let slot = &self.slot;
         let applied = slot.write(|writer| {
             slot.pool.check_intact()?;
-            writer.apply(batch)?;
-            writer.limit_wal(&slot.files, &slot.options, &slot.pool)
+            let effect = writer.apply(batch, &slot.files, &slot.options)?;
+            writer.limit_wal(&slot.files, &slot.options, &slot.pool)?;
+            Ok(effect)
         });
-        applied.map_err(|error| self.blame(error))
+        let effect = applied.map_err(|error| self.blame(error))?;
+
+        if self.may_need_compaction && matches!(effect, Effect::Changed) {
+            self.compact_if_due().map_err(|error| self.blame(error))?;
+        }
+        self.proposer.on_batch(effect);
+        Ok(())
     }
 
     fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, DurableError> {
@@ -142,7 +183,13 @@ impl<C: Command> DurableStateMachine for Database<C> {
             slot.switch_to(&staged)
                 .map_err(|error| slot.files.blame(error))
         });
+
+        self.proposer.on_restore();
         Ok(restored?)
+    }
+
+    fn stamper(&self) -> Option<Arc<dyn Stamper>> {
+        (C::LATEST_VERSION < STAMP_VERSION).then(|| Arc::clone(&self.proposer) as _)
     }
 
     fn version_of(command: &C) -> u16 {

@@ -5,7 +5,7 @@ use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 
 use crate::error::Error;
-use crate::tables;
+use crate::schema::tables;
 
 /// Adds the schema, and each row with its rowid. The library's records are left out.
 pub(crate) fn add_all(sql: &Connection, hasher: &mut StateHasher<'_>) -> Result<(), Error> {

@@ -1,8 +1,8 @@
 //! Tells the errors that are the same on every member from those of one node.
 
 use std::fmt::Display;
-use std::io;
 use std::path::Path;
+use std::{io, iter};
 
 use raft_core::typed::DurableError;
 use raft_core::{StateMachineError, StoreError};
@@ -39,10 +39,16 @@ struct InContext {
     cause: DurableError,
 }
 
+impl Rejection {
+    pub(crate) fn new(reason: impl Display) -> Self {
+        Self(reason.to_string())
+    }
+}
+
 impl Error {
     /// Rejects a command or a read for a reason of your own.
     pub fn rejected(reason: impl Display) -> Self {
-        Self::Rejected(Rejection(reason.to_string()))
+        Self::Rejected(Rejection::new(reason))
     }
 
     /// The same error, with `context` and a colon before its message.
@@ -54,6 +60,13 @@ impl Error {
             Self::Corrupt(cause) => Self::Corrupt(Box::new(InContext { context, cause })),
             Self::Failed(cause) => Self::Failed(Box::new(InContext { context, cause })),
         }
+    }
+
+    /// The code of the error of SQLite that has caused this failure or corruption.
+    pub(crate) fn sqlite_code(&self) -> Option<ErrorCode> {
+        iter::successors(std::error::Error::source(self), |cause| cause.source())
+            .find_map(|cause| cause.downcast_ref::<rusqlite::Error>())?
+            .sqlite_error_code()
     }
 
     pub(crate) fn at(self, file: &Path) -> Self {
@@ -81,6 +94,10 @@ impl From<rusqlite::Error> for Error {
             | ErrorCode::AuthorizationForStatementDenied => Self::rejected(error),
             // A write within a read. The extended codes are faults of the files.
             ErrorCode::ReadOnly if i32::from(cause.extended_code) == ffi::SQLITE_READONLY => Self::rejected(error),
+            // Valid SQL can cause this, on every member.
+            ErrorCode::DatabaseCorrupt if i32::from(cause.extended_code) == ffi::SQLITE_CORRUPT_VTAB => Self::rejected(format!(
+                "a full-text index does not match its content ({error}): run its 'rebuild' command"
+            )),
             ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase => Self::Corrupt(error.into()),
             _ => Self::Failed(error.into()),
         }

@@ -1,17 +1,16 @@
 //! A replicated SQLite database, as a state machine of [`raft_core`].
 //!
-//! You supply typed [commands](Command), and the function that applies one. This crate adds transactions, exactly-once
+//! You supply typed [commands](Command), and the function that applies one. This crate adds [migrations](Migrations), transactions, exactly-once
 //! sessions, snapshots, restores and imports, integrity checks, the digest, a bounded WAL, and a pool for reads.
 //!
 //! ```
 //! use raft_core::typed::{Durable, TypedNode};
 //! use raft_core::{EntryMeta, Membership, MemoryStores, Network, ReadMode};
 //! use raft_sqlite::rusqlite::Connection;
-//! use raft_sqlite::{Command, Database, Error, Options};
+//! use raft_sqlite::{Command, Database, Error, Migrations, Options};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
 //! enum Shop {
-//!     CreateTables,
 //!     Order { item: String },
 //! }
 //!
@@ -21,10 +20,6 @@
 //!
 //!     fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<usize, Error> {
 //!         match self {
-//!             Self::CreateTables => {
-//!                 sql.execute_batch("CREATE TABLE IF NOT EXISTS orders(item TEXT UNIQUE)")?;
-//!                 Ok(0)
-//!             }
 //!             Self::Order { item } => Ok(sql.execute("INSERT INTO orders VALUES (?)", [item])?),
 //!         }
 //!     }
@@ -34,7 +29,9 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let place = raft_conformance::directory();
 //! # let directory = place.path();
-//! let database = Database::<Shop>::open(directory.join("shop.db"), Options::new("shop"))?;
+//! let mut options = Options::new("shop");
+//! options.migrations = Migrations::from_list(["CREATE TABLE orders(item TEXT UNIQUE)"]);
+//! let database = Database::<Shop>::open(directory.join("shop.db"), options)?;
 //! let reader = database.reader();
 //! let stores = MemoryStores::new().open();
 //! let transport = Network::new().transport(1);
@@ -46,7 +43,6 @@
 //! node.watch().wait_for(|now| now.leader.is_some()).await?;
 //!
 //! let tea = Shop::Order { item: "tea".into() };
-//! node.propose(&Shop::CreateTables).await?.1?;
 //! node.propose(&tea).await?.1?;
 //! let rejection = node.propose(&tea).await?.1.unwrap_err();
 //! assert_eq!(rejection.to_string(), "UNIQUE constraint failed: orders.item");
@@ -70,23 +66,32 @@ mod database;
 mod digest;
 mod error;
 mod execution;
+mod functions;
 mod groups;
 mod guard;
+mod migrations;
 mod open;
 mod options;
+mod proposer;
 mod read_queue;
 mod reader;
 mod records;
+mod schema;
 #[cfg(feature = "service")]
 mod service;
 mod staged;
-mod tables;
+mod stamp;
+mod statements;
 
 pub use command::Command;
 pub use database::Database;
 pub use error::{Error, Rejection};
 pub use groups::Databases;
+#[doc(hidden)]
+pub use include_dir;
+pub use migrations::Migrations;
 pub use options::Options;
+pub use proposer::migrate;
 pub use reader::Reader;
 pub use rusqlite;
 #[cfg(feature = "service")]

@@ -6,7 +6,9 @@ use std::time::Duration;
 use rusqlite::Connection;
 use rusqlite::hooks::AuthContext;
 
-/// The settings of a database. Members may differ only in `readers_max`, `wal_bytes_max`, `read_grace`,
+use crate::migrations::Migrations;
+
+/// The settings of a database. Members may differ only in `migrations`, `readers_max`, `wal_bytes_max`, `read_grace`,
 /// `open_files_max` and `idle_timeout`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -16,6 +18,8 @@ pub struct Options {
     /// Whether foreign keys are enforced. If so, `DEFERRABLE INITIALLY DEFERRED` is rejected, because commands share a
     /// transaction. Default `true`.
     pub foreign_keys: bool,
+    /// The scripts that create and change the schema. Default none.
+    pub migrations: Migrations,
     /// The number of reads that run at once; further ones wait. Each has a connection, which is opened when it is first
     /// needed, with two file descriptors and up to 2 MiB of cache. Default 8.
     pub readers_max: NonZeroUsize,
@@ -34,6 +38,13 @@ pub struct Options {
     pub on_connect: fn(&Connection) -> rusqlite::Result<()>,
     /// Further rules for the SQL of commands and reads. Returns the reason if an action is forbidden.
     pub forbid: fn(&AuthContext<'_>) -> Option<&'static str>,
+    /// As `forbid`, only for the commands that were proposed while a member ran release 0.1.3. To lift a rule together with
+    /// that upgrade, move it here, so that those commands keep their results.
+    pub forbid_unstamped: fn(&AuthContext<'_>) -> Option<&'static str>,
+    /// Only for tests in which no node proposes the commands, as in the conformance suite and the simulator. A command then gets
+    /// a date in 2030 and a predictable seed from its entry, and runs the missing migrations itself. Otherwise it would count as
+    /// one of release 0.1.3. Default `false`.
+    pub simulate_stamps: bool,
 }
 
 impl Options {
@@ -42,6 +53,7 @@ impl Options {
         Self {
             kind: kind.into(),
             foreign_keys: true,
+            migrations: Migrations::default(),
             readers_max: const { NonZeroUsize::new(8).expect("8 is not zero") },
             wal_bytes_max: 16 << 20,
             read_grace: Duration::from_secs(2),
@@ -49,6 +61,8 @@ impl Options {
             idle_timeout: Duration::from_secs(15),
             on_connect: |_| Ok(()),
             forbid: |_| None,
+            forbid_unstamped: |_| None,
+            simulate_stamps: false,
         }
     }
 

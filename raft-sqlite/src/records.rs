@@ -4,6 +4,7 @@ use raft_core::typed::Records;
 use rusqlite::Connection;
 
 use crate::error::Error;
+use crate::statements::cached;
 
 /// This text is stored in the schema, and tells the table from a user's table of the same name.
 const CREATE: &str = "CREATE TABLE _raft(key INTEGER PRIMARY KEY, value BLOB)";
@@ -28,12 +29,30 @@ pub(crate) fn read(sql: &Connection) -> Result<Vec<(u64, Vec<u8>)>, Error> {
 }
 
 pub(crate) fn write(sql: &Connection, records: Records) -> Result<(), Error> {
-    let mut replace = sql.prepare("REPLACE INTO _raft VALUES (?, ?)")?;
+    let mut replace = cached(sql, "REPLACE INTO _raft VALUES (?, ?)")?;
     for (key, value) in records {
         match value {
             Some(value) => replace.execute((key, value))?,
-            None => sql.execute("DELETE FROM _raft WHERE key = ?", [key])?,
+            None => cached(sql, "DELETE FROM _raft WHERE key = ?")?.execute([key])?,
         };
     }
+    Ok(())
+}
+
+/// Sets `last_insert_rowid()` to 0 and `changes()` to 1, as the end of each batch does when it writes the record 0.
+pub(crate) fn reset_counters(sql: &Connection) -> Result<(), Error> {
+    if sql.last_insert_rowid() != 0 || sql.changes() != 1 {
+        cached(
+            sql,
+            "REPLACE INTO _raft VALUES (0, (SELECT value FROM _raft WHERE key = 0))",
+        )?
+        .execute([])?;
+    }
+    Ok(())
+}
+
+/// Sets `changes()` to 0.
+pub(crate) fn clear_changes(sql: &Connection) -> Result<(), Error> {
+    cached(sql, "DELETE FROM _raft WHERE key = -1")?.execute([])?;
     Ok(())
 }

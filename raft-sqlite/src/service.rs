@@ -1,8 +1,12 @@
 //! Databases behind the handles of `raft-service`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
+use raft_core::Node;
+use raft_core::internal::stamps::Stamper as _;
+use raft_core::node::ProposeError;
 use raft_service::{Engine, Group, Groups, OnDisk, Problem, ReadMode};
 use rusqlite::Connection;
 
@@ -12,6 +16,7 @@ use crate::error::{Error, Rejection};
 use crate::open::files::FILE_NAME;
 use crate::open::host::Layout;
 use crate::options::Options;
+use crate::proposer::{Proposer, migrate};
 use crate::reader::{Reader, Reporter};
 
 /// The state of a [`Group`] that is a SQLite database with commands of type `C`.
@@ -60,8 +65,11 @@ fn with_reader<C: Command>(database: Database<C>) -> (Database<C>, Reader) {
 pub trait Query {
     /// Calls `read` as [`Reader::read`] does. The read is linearizable. If it finds corruption, the replica is repaired.
     ///
+    /// The database first gets its missing [migrations](crate::Migrations), which takes a quorum and up to 10 s more.
+    ///
     /// # Errors
-    /// Those of [`Group::read`]. A [`Problem`] with the status 400 if `read` is rejected, and 503 if this node has failed.
+    /// Those of [`Group::read`]. A [`Problem`] with the status 400 if `read` is rejected or a migration has failed,
+    /// and 503 if this node has failed.
     fn query<T, F>(&self, read: F) -> impl Future<Output = Result<T, Problem>> + Send
     where
         T: Send + 'static,
@@ -93,6 +101,18 @@ impl<C: Command> Query for Group<Sqlite<C>> {
         // Before the reader, so that corruption is never blamed on a replica that was repaired meanwhile.
         let node = self.node().await?;
         let reader = self.read_with(mode, |reader, _| reader.clone()).await?;
+
+        let unprepared = Proposer::of(&node).filter(|proposer| !proposer.is_prepared());
+        let migrations = unprepared.map(|proposer| proposer.migrations.clone());
+        Box::pin(migrate_through_elections(self, &node)).await?;
+
+        let read = move |sql: &mut Connection| {
+            // While a member runs release 0.1.3, only the first command creates the tables.
+            match migrations.map_or(Ok(None), |migrations| migrations.former_schema(sql))? {
+                Some(schema) => read(&mut empty_database(&schema)?),
+                None => read(sql),
+            }
+        };
         reader
             .queue(read, Reporter::Caller)
             .await
@@ -106,6 +126,31 @@ impl<C: Command> Query for Group<Sqlite<C>> {
                 }
             })
     }
+}
+
+async fn migrate_through_elections<C: Command>(
+    group: &Group<Sqlite<C>>,
+    node: &Node,
+) -> Result<(), Problem> {
+    const WITHIN: Duration = Duration::from_secs(10);
+    const RETRIES_MAX: u32 = 3;
+
+    for _ in 0..RETRIES_MAX {
+        match migrate(node, WITHIN).await {
+            Ok(verdict) => return Ok(verdict?),
+            Err(error @ ProposeError::TimedOut { .. }) => return Err(error.into()),
+            // This waits for a leader, which then hears from the members.
+            Err(_) => group.read(|_| ()).await?,
+        }
+    }
+    Ok(migrate(node, WITHIN).await??)
+}
+
+fn empty_database(schema: &str) -> Result<Connection, Error> {
+    let sql = Connection::open_in_memory()?;
+    sql.execute_batch(schema)?;
+    sql.execute_batch("PRAGMA query_only = ON")?;
+    Ok(sql)
 }
 
 /// The status is 400.

@@ -1,140 +1,143 @@
-//! Applies batches of commands in transactions.
+//! Applies batches of commands, and migrations.
+
+pub(crate) mod migration;
+pub(crate) mod runner;
+mod transaction;
 
 use std::ops::Deref;
 
 use raft_core::EntryMeta;
-use raft_core::typed::{Batch, DurableStateMachine};
+use raft_core::internal::stamps::Stamps;
+use raft_core::typed::{Batch, DurableError, DurableStateMachine};
 use rusqlite::Connection;
+use rusqlite::config::DbConfig;
 
+use self::runner::Runner;
+use self::transaction::Transaction;
 use crate::command::Command;
+use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
-use crate::guard::{Guard, Observed};
+use crate::functions::moment::Moment;
+use crate::guard::rules::Origin;
+use crate::migrations::{Script, history};
 use crate::options::Options;
-use crate::{check, records};
+use crate::schema::tables;
+use crate::stamp::{self, CommandStamp, Migration, Requirement};
 
 /// A connection that applies commands. Between two batches it is an ordinary connection, and may be replaced by a new one.
 #[derive(Debug)]
-pub(crate) struct Executor {
-    sql: Connection,
-    guard: Guard,
-    options: Options,
+pub(crate) struct Executor(Runner);
+
+/// The effect of a batch on the user's data.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    Unchanged,
+    Changed,
+    Migrated,
+    MigrationFailed { script: Script, reason: Rejection },
 }
 
 impl Executor {
-    pub(crate) fn new(mut sql: Connection, options: &Options) -> Result<Self, Error> {
-        Ok(Self {
-            guard: Guard::install(&mut sql, options)?,
-            sql,
-            options: options.clone(),
-        })
+    /// `sql` has the dialect of stamped commands.
+    pub(crate) fn new(sql: Connection, options: &Options) -> Result<Self, Error> {
+        Runner::new(sql, options, Dialect::Stamped).map(Self)
     }
 
-    /// Applies the commands, and commits them with their records.
-    pub(crate) fn apply<C, M>(&mut self, batch: Batch<'_, M>) -> Result<(), Error>
+    /// Applies the batch, and commits it with its records. `connect` opens the same database with a different dialect.
+    pub(crate) fn apply<C, M>(
+        &mut self,
+        mut batch: Batch<'_, M>,
+        connect: impl Fn(Dialect) -> Result<Connection, Error>,
+    ) -> Result<Effect, Error>
     where
         C: Command,
         M: DurableStateMachine<Command = C, Response = Result<C::Response, Rejection>>,
     {
-        self.begin()?;
-
-        let mut accepted = Vec::new();
-        let records = batch
-            .run(|entry, command| Ok(self.apply_one(entry, command, &mut accepted)?))
-            .map_err(|error| {
-                error
-                    .downcast::<Error>()
-                    .map_or_else(Error::Failed, |own| *own)
-            })?;
-
-        records::write(&self.sql, records)?;
-        Ok(self.sql.execute_batch("COMMIT")?)
-    }
-
-    /// Applies a command. `accepted` has the earlier ones of its batch.
-    fn apply_one<C: Command>(
-        &mut self,
-        entry: EntryMeta,
-        command: C,
-        accepted: &mut Vec<(EntryMeta, C)>,
-    ) -> Result<Result<C::Response, Rejection>, Error> {
-        let response = self.run(|sql| command.apply(sql, entry))?;
-        if response.is_ok() {
-            accepted.push((entry, command));
-        } else if !self.is_in_transaction() {
-            // An interrupt or an `OR ROLLBACK` has undone the whole batch.
-            self.begin()?;
-            for (entry, command) in accepted {
-                if let Err(rejection) = self.run(|sql| command.apply(sql, *entry))? {
-                    return Err(Error::Failed(format!(
-                        "the command of entry {} is not deterministic: it has succeeded, and then failed: {rejection}",
-                        entry.id
-                    ).into()));
-                }
-            }
-        }
-        Ok(response)
-    }
-
-    fn begin(&self) -> Result<(), Error> {
-        Ok(self.sql.execute_batch("BEGIN IMMEDIATE")?)
-    }
-
-    fn is_in_transaction(&self) -> bool {
-        !self.sql.is_autocommit()
-    }
-
-    /// Runs one command, and undoes it if it is rejected. A rejection may also end the transaction.
-    fn run<T>(
-        &mut self,
-        command: impl FnOnce(&mut Connection) -> Result<T, Error>,
-    ) -> Result<Result<T, Rejection>, Error> {
-        self.sql.execute_batch("SAVEPOINT _raft")?;
-        let (result, observed) = self.guard.run(|| command(&mut self.sql));
-        let result = match observed.has_largest_rowid {
-            // Whatever the command has done since then depends on chance.
-            true => Err(Error::rejected(check::LARGEST_ROWID)),
-            false => result.and_then(|response| self.accept(&observed).map(|()| response)),
+        let stamps = batch.take_stamps();
+        let dialect = match stamps {
+            Stamps::Absent if batch.is_empty() || self.0.options.simulate_stamps => self.0.dialect,
+            Stamps::Absent => Dialect::Unstamped,
+            Stamps::OfEntries(_) | Stamps::Preparation(_) => Dialect::Stamped,
         };
-        match result {
-            Ok(response) => Ok(Ok(response)),
-            Err(Error::Rejected(rejection)) => {
-                self.undo()?;
-                Ok(Err(rejection))
+        self.switch_to(dialect, connect)?;
+
+        let stamps = match stamps {
+            Stamps::Absent => None,
+            Stamps::OfEntries(stamps) => Some(stamps),
+            Stamps::Preparation(bytes) => return self.migrate(stamp::decode(&bytes)?, batch),
+        };
+
+        let mut transaction = Transaction::begin(&mut self.0)?;
+        let records = batch.run(|entry, command| {
+            let stamp = stamps
+                .as_ref()
+                .and_then(|stamps| stamps.get(&entry.id))
+                .map(|bytes| stamp::decode(bytes))
+                .transpose()?;
+            let work =
+                move |runner: &mut Runner| apply_command(runner, &command, entry, stamp.as_ref());
+            Ok(transaction.run(work)?)
+        });
+
+        let effect = if transaction.has_changes() {
+            Effect::Changed
+        } else {
+            Effect::Unchanged
+        };
+        transaction.commit(records.map_err(unboxed)?)?;
+        Ok(effect)
+    }
+
+    fn migrate<M: DurableStateMachine>(
+        &mut self,
+        migration: Migration,
+        batch: Batch<'_, M>,
+    ) -> Result<Effect, Error> {
+        let Migration { moment, script } = migration;
+        let records = batch
+            .run(|_, _| Err("a migration shares its batch with a command".into()))
+            .map_err(unboxed)?;
+
+        let mut transaction = Transaction::begin(&mut self.0)?;
+        let result =
+            transaction.run(|runner: &mut Runner| migration::apply(runner, &script, moment))?;
+        transaction.commit(records)?;
+
+        Ok(match result {
+            Ok(()) => Effect::Migrated,
+            Err(reason) => {
+                tracing::error!(file = self.path(), "{}", script.failure(&reason));
+                Effect::MigrationFailed { script, reason }
             }
-            Err(error) => Err(error),
-        }
+        })
     }
 
-    /// Checks and keeps the effects of a command that has succeeded.
-    fn accept(&self, observed: &Observed) -> Result<(), Error> {
-        if observed.has_defined_table {
-            check::foreign_keys(&self.sql, &self.options)?;
+    /// Keeps the stamped dialect if the schema needs that.
+    fn switch_to(
+        &mut self,
+        dialect: Dialect,
+        connect: impl Fn(Dialect) -> Result<Connection, Error>,
+    ) -> Result<(), Error> {
+        let is_older = dialect == Dialect::Unstamped;
+        if dialect == self.0.dialect || (is_older && tables::has_virtual(self)?) {
+            return Ok(());
         }
-        check::sequences(&self.sql)?;
-        if !self.end_savepoint("RELEASE _raft")? {
-            return Err(Error::rejected(
-                "a statement has rolled the transaction back",
-            ));
-        }
+
+        // SQLite cannot close a file while a second connection has locked it, so the old one goes first.
+        self.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        self.0.sql = Connection::open_in_memory()?;
+
+        let open = |dialect| Runner::new(connect(dialect)?, &self.0.options, dialect);
+        self.0 = match open(dialect) {
+            // An index calls a date function.
+            Err(Error::Corrupt(cause))
+                if is_older && cause.to_string().contains("non-deterministic") =>
+            {
+                open(Dialect::Stamped)?
+            }
+            opened => opened?,
+        };
         Ok(())
-    }
-
-    fn undo(&self) -> Result<(), Error> {
-        if !self.end_savepoint("ROLLBACK TO _raft; RELEASE _raft")? && self.is_in_transaction() {
-            // A savepoint of the command has begun this transaction.
-            self.sql.execute_batch("ROLLBACK")?;
-        }
-        Ok(())
-    }
-
-    /// Returns `false` if the savepoint is gone, because SQLite has rolled back its transaction. A rollback hook cannot tell
-    /// that: with one, rusqlite 0.44 crashes if the connection is closed within a transaction.
-    fn end_savepoint(&self, statements: &str) -> Result<bool, Error> {
-        match self.sql.execute_batch(statements).map_err(Error::from) {
-            Ok(()) => Ok(true),
-            Err(Error::Rejected(_)) => Ok(false),
-            Err(error) => Err(error),
-        }
     }
 }
 
@@ -142,6 +145,64 @@ impl Deref for Executor {
     type Target = Connection;
 
     fn deref(&self) -> &Connection {
-        &self.sql
+        &self.0.sql
     }
+}
+
+fn apply_command<C: Command>(
+    runner: &mut Runner,
+    command: &C,
+    entry: EntryMeta,
+    stamp: Option<&CommandStamp>,
+) -> Result<C::Response, Error> {
+    let (origin, requirement) = match (stamp, runner.dialect) {
+        (Some(stamp), _) => (Origin::Command, &stamp.requirement),
+        (None, _) if runner.options.simulate_stamps => return simulate(runner, command, entry),
+        (None, Dialect::Unstamped) => (Origin::UnstampedCommand, &Requirement::Nothing),
+        (None, Dialect::Stamped) => {
+            return Err(Error::rejected(
+                "the schema needs release 0.1.4, and a member may lack it: start or upgrade every member, and try again",
+            ));
+        }
+    };
+
+    let mut former_schema = None;
+    match requirement {
+        Requirement::Nothing => {
+            former_schema = runner.options.migrations.former_schema(&runner.sql)?
+        }
+        _ if !command.needs_migrations() => {} // It may correct the rows on which a migration fails.
+        Requirement::Migration(number) => history::require(&runner.sql, *number)?,
+        Requirement::Unmet(reason) => return Err(reason.clone().into()),
+    }
+
+    runner.guarded(origin, stamp.map(|stamp| stamp.moment), |sql| {
+        if let Some(schema) = former_schema {
+            sql.execute_batch(&schema)?;
+        }
+        command.apply(sql, entry)
+    })
+}
+
+/// Does what the proposing node would have arranged.
+fn simulate<C: Command>(
+    runner: &mut Runner,
+    command: &C,
+    entry: EntryMeta,
+) -> Result<C::Response, Error> {
+    let moment = Moment::simulated(entry);
+    let migrations = runner.options.migrations.clone();
+
+    if command.needs_migrations() {
+        for script in migrations.scripts() {
+            migration::apply(runner, script, moment).map_err(|error| error.context(script))?;
+        }
+    }
+    runner.guarded(Origin::Command, Some(moment), |sql| {
+        command.apply(sql, entry)
+    })
+}
+
+fn unboxed(error: DurableError) -> Error {
+    error.downcast().map_or_else(Error::Failed, |own| *own)
 }

@@ -11,6 +11,7 @@ use crate::connection;
 use crate::error::Error;
 use crate::guard::Guard;
 use crate::options::Options;
+use crate::statements::cached;
 
 pub(crate) struct Pool {
     files: Arc<Files>,
@@ -55,6 +56,8 @@ pub(crate) enum Reporter {
 struct Pooled {
     sql: Connection,
     guard: Guard,
+    /// That of the latest read.
+    schema_version: i64,
 }
 
 /// A place in the pool, which a panic gives back too.
@@ -71,6 +74,21 @@ pub(super) const STOPPED: &str = "the replica has stopped: read at a different n
 
 /// `BEGIN` alone reads nothing. A statement on a table fixes the state, and makes SQLite reload a schema that has changed.
 const BEGIN: &str = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
+
+impl Pooled {
+    fn begin(&mut self) -> Result<(), Error> {
+        self.sql.execute_batch(BEGIN)?;
+
+        // A cached statement would report its former columns until it has run.
+        let version =
+            cached(&self.sql, "PRAGMA schema_version")?.query_one([], |row| row.get(0))?;
+        if self.schema_version != version {
+            self.schema_version = version;
+            self.sql.flush_prepared_statement_cache();
+        }
+        Ok(())
+    }
+}
 
 impl Pool {
     pub(super) fn new(files: Arc<Files>, options: Arc<Options>) -> Self {
@@ -91,9 +109,7 @@ impl Pool {
         let (place, mut pooled) = self.take()?;
 
         let result = pooled
-            .sql
-            .execute_batch(BEGIN)
-            .map_err(Error::from)
+            .begin()
             .and_then(|()| pooled.guard.run(|| read(&mut pooled.sql)).0)
             .map_err(|error| place.on_error(error, reporter));
 
@@ -183,7 +199,11 @@ impl Pool {
     fn connect(&self) -> Result<Pooled, Error> {
         let mut sql = connection::for_reads(&self.files.main, &self.options)?;
         let guard = Guard::install(&mut sql, &self.options)?;
-        Ok(Pooled { sql, guard })
+        Ok(Pooled {
+            sql,
+            guard,
+            schema_version: 0,
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

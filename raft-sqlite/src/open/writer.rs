@@ -14,8 +14,9 @@ use super::pool::Pool;
 use super::set::Lease;
 use super::stamp::Stamp;
 use crate::command::Command;
+use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
-use crate::execution::Executor;
+use crate::execution::{Effect, Executor};
 use crate::options::Options;
 use crate::{connection, records};
 
@@ -50,7 +51,7 @@ pub(super) enum Wal {
 impl Writer {
     pub(super) fn open(files: &Files, options: &Options) -> Result<Self, Error> {
         Ok(Self {
-            sql: Executor::new(connect(files, options)?, options)?,
+            sql: Executor::new(connect(files, options, Dialect::Stamped)?, options)?,
             main: None,
             opened: Stamp::of(&files.main)?,
             stuck_wal_bytes: 0,
@@ -87,12 +88,18 @@ impl Writer {
         Ok(position.optional()?)
     }
 
-    pub(crate) fn apply<C, M>(&mut self, batch: Batch<'_, M>) -> Result<(), Error>
+    pub(crate) fn apply<C, M>(
+        &mut self,
+        batch: Batch<'_, M>,
+        files: &Files,
+        options: &Options,
+    ) -> Result<Effect, Error>
     where
         C: Command,
         M: DurableStateMachine<Command = C, Response = Result<C::Response, Rejection>>,
     {
-        self.sql.apply(batch)
+        self.sql
+            .apply(batch, |dialect| connect(files, options, dialect))
     }
 
     /// Makes every commit durable. Unlike a checkpoint, this works whatever the readers do.
@@ -168,7 +175,7 @@ impl Writer {
     }
 
     /// The connection, without the changes of a batch that has failed.
-    fn committed(&self) -> Result<&Connection, Error> {
+    pub(crate) fn committed(&self) -> Result<&Connection, Error> {
         if !self.sql.is_autocommit() {
             self.sql.execute_batch("ROLLBACK")?;
         }
@@ -186,8 +193,8 @@ impl Writer {
     }
 }
 
-fn connect(files: &Files, options: &Options) -> Result<Connection, Error> {
-    let sql = connection::for_writes(&files.main, options)?;
+fn connect(files: &Files, options: &Options, dialect: Dialect) -> Result<Connection, Error> {
+    let sql = connection::for_writes(&files.main, options, dialect)?;
     sql.busy_timeout(LOCK_TIMEOUT)?;
     let has_schema = sql.prepare("SELECT 1 FROM sqlite_schema")?.exists([])?;
     if has_schema && !sql.table_exists(None, "_raft")? {

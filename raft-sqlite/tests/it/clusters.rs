@@ -32,7 +32,7 @@ async fn an_import_is_rejected_or_survives_a_purge_and_a_restart() {
         node.restore_backup(description.unwrap(), Cursor::new(file))
     };
     succeeds(import(FILL)).await;
-    let error = fails(import("CREATE VIRTUAL TABLE x USING fts5(a)")).await;
+    let error = fails(import("CREATE VIRTUAL TABLE x USING fts4(a)")).await;
     assert!(error.to_string().contains("virtual tables"), "{error}");
     succeeds(node.propose(encoded("UPDATE t SET n = n + 1"))).await;
     succeeds(node.snapshot()).await;

@@ -1,4 +1,4 @@
-//! A command is applied or rejected alike on every member.
+//! A command without a stamp is applied or rejected alike on every member.
 
 use raft_sqlite::rusqlite::functions::FunctionFlags;
 use raft_sqlite::rusqlite::{self, ffi};

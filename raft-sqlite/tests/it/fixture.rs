@@ -25,6 +25,8 @@ pub(crate) const FILL: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, n, padding
     WITH RECURSIVE ids(id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM ids WHERE id < 100)
     INSERT INTO t SELECT id, 1, zeroblob(3000) FROM ids";
 pub(crate) const SUM: &str = "SELECT sum(n) FROM t";
+/// Begins a script that runs although a migration has failed.
+pub(crate) const REPAIR: &str = "/* repair */";
 
 /// SQL statements. The command ignores the error of those before a `|`.
 #[derive(Serialize, Deserialize)]
@@ -38,6 +40,10 @@ impl Command for Script {
         let _ = sql.execute_batch(ignored);
         Ok(sql.execute_batch(checked)?)
     }
+
+    fn needs_migrations(&self) -> bool {
+        !self.0.starts_with(REPAIR)
+    }
 }
 
 pub(crate) struct Member {
@@ -49,6 +55,12 @@ pub(crate) struct Member {
 impl Member {
     pub(crate) fn with(script: &str) -> Self {
         let mut member = Self::open(raft_conformance::directory(), options());
+        member.run(script);
+        member
+    }
+
+    pub(crate) fn stamped(script: &str) -> Self {
+        let mut member = Self::open(raft_conformance::directory(), stamping());
         member.run(script);
         member
     }
@@ -80,6 +92,20 @@ impl Member {
 
     pub(crate) fn run(&mut self, script: &str) {
         assert_eq!(self.apply(&[script]).unwrap(), [Ok(())], "{script}");
+    }
+
+    pub(crate) fn rejection(&mut self, script: &str) -> String {
+        self.apply(&[script])
+            .unwrap()
+            .remove(0)
+            .expect_err(script)
+            .to_string()
+    }
+
+    pub(crate) fn text(&self, query: &str) -> String {
+        self.reader
+            .blocking_read(|sql| Ok(sql.query_one(query, [], |row| row.get(0))?))
+            .unwrap()
     }
 
     pub(crate) fn number(&self, query: &str) -> i64 {
@@ -123,6 +149,12 @@ pub(crate) fn apply(
 
 pub(crate) fn options() -> Options {
     Options::new("test")
+}
+
+pub(crate) fn stamping() -> Options {
+    let mut options = options();
+    options.simulate_stamps = true;
+    options
 }
 
 pub(crate) fn open(directory: &Path) -> Machine {

@@ -3,9 +3,14 @@
 
 mod clusters;
 mod commands;
+mod connections;
 mod fixture;
 mod idle;
+mod migrations;
+mod oracle;
+mod proposals;
 mod reads;
 mod restores;
+mod stamped;
 mod suites;
 mod verification;

@@ -92,10 +92,10 @@ fn an_unusable_file_is_rejected_with_the_reason_and_changes_nothing() {
         (of_later_sqlite, "readonly"),
         (with_index("a COLLATE klingon"), "klingon"),
         (with_index("klingon(a)"), "klingon"),
-        (with_index("date(a)"), "non-deterministic"),
+        (with_index("a + random()"), "non-deterministic"),
         (foreign_file("CREATE TABLE _RAFT(logs)"), "rename"),
         (
-            foreign_file("CREATE VIRTUAL TABLE x USING fts5(a)"),
+            foreign_file("CREATE VIRTUAL TABLE x USING fts4(a)"),
             "\"x\": virtual",
         ),
         (

@@ -4,13 +4,23 @@ use std::path::Path;
 use std::time::Duration;
 
 use raft_conformance::TestedMachine;
+use raft_core::typed::Durable;
 use raft_sim::{Chance, Operation, Plan, Workload};
+use raft_sqlite::{Database, Migrations};
 use raft_test_support::sampled;
 
-use crate::fixture::{Machine, encoded, open};
+use crate::fixture::{Machine, encoded, stamping};
 
 #[derive(Clone)]
 struct Sqlite;
+
+fn open(directory: &Path) -> Machine {
+    let mut options = stamping();
+    options.migrations = Migrations::from_list([
+        "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, n NOT NULL, at DEFAULT CURRENT_TIMESTAMP, token DEFAULT (random()))",
+    ]);
+    Durable::open(Database::open(directory.join("db"), options).unwrap()).unwrap()
+}
 
 impl TestedMachine for Sqlite {
     type Machine = Machine;
@@ -29,10 +39,7 @@ impl TestedMachine for Sqlite {
             6 => "DROP INDEX by_n",
             _ => "",
         };
-        encoded(&format!(
-            "CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY AUTOINCREMENT, n NOT NULL);
-             INSERT INTO t(n) VALUES ({number}); {last}"
-        ))
+        encoded(&format!("INSERT INTO t(n) VALUES ({number}); {last}"))
     }
 
     fn kills(&self) -> u64 {

@@ -1,5 +1,8 @@
 //! Loads a snapshot, a backup or an imported file beside the database.
 
+pub(crate) mod compact;
+mod import;
+
 use std::fs;
 use std::io::Read;
 
@@ -7,11 +10,18 @@ use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
 use raft_core::typed::Records;
 use rusqlite::Connection;
 
+use crate::connection::Dialect;
 use crate::error::Error;
 use crate::options::Options;
 use crate::{check, connection, records};
 
 const MAGIC: &[u8] = b"SQLite format 3\0";
+
+struct Loaded {
+    sql: Connection,
+    /// Whether a different program has made the file.
+    is_import: bool,
+}
 
 /// Shows that `from` can become the state, and leaves nothing behind.
 pub(crate) fn try_out(
@@ -20,8 +30,14 @@ pub(crate) fn try_out(
     from: &mut dyn Read,
 ) -> Result<(), Error> {
     let staged = copy(scratch, from)?;
-    let sql = load(&staged, options)?;
-    check::replicable(&sql, options)
+    let Loaded { sql, is_import } = load(&staged, options)?;
+    check::replicable(&sql, options)?;
+
+    // A backup must always be restorable, also if a command could not write to one of its tables.
+    if is_import {
+        import::check_writable(sql, options)?;
+    }
+    Ok(())
 }
 
 /// Makes a database file with the state of `from`, and these records.
@@ -32,12 +48,17 @@ pub(crate) fn prepare(
     records: Records,
 ) -> Result<ScratchFile, Error> {
     let staged = copy(scratch, from)?;
-    let sql = load(&staged, options)?;
+    let Loaded { sql, is_import } = load(&staged, options)?;
     sql.execute_batch("BEGIN")?;
     records::write(&sql, records)?;
     sql.execute_batch("COMMIT")?;
+
+    let needs_copy = is_import || !compact::shrinks(&sql)?;
+    let compacted = needs_copy
+        .then(|| compact::copy(&sql, scratch, options))
+        .flatten();
     drop(sql);
-    Ok(staged)
+    Ok(compacted.unwrap_or(staged))
 }
 
 fn copy(scratch: &ScratchDirectory, from: &mut dyn Read) -> Result<ScratchFile, Error> {
@@ -52,8 +73,8 @@ fn copy(scratch: &ScratchDirectory, from: &mut dyn Read) -> Result<ScratchFile, 
 }
 
 /// Opens and checks the file, and gives it an empty table of records.
-fn load(staged: &ScratchFile, options: &Options) -> Result<Connection, Error> {
-    let sql = connection::for_writes(staged.path(), options)?;
+fn load(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
+    let sql = connection::for_writes(staged.path(), options, Dialect::Stamped)?;
     // A crash discards this file, and it is fsynced before it counts.
     sql.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY")?;
     // SQLite would fill a partial last page with zeros.
@@ -65,10 +86,12 @@ fn load(staged: &ScratchFile, options: &Options) -> Result<Connection, Error> {
         return Err(Error::rejected("it is truncated within a page"));
     }
     check::integrity(&sql)?;
+
+    let is_import = !sql.table_exists(None, "_raft")?;
     records::create(&sql)?;
     // A connection caches statistics, so after a change of them a node that has restarted would plan differently.
     sql.execute_batch(
         "DELETE FROM _raft; DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4",
     )?;
-    Ok(sql)
+    Ok(Loaded { sql, is_import })
 }

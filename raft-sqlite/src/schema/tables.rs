@@ -3,6 +3,7 @@
 use rusqlite::Connection;
 
 use crate::error::Error;
+use crate::statements::cached;
 
 /// A table. All names are quoted for use in SQL.
 pub(crate) struct Table {
@@ -24,7 +25,7 @@ pub(crate) fn list(sql: &Connection) -> Result<Vec<Table>, Error> {
     names.map(|name| describe(sql, &name?)).collect()
 }
 
-fn describe(sql: &Connection, table: &str) -> Result<Table, Error> {
+pub(crate) fn describe(sql: &Connection, table: &str) -> Result<Table, Error> {
     let mut rowid_names = vec!["rowid", "_rowid_", "oid"];
     let mut columns = Vec::new();
     sql.pragma(None, "table_xinfo", table, |column| {
@@ -47,6 +48,18 @@ fn describe(sql: &Connection, table: &str) -> Result<Table, Error> {
     })
 }
 
-fn quote(name: &str) -> String {
+pub(crate) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// Whether the user has created no table yet.
+pub(crate) fn is_empty(sql: &Connection) -> Result<bool, Error> {
+    const ANY: &str = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name NOT IN ('_raft', '_raft_migrations')";
+    Ok(!cached(sql, ANY)?.exists([])?)
+}
+
+pub(crate) fn has_virtual(sql: &Connection) -> Result<bool, Error> {
+    const ANY: &str =
+        "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND ifnull(rootpage, 0) = 0";
+    Ok(cached(sql, ANY)?.exists([])?)
 }

@@ -1,0 +1,227 @@
+//! Runs one command or migration in a savepoint, so that its result does not depend on the connection's past.
+
+use rusqlite::Connection;
+
+use crate::connection::Dialect;
+use crate::error::{Error, Rejection};
+use crate::functions::moment::{self, Moment};
+use crate::guard::rules::Origin;
+use crate::guard::{Guard, Observed};
+use crate::options::Options;
+use crate::schema::stored_dates::StoredDates;
+use crate::schema::tables;
+use crate::statements::{cached, pragma};
+use crate::{check, records};
+
+/// The inner result is the same on every member. The outer error is this node's.
+pub(crate) type Outcome<T> = Result<Result<T, Rejection>, Error>;
+
+#[derive(Debug)]
+pub(crate) struct Runner {
+    pub(crate) sql: Connection,
+    pub(super) options: Options,
+    pub(super) dialect: Dialect,
+    guard: Guard,
+    /// The actions of the latest attempt.
+    observed: Observed,
+    /// Whether a rejection of the current attempt must end the transaction.
+    pub(super) needs_whole_rollback: bool,
+    /// The `schema_version` at which the schema was last read from the file, if that is known.
+    loaded_version: Option<i64>,
+    /// Read when it is first needed.
+    stored_dates: Option<StoredDates>,
+}
+
+impl Runner {
+    pub(crate) fn new(
+        mut sql: Connection,
+        options: &Options,
+        dialect: Dialect,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            guard: Guard::install(&mut sql, options)?,
+            sql,
+            options: options.clone(),
+            dialect,
+            observed: Observed::default(),
+            needs_whole_rollback: false,
+            loaded_version: None,
+            stored_dates: None,
+        })
+    }
+
+    pub(crate) fn begin(&self) -> Result<(), Error> {
+        self.execute("BEGIN IMMEDIATE")
+    }
+
+    /// Ends the transaction, unless SQLite has done so.
+    pub(super) fn roll_back(&mut self) -> Result<(), Error> {
+        if !self.sql.is_autocommit() {
+            self.execute("ROLLBACK")?;
+        }
+        self.refresh()
+    }
+
+    /// Runs `work`, and undoes it if it is rejected. A rejection may also end the transaction.
+    pub(crate) fn attempt<T>(
+        &mut self,
+        work: &impl Fn(&mut Self) -> Result<T, Error>,
+    ) -> Outcome<T> {
+        self.observed = Observed::default();
+        self.needs_whole_rollback = false;
+        self.execute("SAVEPOINT _raft")?;
+
+        match work(self).and_then(|response| self.keep().map(|()| response)) {
+            Ok(response) => Ok(Ok(response)),
+            Err(Error::Rejected(rejection)) => {
+                self.undo()?;
+                Ok(Err(rejection))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Runs the user's SQL, and checks its effects.
+    pub(crate) fn guarded<T>(
+        &mut self,
+        origin: Origin,
+        moment: Option<Moment>,
+        user: impl FnOnce(&mut Connection) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        records::reset_counters(&self.sql)?;
+        if self.dialect == Dialect::Stamped {
+            records::clear_changes(&self.sql)?;
+        }
+
+        let entered = moment.map(Moment::enter);
+        let (result, observed) = self.guard.run_as(origin, || user(&mut self.sql));
+        let has_replaced_now = moment::has_replaced_now();
+        drop(entered);
+
+        // A virtual table does not know the savepoints from before its creation.
+        self.needs_whole_rollback |= observed.has_created_virtual_table;
+        self.observed = observed;
+
+        if self.observed.has_largest_rowid {
+            // Whatever the command has done since then depends on chance.
+            return Err(Error::rejected(check::LARGEST_ROWID));
+        }
+        let response = result?;
+
+        self.check_effects()?;
+        if has_replaced_now {
+            self.check_stored_dates()?;
+        }
+        Ok(response)
+    }
+
+    /// Makes the connection like a new one: without cached statements, and without the state of virtual tables.
+    pub(super) fn refresh(&mut self) -> Result<(), Error> {
+        self.sql.flush_prepared_statement_cache();
+        self.loaded_version = None;
+        self.stored_dates = None;
+
+        // The query loads the schema again, which must not happen under a command's limits.
+        Ok(self
+            .sql
+            .execute_batch("PRAGMA writable_schema = RESET; SELECT 1 FROM _raft WHERE 0")?)
+    }
+
+    /// Whether a new connection might accept work that this one rejects. FTS5 keeps its statements, whose steps add up for a
+    /// progress handler. And after a failed `DROP`, the changes of a cached statement look like those of the `DROP`.
+    pub(super) fn may_reject_wrongly(&self) -> Result<bool, Error> {
+        Ok(self.dialect == Dialect::Stamped
+            && (self.observed.drops.may_cascade() || tables::has_virtual(&self.sql)?))
+    }
+
+    /// Whether an `AUTOINCREMENT` is the only reason besides the disk for the latest attempt to fail with `SQLITE_FULL`.
+    pub(super) fn may_exhaust_sequence(&self) -> Result<bool, Error> {
+        let has_quota = pragma(&self.sql, "max_page_count")? < i64::from(i32::MAX);
+        Ok(!has_quota
+            && (self.observed.has_defined_table
+                || self.sql.table_exists(None, "sqlite_sequence")?))
+    }
+
+    pub(super) fn execute(&self, statement: &str) -> Result<(), Error> {
+        cached(&self.sql, statement)?.execute([])?;
+        Ok(())
+    }
+
+    fn check_effects(&mut self) -> Result<(), Error> {
+        if self.dialect == Dialect::Stamped {
+            // FTS5 writes its pending changes at each savepoint. Otherwise its segments would depend on the batch.
+            self.execute("SAVEPOINT _raft")?;
+            self.execute("RELEASE _raft")?;
+        }
+        if self.observed.has_ddl {
+            self.follow_schema()?;
+        }
+
+        if self.dialect == Dialect::Stamped {
+            self.observed.drops.check(&self.sql)?;
+            check::column_names(&self.sql, &self.observed.created_tables)?;
+            check::altered_indexes(&self.sql, &self.observed.altered_tables)?;
+        }
+        if self.observed.has_defined_table {
+            check::foreign_keys(&self.sql, &self.options)?;
+        }
+        check::sequences(&self.sql)
+    }
+
+    fn follow_schema(&mut self) -> Result<(), Error> {
+        // The guard must see such a statement each time.
+        self.sql.flush_prepared_statement_cache();
+
+        let version = pragma(&self.sql, "schema_version")?;
+        if self.loaded_version != Some(version) {
+            self.refresh()?;
+            self.loaded_version = Some(version);
+        }
+        Ok(())
+    }
+
+    fn check_stored_dates(&mut self) -> Result<(), Error> {
+        let stored = match &mut self.stored_dates {
+            Some(stored) => stored,
+            unread @ None => unread.insert(StoredDates::read(&self.sql)?),
+        };
+
+        let has_same_expressions =
+            !self.observed.has_created_index && self.observed.altered_tables.is_empty();
+        stored.check(
+            &self.sql,
+            has_same_expressions.then_some(&self.observed.dated_rows),
+        )
+    }
+
+    fn keep(&self) -> Result<(), Error> {
+        if !self.use_savepoint("RELEASE _raft")? {
+            return Err(Error::rejected(
+                "a statement has rolled the transaction back",
+            ));
+        }
+        Ok(())
+    }
+
+    fn undo(&mut self) -> Result<(), Error> {
+        if self.needs_whole_rollback || !self.use_savepoint("ROLLBACK TO _raft")? {
+            return self.roll_back();
+        }
+
+        self.execute("RELEASE _raft")?;
+        if self.observed.has_ddl {
+            self.refresh()?;
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the savepoint is gone, because SQLite has rolled back its transaction. A rollback hook cannot tell
+    /// that: with one, rusqlite 0.44 crashes if the connection is closed within a transaction.
+    fn use_savepoint(&self, statement: &str) -> Result<bool, Error> {
+        match self.execute(statement) {
+            Ok(()) => Ok(true),
+            Err(Error::Rejected(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The numbered scripts that create and change a schema.
+
+mod folder;
+pub(crate) mod history;
+mod script;
+
+use std::sync::Arc;
+
+use include_dir::Dir;
+use rusqlite::Connection;
+
+pub(crate) use self::script::Script;
+use crate::error::Error;
+use crate::schema::tables;
+
+/// The SQL scripts that create and change the schema, for [`Options::migrations`](crate::Options::migrations).
+///
+/// A database gets its missing migrations before its next command or query, in the order of their numbers. Each is one entry of
+/// the log with its whole text, so a member with an older program applies it too. It runs as one transaction with foreign keys
+/// off, and must leave no foreign key violated.
+///
+/// If a migration fails, or differs from the one that the database has, that database rejects commands and queries with the
+/// reason. See [`Command::needs_migrations`](crate::Command::needs_migrations).
+///
+/// ```
+/// let mut options = raft_sqlite::Options::new("shop");
+/// options.migrations = raft_sqlite::Migrations::from_list([
+///     "CREATE TABLE orders(id INTEGER PRIMARY KEY, placed TEXT DEFAULT CURRENT_TIMESTAMP)",
+///     "ALTER TABLE orders ADD COLUMN item TEXT",
+/// ]);
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct Migrations {
+    /// Ordered by number. All databases of a host share them.
+    scripts: Arc<Vec<Script>>,
+    /// The last one that `apply` used to run.
+    formerly_in_apply: Option<i64>,
+}
+
+/// Embeds a folder of [`Migrations`] in the program: `migrations!("$CARGO_MANIFEST_DIR/migrations")`.
+///
+/// A migration is a file `NUMBER_NAME.sql`, as Drizzle and sqlx write it, or a folder `NUMBER_NAME` with one such file, as Prisma
+/// and Diesel do. `down.sql`, `*.down.sql` and files with other extensions are ignored.
+///
+/// Cargo does not notice a new file. Let your `build.rs` print `cargo::rerun-if-changed=migrations`.
+///
+/// # Errors
+/// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have the same number.
+#[macro_export]
+macro_rules! migrations {
+    ($folder:tt) => {{
+        use $crate::include_dir;
+        static FOLDER: include_dir::Dir<'static> = include_dir::include_dir!($folder);
+        $crate::Migrations::from_folder(&FOLDER)
+    }};
+}
+
+impl Migrations {
+    /// Numbers the scripts from 1. Add new ones only at the end.
+    pub fn from_list(scripts: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let scripts = (1..)
+            .zip(scripts)
+            .map(|(number, sql)| Script::new(number, "", sql.as_ref()))
+            .collect();
+        Self {
+            scripts: Arc::new(scripts),
+            formerly_in_apply: None,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn from_folder(folder: &Dir<'_>) -> Result<Self, Error> {
+        let mut scripts = folder::scripts(folder)?;
+        if scripts.is_empty() {
+            return Err(Error::rejected(
+                "the folder of the migrations has no .sql file",
+            ));
+        }
+
+        scripts.sort_by_key(|script| script.number);
+        for pair in scripts.windows(2) {
+            if let [first, second] = pair
+                && first.number == second.number
+            {
+                return Err(Error::rejected(format!(
+                    "{first} and {second} have the same number: rename one"
+                )));
+            }
+        }
+        Ok(Self {
+            scripts: Arc::new(scripts),
+            formerly_in_apply: None,
+        })
+    }
+
+    /// Declares that existing databases have the effect of the migrations through `number` already, because commands or a
+    /// different tool have created their tables. Such a database only records them. An empty one runs them.
+    ///
+    /// While a member runs release 0.1.3, commands continue only if every migration belongs to the baseline.
+    #[must_use]
+    pub fn baseline(mut self, number: i64) -> Self {
+        for script in Arc::make_mut(&mut self.scripts) {
+            script.is_baseline |= script.number <= number;
+        }
+        self
+    }
+
+    /// As [`Migrations::baseline`], if [`apply`](crate::Command::apply) used to run these scripts whenever it found the database
+    /// empty. The library then does so for the commands of that earlier program, so that they keep their results.
+    ///
+    /// Each statement must have exactly its former text, because the schema stores it.
+    #[must_use]
+    pub fn formerly_in_apply(mut self, number: i64) -> Self {
+        self.formerly_in_apply = Some(number);
+        self.baseline(number)
+    }
+
+    /// The scripts in order, for a unit test that calls `apply` on a connection of its own.
+    pub fn sql(&self) -> impl Iterator<Item = &str> {
+        self.scripts.iter().map(|script| script.sql.as_str())
+    }
+
+    pub(crate) fn scripts(&self) -> &[Script] {
+        &self.scripts
+    }
+
+    /// The SQL that the program without migrations would run on this database before a command.
+    pub(crate) fn former_schema(&self, sql: &Connection) -> Result<Option<String>, Error> {
+        let Some(last) = self.formerly_in_apply else {
+            return Ok(None);
+        };
+        if !tables::is_empty(sql)? {
+            return Ok(None);
+        }
+
+        let scripts: Vec<_> = self
+            .scripts
+            .iter()
+            .filter(|script| script.number <= last)
+            .map(|script| script.sql.as_str())
+            .collect();
+        Ok(Some(scripts.join(";\n;")))
+    }
+}

@@ -1,0 +1,5 @@
+//! Facts about the user's schema.
+
+pub(crate) mod calls;
+pub(crate) mod stored_dates;
+pub(crate) mod tables;

@@ -1,0 +1,24 @@
+//! Runs the library's own statements.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::LazyLock;
+
+use rusqlite::{CachedStatement, Connection};
+
+use crate::error::Error;
+
+/// A cached statement of the library. The authorizer does not see a cached statement again, so its text has a secret comment,
+/// which keeps a client's SQL from finding it in the cache.
+pub(crate) fn cached<'a>(
+    sql: &'a Connection,
+    statement: &str,
+) -> rusqlite::Result<CachedStatement<'a>> {
+    static COMMENT: LazyLock<String> =
+        LazyLock::new(|| format!("/*{:016x}*/", RandomState::new().hash_one(())));
+    sql.prepare_cached(&[COMMENT.as_str(), statement].concat())
+}
+
+/// The value of a pragma that is a number.
+pub(crate) fn pragma(sql: &Connection, name: &str) -> Result<i64, Error> {
+    Ok(sql.pragma_query_value(None, name, |row| row.get(0))?)
+}

@@ -1,0 +1,100 @@
+//! The result of a command does not depend on what its connection has done before, or on the machine.
+
+use raft_conformance::directory;
+use raft_core::EntryMeta;
+use raft_core::typed::Durable;
+use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::{Command, Database, Error, Options};
+use serde::{Deserialize, Serialize};
+
+use crate::fixture::{Member, apply, options, stamping};
+
+/// One statement, whose first word chooses the way to run it.
+#[derive(Serialize, Deserialize)]
+struct Statement(String);
+
+impl Command for Statement {
+    type Response = ();
+
+    fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<(), Error> {
+        match self.0.split_once(' ').unwrap() {
+            ("cached", statement) => Ok(sql.prepare_cached(statement)?.execute([]).map(drop)?),
+            ("limited", statement) => {
+                sql.progress_handler(500, Some(|| true))?;
+                let result = sql.execute_batch(statement);
+                sql.progress_handler(0, None::<fn() -> bool>)?;
+                Ok(result?)
+            }
+            ("rowid", expected) if sql.last_insert_rowid().to_string() == expected => Ok(()),
+            _ => Ok(sql.execute_batch(&self.0)?),
+        }
+    }
+}
+
+/// Whether each statement of one batch is accepted.
+fn accepted(options: Options, statements: &[&str]) -> Vec<bool> {
+    let place = directory();
+    let database = Database::<Statement>::open(place.path().join("db"), options).unwrap();
+    let responses = apply(&mut Durable::open(database).unwrap(), statements).unwrap();
+    responses.iter().map(Result::is_ok).collect()
+}
+
+#[test]
+fn a_command_does_not_see_the_rowid_of_an_earlier_one() {
+    for options in [options(), stamping()] {
+        let statements = ["CREATE TABLE t(n); INSERT INTO t VALUES (1)", "rowid 0"];
+        assert_eq!(accepted(options, &statements), [true; 2]);
+    }
+}
+
+#[test]
+fn a_cached_statement_does_not_pass_the_guard() {
+    let statements = [
+        "CREATE TABLE t(n PRIMARY KEY); CREATE TABLE kept(n REFERENCES t); CREATE TABLE child(n REFERENCES t ON DELETE CASCADE);
+         INSERT INTO t VALUES (1); INSERT INTO kept VALUES (1); INSERT INTO child VALUES (1)",
+        "cached DROP TABLE t",
+        "DELETE FROM kept",
+        "cached SAVEPOINT _raft",
+        "cached DROP TABLE t",
+    ];
+    assert_eq!(
+        accepted(stamping(), &statements),
+        [true, false, true, false, false]
+    );
+}
+
+#[test]
+fn the_steps_of_earlier_commands_do_not_count_against_a_limit() {
+    let mut statements = vec!["CREATE VIRTUAL TABLE search USING fts5(text)"];
+    statements.extend(["limited INSERT INTO search VALUES ('tea')"; 80]);
+    assert_eq!(accepted(stamping(), &statements), [true; 81]);
+}
+
+#[test]
+fn no_connection_needs_a_temporary_folder() {
+    let mut options = stamping();
+    options.on_connect = |sql| {
+        assert_eq!(
+            sql.pragma_query_value(None, "temp_store", |row| row.get(0)),
+            Ok(2),
+            "2 is memory"
+        );
+        Ok(())
+    };
+    assert_eq!(
+        Member::open(directory(), options).number("PRAGMA user_version"),
+        0
+    );
+}
+
+#[test]
+fn a_cached_query_has_the_current_columns() {
+    let mut member = Member::stamped("CREATE TABLE t(c0)");
+    for added in 1..=2 {
+        member.run(&format!("ALTER TABLE t ADD c{added}"));
+        let columns = member
+            .reader
+            .blocking_read(|sql| Ok(sql.prepare_cached("SELECT * FROM t")?.column_count()));
+        assert_eq!(columns.unwrap(), added + 1);
+    }
+}

@@ -1,0 +1,296 @@
+//! Nodes add stamps and migrations to the commands, also while the members run different programs.
+
+use std::collections::BTreeMap;
+use std::io::Cursor;
+use std::time::Duration;
+
+use raft_conformance::directory;
+use raft_core::id::{LogId, LogIndex, Term};
+use raft_core::node::{BackupDescription, Outcome, ProposeError, ProposeOptions};
+use raft_core::sessions::{Sessions, machine_command};
+use raft_core::time::ClusterTime;
+use raft_core::typed::Durable;
+use raft_core::{Committed, Node, ReadMode, StateMachine, codec};
+use raft_sqlite::{Database, Migrations, Reader, Rejection, migrate};
+use raft_test_support::{Book, Cluster, cluster_test, known_leader, soon, succeeds};
+use tempfile::TempDir;
+
+use crate::fixture::{Member, REPAIR, Script, encoded, foreign_file, number, options};
+
+const CREATE: &str = "CREATE TABLE t(n, at DEFAULT (unixepoch()), token DEFAULT (random()))";
+const UNIQUE: &str = "CREATE UNIQUE INDEX by_n ON t(n)";
+const INSERT: &str = "INSERT INTO t(n) VALUES (1)";
+const WITHIN: Duration = Duration::from_secs(60);
+
+struct Members {
+    readers: BTreeMap<u64, Reader>,
+    cluster: Cluster,
+    place: TempDir,
+}
+
+impl Members {
+    /// Starts the first `count` of three members.
+    async fn start(count: u64, migrations: &[&str]) -> Self {
+        let mut members = Self {
+            readers: BTreeMap::new(),
+            cluster: Cluster::unstarted(3),
+            place: directory(),
+        };
+        for id in 1..=count {
+            members.restart(id, migrations).await;
+        }
+        members
+    }
+
+    async fn restart(&mut self, id: u64, migrations: &[&str]) {
+        if self.cluster.members.contains_key(&id) {
+            self.cluster.stop_node(id).await;
+        }
+
+        let mut options = options();
+        options.migrations = Migrations::from_list(migrations);
+        let database =
+            Database::<Script>::open(self.place.path().join(id.to_string()), options).unwrap();
+        self.readers.insert(id, database.reader());
+
+        let machine = Durable::open(database).unwrap();
+        self.cluster
+            .start_by(id, |cluster, _| cluster.builder(id, machine))
+            .await;
+    }
+
+    /// Waits until the member follows a running leader, and has all its commands.
+    async fn caught_up(&self, id: u64) -> &Node {
+        let node = self.cluster.node(id);
+        soon(async {
+            while node.read_barrier(ReadMode::Linearizable).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        })
+        .await;
+        node
+    }
+
+    async fn propose(&self, id: u64, script: &str) -> Result<Vec<u8>, ProposeError> {
+        let node = self.caught_up(id).await;
+        let applied =
+            soon(node.propose_with(encoded(script), ProposeOptions::new().forward())).await?;
+        Ok(applied.response.into())
+    }
+
+    async fn run(&self, id: u64, script: &str) -> Result<(), String> {
+        codec::decode("response", &self.propose(id, script).await.unwrap()).unwrap()
+    }
+
+    async fn number(&self, id: u64, query: &'static str) -> i64 {
+        self.caught_up(id).await;
+        succeeds(
+            self.readers
+                .get(&id)
+                .unwrap()
+                .read(|sql| number(sql, query)),
+        )
+        .await
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn every_member_gets_the_proposers_date_seed_and_migrations() {
+    let mut members = Members::start(3, &[CREATE]).await;
+    members.run(1, INSERT).await.unwrap();
+    members
+        .restart(2, &[CREATE, "ALTER TABLE t ADD added DEFAULT 7"])
+        .await;
+    members.run(2, INSERT).await.unwrap();
+    members.run(3, INSERT).await.unwrap();
+
+    let token = members.number(1, "SELECT max(token) FROM t").await;
+    for id in 1..=3 {
+        assert_eq!(members.number(id, "SELECT max(token) FROM t").await, token);
+        let recent =
+            "SELECT count(DISTINCT token) FROM t WHERE added = 7 AND abs(at - unixepoch()) < 3600";
+        assert_eq!(members.number(id, recent).await, 3);
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_failed_or_edited_migration_is_reported_until_it_is_corrected() {
+    let mut members = Members::start(3, &[CREATE]).await;
+    members
+        .run(1, "INSERT INTO t(n) VALUES (2), (2)")
+        .await
+        .unwrap();
+
+    members.restart(1, &[CREATE, UNIQUE]).await;
+    let reason = members.run(1, INSERT).await.unwrap_err();
+    assert_eq!(
+        reason,
+        "migration 2 has failed, and has changed nothing: statement 1: UNIQUE constraint failed: t.n"
+    );
+    assert_eq!(
+        succeeds(migrate(members.cluster.node(1), WITHIN))
+            .await
+            .unwrap_err()
+            .to_string(),
+        reason
+    );
+
+    members
+        .run(1, &format!("{REPAIR} DELETE FROM t"))
+        .await
+        .unwrap();
+    members.run(1, INSERT).await.unwrap();
+    assert!(
+        members
+            .run(2, INSERT)
+            .await
+            .unwrap_err()
+            .starts_with("UNIQUE")
+    );
+
+    members
+        .restart(1, &[CREATE, "CREATE INDEX by_n ON t(n)"])
+        .await;
+    assert!(
+        members
+            .run(1, "SELECT 1")
+            .await
+            .unwrap_err()
+            .starts_with("migration 2 was edited")
+    );
+    members.restart(1, &[CREATE, UNIQUE]).await;
+    members.run(1, "SELECT 1").await.unwrap();
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_restored_database_is_migrated_again() {
+    let members = Members::start(3, &[CREATE]).await;
+    members.run(1, INSERT).await.unwrap();
+
+    let file = foreign_file("CREATE TABLE other(n)");
+    let description = BackupDescription::of_raw(file.as_slice(), LogIndex::new(20)).unwrap();
+    let leader = known_leader(members.cluster.node(1)).await.get();
+    succeeds(
+        members
+            .cluster
+            .node(leader)
+            .restore_backup(description, Cursor::new(file)),
+    )
+    .await;
+
+    succeeds(migrate(members.caught_up(1).await, WITHIN))
+        .await
+        .unwrap();
+    assert_eq!(members.number(1, "SELECT count(*) FROM t").await, 0);
+}
+
+#[cluster_test(start_paused = true)]
+async fn commands_have_no_stamps_and_migrations_wait_while_a_member_may_not_know_them() {
+    let count = "SELECT count(*) FROM sqlite_schema WHERE name != '_raft'";
+    let mut members = Members::start(2, &[]).await;
+    // A machine without stamps reports the version that release 0.1.3 does.
+    members
+        .cluster
+        .start_by(3, |cluster, book| cluster.builder(3, Sessions::new(book)))
+        .await;
+
+    members.propose(1, "CREATE TABLE a(n)").await.unwrap();
+    members
+        .propose(2, "CREATE TABLE b AS SELECT random()")
+        .await
+        .unwrap();
+    assert_eq!(members.number(1, count).await, 1);
+
+    // The next leader does not hear that member's version.
+    members.cluster.stop_node(3).await;
+    members.restart(1, &[]).await;
+    members.restart(2, &[CREATE]).await;
+    members.run(1, "INSERT INTO a VALUES (1)").await.unwrap();
+    let error = members.propose(2, INSERT).await.unwrap_err();
+    assert!(
+        matches!(error, ProposeError::TooNew { .. }) && error.outcome() == Outcome::NeverApplied,
+        "{error}"
+    );
+
+    members.restart(3, &[]).await;
+    assert_eq!(
+        members.number(3, count).await,
+        1,
+        "the replay rejects the command too"
+    );
+    members.run(2, INSERT).await.unwrap();
+}
+
+#[test]
+fn the_format_is_pinned_and_one_batch_may_mix_all_forms() {
+    let magic = b"\xf9\xca\xdd\x19\x41\x3a\x15\x3d\x02".as_slice();
+    let moment = [[1].as_slice(), &86_400_000_u64.to_le_bytes(), &[0; 32]].concat();
+    let five = 5_i64.to_le_bytes();
+    let migration = [
+        magic,
+        &[8],
+        &moment,
+        &five,
+        &encoded("name"),
+        &encoded("checksum"),
+        &[0],
+        &encoded(CREATE),
+    ]
+    .concat();
+    let stamped = [
+        magic,
+        &[7, 53, 0, 0, 0],
+        &moment,
+        &[1, 0, 0, 0],
+        &five,
+        &encoded(INSERT),
+    ]
+    .concat();
+
+    let payloads = [&stamped, &migration, &encoded(INSERT), &migration, &stamped];
+    let batch: Vec<_> = (1..)
+        .zip(payloads)
+        .map(|(index, payload)| Committed {
+            id: LogId::new(Term::new(1), LogIndex::new(index)),
+            time: ClusterTime::ZERO,
+            command: payload.clone().into(),
+        })
+        .collect();
+    let mut member = Member::open(directory(), options());
+    let responses = member.machine.apply(&batch).unwrap();
+
+    let response =
+        |at: usize| codec::decode::<Result<(), Rejection>>("response", &responses[at]).unwrap();
+    assert!(
+        response(0)
+            .unwrap_err()
+            .to_string()
+            .contains("does not have migration 5")
+    );
+    assert!(
+        response(2)
+            .unwrap_err()
+            .to_string()
+            .contains("differs between nodes")
+    );
+    // The token is the start of ChaCha20's stream for a key of zeros.
+    assert_eq!(
+        member.text("SELECT format('%d %x', at, token) FROM t"),
+        "86400 903df1a0ade0b876"
+    );
+
+    let stamped = &batch[0].command;
+    assert_eq!(machine_command(stamped).unwrap().unwrap(), encoded(INSERT));
+    assert_eq!(machine_command(&batch[1].command), Ok(None));
+    assert_eq!(member.machine.command_versions().of(stamped), Some(30_000));
+    assert_eq!(
+        member.machine.command_versions().of(&stamped.slice(..20)),
+        None
+    );
+    assert_eq!(
+        Sessions::new(Book::default())
+            .command_versions()
+            .of(stamped),
+        None
+    );
+}

@@ -1,0 +1,1 @@
+DROP TABLE boats; DROP TABLE owners;

@@ -1,0 +1,9 @@
+-- CreateTable
+CREATE TABLE "owners" ("id" INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, "name" TEXT);
+
+-- CreateTable
+CREATE TABLE "boats" (
+    "owner" INTEGER NOT NULL,
+    "moored" DATETIME NOT NULL DEFAULT CURRENT_TIMESTAMP,
+    CONSTRAINT "boats_owner_fkey" FOREIGN KEY ("owner") REFERENCES "owners" ("id") ON DELETE CASCADE ON UPDATE CASCADE
+);
