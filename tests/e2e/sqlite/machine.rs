@@ -14,7 +14,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_pcg::Pcg64;
 use serde_json::json;
 
-use super::program::machine::{Transaction, open, run};
+use super::program::machine::{Transaction, open, options, run};
 
 type Machine = Sessions<Durable<Database<Transaction>>>;
 
@@ -189,6 +189,35 @@ fn values_and_schema_changes_work() {
     let expected = r#"[[],[],[],[],[],[],[],[],[[null]],[[null,-1,0.5,"ä'",1,[1]]]]"#;
     let answers = apply(&mut Sqlite.open(place.path()), &[transaction]);
     assert_eq!(answers, [Ok(expected.to_owned())]);
+}
+
+#[test]
+fn only_a_command_without_a_stamp_lacks_autoincrement_and_fts5() {
+    let place = directory();
+    let mut options = options();
+    options.simulate_stamps = true;
+    let mut machine =
+        Durable::open(Database::open(place.path().join("db"), options).unwrap()).unwrap();
+
+    let transaction = json!([
+        "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT)",
+        "ALTER TABLE t ADD n CHECK (n > 0)",
+        "CREATE VIRTUAL TABLE notes USING fts5(text)",
+        "INSERT INTO notes VALUES ('green tea')",
+        "SELECT rowid FROM notes('tea')",
+    ]);
+    assert_eq!(
+        apply(&mut machine, &[transaction]),
+        [Ok("[[],[],[],[],[[1]]]".into())]
+    );
+}
+
+#[test]
+fn a_value_that_version_0_would_change_has_no_fallback() {
+    let has_fallback =
+        |value| Transaction::of_version_0(&format!(r#"[["SELECT ?", {value}]]"#)).is_some();
+    assert!(has_fallback("0.5") && has_fallback("true") && has_fallback(r#"{"a": [1]}"#));
+    assert!(!has_fallback("9e999") && !has_fallback(r#"{"$blob": [1]}"#));
 }
 
 #[test]

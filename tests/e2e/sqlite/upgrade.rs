@@ -69,3 +69,23 @@ async fn writes_continue_while_the_version_of_a_member_is_unknown() {
     );
     assert_eq!(ask(&ports, "POST /execute", "create", &create).await.0, 200);
 }
+
+#[tokio::test]
+async fn a_blob_in_the_form_of_a_result_is_not_stored_as_text() {
+    let cluster = Processes::unstarted(3);
+    let ports = Vec::from_iter(cluster.http_ports.values().copied());
+    start(&cluster, 1..=3);
+
+    for (key, parameter, status) in [
+        ("a", json!([0, 255]), 400),
+        ("b", json!([]), 400),
+        ("c", json!([256]), 200),
+    ] {
+        let request = json!([["SELECT ?", parameter]]);
+        assert_eq!(
+            ask(&ports, "POST /execute", key, &request).await.0,
+            status,
+            "{request}"
+        );
+    }
+}

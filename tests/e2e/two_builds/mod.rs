@@ -6,6 +6,8 @@ mod hosts;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod locks;
 mod releases;
+#[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]
+mod tenants;
 #[cfg(all(feature = "wal", unix))]
 mod to_hosts;
 

@@ -8,11 +8,12 @@ use std::process::{Command, Stdio};
 /// Names a directory with programs that are built already, such as `d76ded8/kv`.
 const PREBUILT: &str = "RELEASED_PROGRAMS";
 /// The programs, with their sources in the crate `raft-examples`. A release has at most one source of each.
-const PROGRAMS: [(&str, &str); 4] = [
+const PROGRAMS: [(&str, &str); 5] = [
     ("kv", "src/bin/kv.rs"),
     ("locks", "src/bin/locks.rs"),
     ("locks", "src/bin/locks/main.rs"),
     ("shards", "src/bin/shards/main.rs"),
+    ("tenants", "src/bin/tenants/main.rs"),
 ];
 
 /// A release from which a rolling upgrade must work.
@@ -29,6 +30,11 @@ impl Release {
     #[cfg(feature = "wal")]
     pub(super) fn with_hosts() -> impl Iterator<Item = Self> {
         Self::all().filter(|release| release.name() != "ffeac9a")
+    }
+
+    #[cfg(all(feature = "sqlite", feature = "wal", feature = "tcp"))]
+    pub(super) fn with_tenants() -> impl Iterator<Item = Self> {
+        Self::with_hosts().filter(|release| release.name() != "d76ded8")
     }
 
     /// A program of this release, built beside that of this build.
@@ -114,6 +120,11 @@ fn build(program: &str, sources: &Path, target: &Path) -> PathBuf {
         cargo.args(["--package", "raft-examples"]);
         cargo.args(cfg!(feature = "redb").then_some("--features=redb"));
         cargo.args(cfg!(feature = "quic").then_some("--features=quic"));
+        cargo.args(
+            program
+                .starts_with("tenants")
+                .then_some("--features=sqlite"),
+        );
     }
     let profile = match cfg!(debug_assertions) {
         true => "debug",

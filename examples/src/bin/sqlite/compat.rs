@@ -9,6 +9,7 @@
 
 use raft_sqlite::Error;
 use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::rusqlite::hooks::{AuthAction, AuthContext};
 use raft_sqlite::rusqlite::types::ValueRef;
 use serde_json::Value;
 
@@ -23,14 +24,24 @@ pub(super) const BACKUP_KIND: &str = "sqlite::Database";
 /// Existing databases may violate them.
 pub(super) const FOREIGN_KEYS: bool = false;
 
-/// Whether version 0 would store the parameters of this request with the right types.
+/// The sandbox had this rule through release 0.1.3, so it holds for the commands of those releases.
+pub(super) fn forbid(context: &AuthContext<'_>) -> Option<&'static str> {
+    matches!(
+        context.action,
+        AuthAction::CreateTable {
+            table_name: "sqlite_sequence"
+        }
+    )
+    .then_some("use INTEGER PRIMARY KEY without AUTOINCREMENT")
+}
+
+/// Whether version 0 would store the parameters of this request unchanged.
 pub(super) fn supports(request: &str) -> bool {
-    let statements = json::read_statements(request).unwrap_or_default();
-    let mut parameters = statements
-        .iter()
-        .flat_map(|statement| &statement.parameters);
-    !request.starts_with(VERSION_1)
-        && parameters.all(|parameter| matches!(parameter, Parameter::Plain(_)))
+    let Ok(exact) = json::read_statements(request) else {
+        return !request.starts_with(VERSION_1);
+    };
+    Connection::open_in_memory()
+        .is_ok_and(|sql| read_statements(&sql, request).is_ok_and(|read| read == exact))
 }
 
 /// Runs a command of version 0.

@@ -9,18 +9,20 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+#[derive(PartialEq)]
 pub(super) struct Statement {
     pub(super) text: String,
     pub(super) parameters: Vec<Parameter>,
 }
 
+#[derive(PartialEq)]
 pub(super) enum Parameter {
     Plain(rusqlite::types::Value),
     Tagged(Tagged),
 }
 
 /// A value for which JSON has no type.
-#[derive(Deserialize)]
+#[derive(PartialEq, Deserialize)]
 pub(super) enum Tagged {
     #[serde(rename = "$blob")]
     Blob(Vec<u8>),
@@ -39,6 +41,21 @@ pub(super) fn read_statements(request: &str) -> Result<Vec<Statement>, Error> {
         statements.push(read_statement(item).map_err(name)?);
     }
     Ok(statements)
+}
+
+/// Whether a parameter looks like a blob in a result. It would be stored as text.
+pub(super) fn has_list_of_bytes(request: &str) -> bool {
+    elements(request)
+        .into_iter()
+        .flat_map(|statement| elements(statement.get()))
+        .any(|parameter| {
+            parameter.get().starts_with('[') && parse::<Vec<u8>>(parameter.get()).is_ok()
+        })
+}
+
+/// Empty unless `json` is a list.
+fn elements(json: &str) -> Vec<&RawValue> {
+    serde_json::from_str(json).unwrap_or_default()
 }
 
 pub(super) fn write_value(value: ValueRef<'_>) -> Result<String, Error> {

@@ -15,16 +15,30 @@ use super::{compat, json, sandbox};
 pub(crate) struct Transaction(String);
 
 pub(crate) fn open(directory: &Path) -> Result<Database<Transaction>, Error> {
+    Database::open(directory.join("sqlite.db"), options())
+}
+
+pub(crate) fn options() -> Options {
     let mut options = Options::new(compat::BACKUP_KIND);
     options.foreign_keys = compat::FOREIGN_KEYS;
     options.forbid = sandbox::forbid;
-    Database::open(directory.join("sqlite.db"), options)
+    options.forbid_unstamped = compat::forbid;
+    options
 }
 
 /// Runs the statements of a request, and returns the rows of each as JSON.
 pub(crate) fn run(sql: &mut Connection, request: &str) -> Result<String, Error> {
     let statements = json::read_statements(request)?;
     sandbox::limited(sql, |sql| sandbox::run(sql, &statements, json::write_value))
+}
+
+/// As [`run`], in a read. SQLite adds up the steps of FTS5's inner statements over all queries of a connection, so the limit
+/// sometimes interrupts a short query, but never twice in a row.
+pub(crate) fn query(sql: &mut Connection, request: &str) -> Result<String, Error> {
+    match run(sql, request) {
+        Err(Error::Rejected(_)) => run(sql, request),
+        result => result,
+    }
 }
 
 impl Transaction {

@@ -6,7 +6,7 @@
 //! | `machine.rs` | the command for [`raft_sqlite`] |
 //! | `sandbox.rs` | the limits for SQL that clients write |
 //! | `json.rs` | statements and values as JSON |
-//! | `compat.rs` | the commands of release 0.1.2 |
+//! | `compat.rs` | the commands of earlier releases |
 
 mod compat;
 mod json;
@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::header;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use raft_service::{Group, IdempotencyKey, Problem, Service};
@@ -54,6 +54,11 @@ async fn execute(
     key: IdempotencyKey,
     body: String,
 ) -> Result<Response, Problem> {
+    if json::has_list_of_bytes(&body) {
+        let text = r#"a list of bytes may be a blob or JSON: send {"$blob": [1, 2]} or "[1,2]""#;
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "refused", &text));
+    }
+
     let transaction = Transaction::new(&body);
     let fallback = || Transaction::of_version_0(&body);
     let rows = database.execute_or(key, transaction, fallback).await??;
@@ -61,7 +66,9 @@ async fn execute(
 }
 
 async fn query(database: Database, body: String) -> Result<Response, Problem> {
-    let rows = database.query(move |sql| machine::run(sql, &body)).await?;
+    let rows = database
+        .query(move |sql| machine::query(sql, &body))
+        .await?;
     Ok(as_json(rows))
 }
 

@@ -25,10 +25,6 @@ pub(super) fn forbid(context: &AuthContext<'_>) -> Option<&'static str> {
     match context.action {
         AuthAction::Pragma { .. } => Some("pragmas are not supported"),
         AuthAction::Savepoint { .. } => Some("a request is one transaction, without savepoints"),
-        // One statement can exhaust it, which fails like a full disk.
-        AuthAction::CreateTable {
-            table_name: "sqlite_sequence",
-        } => Some("use INTEGER PRIMARY KEY without AUTOINCREMENT"),
         _ => None,
     }
 }

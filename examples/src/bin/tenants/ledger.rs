@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_service::EntryMeta;
 use raft_sqlite::rusqlite::{Connection, OptionalExtension as _};
-use raft_sqlite::{Command, Error};
+use raft_sqlite::{Command, Error, Migrations, Options};
 use serde::{Deserialize, Serialize};
 
 /// Commands are stored in the log: add new variants at the end, and never change old ones.
@@ -26,15 +26,20 @@ const SCHEMA: &str = "
     CREATE TABLE payments(id INTEGER PRIMARY KEY, account TEXT NOT NULL REFERENCES accounts, cents INTEGER NOT NULL);
 ";
 
+pub(crate) fn options() -> Options {
+    let mut options = Options::new("tenants");
+    // Add migrations at the end, and never edit one. A new application does not need the second call, which is for the logs
+    // and hosts of release 0.1.3.
+    options.migrations = Migrations::from_list([SCHEMA]).formerly_in_apply(1);
+    options
+}
+
 impl Command for Change {
     /// The new balance of the account, in cents.
     type Response = i64;
 
     /// Runs in a transaction on every replica of the tenant, so this must be deterministic.
     fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<i64, Error> {
-        if !has_schema(sql)? {
-            sql.execute_batch(SCHEMA)?;
-        }
         match self {
             Self::Pay(payment) => pay(sql, payment),
         }
@@ -43,31 +48,26 @@ impl Command for Change {
 
 fn pay(sql: &Connection, Payment { account, cents }: &Payment) -> Result<i64, Error> {
     let select = "SELECT balance FROM accounts WHERE name = ?";
-    let stored = sql.query_one(select, [account], |row| row.get(0));
+    let stored = sql
+        .prepare_cached(select)?
+        .query_one([account], |row| row.get(0));
     let before: i64 = stored.optional()?.unwrap_or(0);
     let Some(balance) = before.checked_add(*cents).filter(|balance| *balance >= 0) else {
         return Err(Error::rejected(format!(
             "the balance of {before} cents does not allow a payment of {cents}"
         )));
     };
+
     let upsert = "INSERT INTO accounts VALUES (?1, ?2) ON CONFLICT DO UPDATE SET balance = ?2";
-    sql.execute(upsert, (account, balance))?;
+    sql.prepare_cached(upsert)?.execute((account, balance))?;
     let insert = "INSERT INTO payments(account, cents) VALUES (?, ?)";
-    sql.execute(insert, (account, cents))?;
+    sql.prepare_cached(insert)?.execute((account, cents))?;
     Ok(balance)
 }
 
 /// The balance of each account, in cents.
 pub(crate) fn balances(sql: &mut Connection) -> Result<BTreeMap<String, i64>, Error> {
-    if !has_schema(sql)? {
-        return Ok(BTreeMap::new());
-    }
-    let mut select = sql.prepare("SELECT name, balance FROM accounts")?;
+    let mut select = sql.prepare_cached("SELECT name, balance FROM accounts")?;
     let rows = select.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?;
     Ok(rows.collect::<Result<_, _>>()?)
-}
-
-/// A database is empty until its first command.
-fn has_schema(sql: &Connection) -> Result<bool, Error> {
-    Ok(sql.table_exists(None, "accounts")?)
 }
