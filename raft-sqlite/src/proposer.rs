@@ -102,7 +102,11 @@ impl Proposer {
     async fn next_migration(&self) -> Result<Option<&Script>, Error> {
         while !self.is_prepared() {
             let generation = self.state().generation;
-            let history = self.reader.read(|sql| history::read(sql)).await?;
+            let history = match self.reader.read(|sql| history::read(sql)).await {
+                // The next entry reports the corruption, so that the replica is repaired. It is harmless for intact members.
+                Err(Error::Corrupt(_)) => return Ok(self.migrations.scripts().first()),
+                history => history?,
+            };
 
             let mut state = self.state();
             if state.generation == generation {
