@@ -200,6 +200,25 @@ fn servers_are_measured_and_a_missing_one_is_skipped() {
     assert!(fact(&report, "servers' CPU time for a request").is_finite());
 }
 
+#[cfg(all(target_os = "linux", feature = "sqlite"))]
+#[test]
+fn more_tenants_than_can_be_open_are_measured_and_survive_a_kill() {
+    let output = Command::new(env!("CARGO_BIN_EXE_bench"))
+        .args("tenants --tenants 40 --active 4 --clients 4 --open-files 256".split(' '))
+        .args("--seconds 0 --idle-after 0s --json".split(' '))
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+
+    let report = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(fact(&report, "intact after the kill"), 40.0);
+    assert!(fact(&report, "payments against plain SQLite") > 0.0);
+}
+
 #[test]
 fn two_builds_are_compared() {
     let bench = std::path::Path::new(env!("CARGO_BIN_EXE_bench"));

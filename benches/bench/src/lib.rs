@@ -30,6 +30,8 @@ mod setting;
 mod side_load;
 mod sink;
 mod snapshot;
+#[cfg(feature = "sqlite")]
+mod tenants;
 mod thread;
 mod usage;
 mod writes;
@@ -42,6 +44,8 @@ pub use placement::PlacementOptions;
 pub use rows::WriteRows;
 pub use service::ServiceOptions;
 pub use setting::Setting;
+#[cfg(feature = "sqlite")]
+pub use tenants::TenantsOptions;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -141,6 +145,21 @@ pub fn run_service(options: &ServiceOptions) -> ExitCode {
     let mut report = Report::begin(&general);
     let measured = in_runtime(options.measure(&mut report));
     exit_code(measured.and_then(|()| publish(&report, &general)))
+}
+
+/// Measures the program `tenants` beside plain SQLite, and prints the figures. It starts this program again, with the
+/// argument `tenants`.
+#[cfg(feature = "sqlite")]
+pub fn run_tenants(options: &TenantsOptions) -> ExitCode {
+    if let Some(served) = options.serve_plain() {
+        return exit_code(served);
+    }
+
+    let general = options.general();
+    let mut report = Report::begin(&general);
+    let measured = in_runtime(options.measure(&mut report));
+    report.note("tenants", measured);
+    exit_code(publish(&report, &general))
 }
 
 /// Runs this program and that of a different build in turn, and prints their figures side by side.

@@ -40,6 +40,8 @@ enum Command {
     Groups(GroupsOptions),
     Placement(PlacementOptions),
     Service(ServiceOptions),
+    #[cfg(feature = "sqlite")]
+    Tenants(raft_bench::TenantsOptions),
     Compare(CompareOptions),
 }
 
@@ -61,6 +63,8 @@ fn main() -> ExitCode {
         Some(Command::Groups(options)) => return run_groups(&options),
         Some(Command::Placement(options)) => return run_placement(&options),
         Some(Command::Service(options)) => return run_service(&options),
+        #[cfg(feature = "sqlite")]
+        Some(Command::Tenants(options)) => return raft_bench::run_tenants(&options),
         Some(Command::Compare(options)) => return run_compare(&options),
         None => {}
     }

@@ -6,6 +6,7 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{HOST, HeaderValue};
+use hyper::http::request::Builder;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use raft_admin::failure::{Failure, OrFail};
@@ -14,12 +15,12 @@ use tokio::net::TcpStream;
 use super::servers::in_time;
 
 /// A connection, which carries one request at a time.
-pub(super) struct Connection(SendRequest<Body>);
+pub(crate) struct Connection(SendRequest<Body>);
 
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 impl Connection {
-    pub(super) async fn open(address: SocketAddr) -> Result<Self, Failure> {
+    pub(crate) async fn open(address: SocketAddr) -> Result<Self, Failure> {
         let opened = handshake(TokioIo::new(connect(address).await?)).await;
         let (sender, connection) =
             opened.or_fail(|| format!("cannot speak HTTP with {address}"))?;
@@ -28,7 +29,7 @@ impl Connection {
     }
 
     /// Sends a request, and reads the whole response.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &mut self,
         method: &str,
         path: &str,
@@ -36,6 +37,16 @@ impl Connection {
     ) -> Result<Response<Bytes>, Failure> {
         let failed = || format!("{method} {path} failed");
         let request = Request::builder().method(method).uri(path);
+        self.exchange(request, body, failed).await
+    }
+
+    /// As [`Connection::send`], for a request with headers. `failed` begins the message of an error.
+    pub(crate) async fn exchange(
+        &mut self,
+        request: Builder,
+        body: String,
+        failed: impl Fn() -> String + Copy,
+    ) -> Result<Response<Bytes>, Failure> {
         let request = request.header(HOST, HeaderValue::from_static("127.0.0.1"));
         let request = request.body(Body::from(body)).or_fail(failed)?;
         let exchange = async {
@@ -49,7 +60,7 @@ impl Connection {
     }
 }
 
-pub(super) async fn connect(address: SocketAddr) -> Result<TcpStream, Failure> {
+pub(crate) async fn connect(address: SocketAddr) -> Result<TcpStream, Failure> {
     let cannot = || format!("cannot connect to {address}");
     let stream = TcpStream::connect(address).await.or_fail(cannot)?;
     stream.set_nodelay(true).or_fail(cannot)?;

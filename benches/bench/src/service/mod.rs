@@ -1,9 +1,9 @@
 //! The servers that users run, as three processes under the load of network clients, beside etcd.
 
 mod etcd;
-mod http;
+pub(crate) mod http;
 mod own;
-mod servers;
+pub(crate) mod servers;
 
 use std::path::PathBuf;
 use std::process::Command;

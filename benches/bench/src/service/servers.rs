@@ -180,7 +180,7 @@ pub(super) async fn in_time<T>(
 }
 
 /// The time in user and system mode in `/proc/PID/stat`. It includes the threads that have ended.
-fn cpu_time(stat: &str) -> Option<Duration> {
+pub(crate) fn cpu_time(stat: &str) -> Option<Duration> {
     const FIELDS_BEFORE: usize = 11;
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut fields = after_name.split_whitespace().skip(FIELDS_BEFORE);
