@@ -9,7 +9,7 @@
 //! | `src/bin/tenants/` | a SQLite database for each tenant, on a cluster that places them; needs the feature `sqlite` |
 //! | `src/bin/shards/` | a range-sharded key-value store, with many groups on a [`raft_core::Host`] |
 //! | `src/rocks.rs` | a state machine on RocksDB, with checkpoints; needs the feature `rocksdb` |
-//! | [`own`] | a store and a transport of your own |
+//! | [`own`], `src/bin/tickets.rs` | a store and a transport of your own, and a service whose file chooses them |
 //!
 //! This package also builds the programs `kv` and `bench`, whose code is in [`raft_kv`] and [`raft_bench`].
 

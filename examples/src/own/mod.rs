@@ -3,3 +3,16 @@
 pub mod file_store;
 #[cfg(unix)]
 pub mod unix_transport;
+
+use raft_service::backends::{self, RegisterError};
+
+/// Lets configuration files choose `store = "file"`, and on Unix `transport = "unix"`.
+///
+/// # Errors
+/// [`RegisterError`] if a different backend has one of these names.
+pub fn register() -> Result<(), RegisterError> {
+    backends::register_store("file", file_store::FileStore::default())?;
+    #[cfg(unix)]
+    backends::register_transport("unix", unix_transport::UnixTransport::default())?;
+    Ok(())
+}

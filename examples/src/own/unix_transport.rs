@@ -12,15 +12,47 @@ use std::os::unix::net::UnixListener as BoundListener;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use raft_core::Identity;
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
+use raft_core::{Identity, Transport};
+use raft_service::backends::{BindOptions, TransportProvider};
 use raft_transport_stream::{
     CredentialExpiry, Established, IncomingStream, PeerIdentity, Pending, StreamTransport, Streams,
     Tasks, TransportConfig,
 };
+use serde::Deserialize;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
+
+/// The longest path of a socket that both Linux and macOS accept.
+const PATH_BYTES_MAX: usize = 103;
+
+/// The transport `unix`. It has no settings besides those of `[raft.network]`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct UnixTransport {}
+
+impl TransportProvider for UnixTransport {
+    fn bind(&self, options: &BindOptions<'_>) -> io::Result<Box<dyn Transport>> {
+        Ok(Box::new(bind(options.listen, options.network.clone())?))
+    }
+
+    /// The nodes tell each other their addresses, so a path must not depend on the working directory.
+    fn check_address(&self, address: &str) -> Result<(), String> {
+        if Path::new(address).is_absolute() && address.len() <= PATH_BYTES_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "write the absolute path of a socket, of at most {PATH_BYTES_MAX} bytes, for example \"/run/orders/1.sock\""
+        ))
+    }
+
+    /// No message leaves the machine, and the permissions of the socket decide who may connect.
+    fn is_secure(&self) -> bool {
+        true
+    }
+}
 
 /// A transport that listens at the socket `path`, which it creates. It replaces a socket that a killed
 /// process has left there, but not one that another process listens at.

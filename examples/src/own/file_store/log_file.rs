@@ -150,11 +150,11 @@ impl LogFile {
         Ok(())
     }
 
-    /// Replaces the file by one that has only the `live` data, if most of the file is obsolete.
-    pub(super) fn compact(&mut self, live: Contents) -> Result<(), StoreError> {
+    /// Replaces the file by one that has only the `live` data, if the file exceeds `bytes_min` and is mostly obsolete.
+    pub(super) fn compact(&mut self, live: Contents, bytes_min: u64) -> Result<(), StoreError> {
         let size = fs::metadata(&self.path).map_err(StoreError::io(&self.place, "measure"))?;
         let live_bytes: usize = live.entries.iter().map(Entry::record_bytes).sum();
-        if size.len() <= COMPACT_BYTES_MIN.max(2 * live_bytes as u64) {
+        if size.len() <= bytes_min.max(2 * live_bytes as u64) {
             return Ok(());
         }
         drop(self.take_file()?);
@@ -194,5 +194,3 @@ fn open_to_append(path: &Path, place: &str) -> Result<File, StoreError> {
     let file = File::options().append(true).open(path);
     file.map_err(StoreError::io(place, "open"))
 }
-
-const COMPACT_BYTES_MIN: u64 = 1 << 20;

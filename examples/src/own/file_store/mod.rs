@@ -38,24 +38,58 @@ use raft_core::store::{
     DirectoryLock, FileSnapshotStore, LogBounds, LogReader, LogStore, SnapshotStore as _,
     StableKey, StableStore, StoreError, Stores, WriteBuffer, create_directory,
 };
+use raft_core::units::ByteSize;
+use raft_service::backends::StoreProvider;
+use serde::Deserialize;
 
 use self::format::Commit;
 use self::log_file::{Contents, LogFile};
 
-/// Opens the stores in `directory`; creates them if it is new.
+/// The store `file`, with the settings of its section `[raft.file]`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct FileStore {
+    /// A file up to this size is never compacted.
+    compact_above: ByteSize,
+}
+
+impl Default for FileStore {
+    fn default() -> Self {
+        Self {
+            compact_above: ByteSize(1 << 20),
+        }
+    }
+}
+
+impl StoreProvider for FileStore {
+    fn open(&self, directory: &Path) -> Result<Stores, StoreError> {
+        open_with(directory, self)
+    }
+
+    fn owns(&self, file_name: &str) -> bool {
+        ["log", "log.tmp"].contains(&file_name)
+    }
+}
+
+/// Opens the stores in `directory` with the default settings; creates them if it is new.
 ///
 /// # Errors
 /// [`StoreError::InUse`] if another process has it open, [`StoreError::Damaged`] if a file is corrupt or
 /// missing, [`StoreError::Io`].
 pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
-    let directory = directory.as_ref();
+    open_with(directory.as_ref(), &FileStore::default())
+}
+
+fn open_with(directory: &Path, settings: &FileStore) -> Result<Stores, StoreError> {
     create_directory(directory)?;
     let lock = DirectoryLock::acquire(directory)?;
     let snapshots = FileSnapshotStore::open(directory.join("snapshots"))?.within(directory);
     let (file, contents) = LogFile::open(directory, lock, || Ok(!snapshots.list()?.is_empty()))?;
+
     let unsynced = WriteBuffer::new(contents.bounds);
     let shared = Arc::new(Shared {
         place: file.place.clone(),
+        compact_above: settings.compact_above,
         file: Mutex::new(file),
         contents: Mutex::new(contents),
     });
@@ -69,6 +103,7 @@ pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
 /// The state of both stores and all readers.
 struct Shared {
     place: String,
+    compact_above: ByteSize,
     file: Mutex<LogFile>,
     /// Has a lock of its own, so that no reader waits for an fsync. Locked after `file`.
     contents: Mutex<Contents>,
@@ -87,7 +122,7 @@ impl Shared {
         lock(&self.contents).apply(commit);
         if after.purged != before.purged {
             let live = lock(&self.contents).clone();
-            file.compact(live)?;
+            file.compact(live, self.compact_above.0)?;
         }
         Ok(())
     }
