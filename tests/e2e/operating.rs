@@ -6,6 +6,8 @@ mod messages;
 mod openapi;
 mod procedures;
 mod routes;
+#[cfg(all(feature = "redb", feature = "quic"))]
+mod swap_backends;
 mod text;
 
 use std::fs;

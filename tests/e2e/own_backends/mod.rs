@@ -1,6 +1,8 @@
 //! The store and the transport of `docs/build/backends.md` pass the conformance suites, and
 //! run a cluster.
 
+#[cfg(all(unix, feature = "wal", feature = "tcp"))]
+mod by_name;
 mod cluster;
 mod damage;
 mod store;
