@@ -19,6 +19,7 @@ use super::format::command_versions;
 use super::records::State;
 use super::restores::RestoreChange;
 use crate::api::directory::HostState;
+use crate::api::restore::Subject;
 
 /// This host's copies of the directory, and of former ones. A clone is a handle to the same copies.
 #[derive(Clone, Default)]
@@ -164,6 +165,13 @@ impl State {
         let is_for_census = matches!(change, RestoreChange::Inherit { .. });
         if is_for_census == self.is_complete {
             return Err("the cluster directory was rebuilt meanwhile: try again".into());
+        }
+
+        if let RestoreChange::Restored(group, _) = change
+            && let Some(entry) = self.groups.get(&group.id)
+        {
+            self.restores
+                .drop_released(&Subject::of(group.id, &entry.label));
         }
 
         let holder = match change {

@@ -347,6 +347,13 @@ impl RestoreTable {
         }
     }
 
+    /// An operator has restored a file in place of the rejected backup, so the restore must not return to the group.
+    pub(super) fn drop_released(&mut self, subject: &Subject) {
+        if !self.is_reserved(subject) {
+            self.reservations.remove(subject);
+        }
+    }
+
     pub(super) fn end_census(&mut self) {
         self.doubted.clear();
     }

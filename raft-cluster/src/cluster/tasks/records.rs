@@ -379,6 +379,11 @@ async fn tell_former_knowledge(local: &Local, current: &Current) -> Result<(), P
         if Arc::ptr_eq(&former, &current.copy) {
             continue;
         }
+        if former.read().is_upgraded {
+            // Before the hosts, because a dead one becomes a member that never tells its version. The leader tries again later.
+            let _ = current.update(vec![Command::Upgrade]).await;
+        }
+
         // Before the records, which would give a reserved name its empty group.
         commands.extend(inheritance(&former.read()));
         commands.extend(

@@ -338,7 +338,16 @@ fn wanted_members(current: &Current, hosts: &[HostRecord]) -> BTreeMap<u64, Stri
             .hosts
             .get(&host.id)
             .is_some_and(|it| it.stated.is_some());
-        has_stated && host.state != HostState::Retired && !is_replaced
+        // A lost host never tells its version, and the census may need commands of format 2.
+        let is_lost = host.is_silent
+            && host.state.is_removed()
+            && state
+                .hosts
+                .get(&host.id)
+                .is_some_and(|it| !it.has_reported && !it.is_awaited);
+        let holds_up_upgrade = is_lost && !state.is_upgraded;
+
+        has_stated && host.state != HostState::Retired && !is_replaced && !holds_up_upgrade
     };
     hosts
         .iter()

@@ -308,3 +308,25 @@ fn the_first_restore_does_not_wait_for_a_dead_host() {
         assert!(directory.restores().has_name(NAMES[0]));
     });
 }
+
+#[test]
+fn a_lost_host_does_not_keep_a_rebuilt_directory_from_inheriting_the_reservations() {
+    simulate(0, async |world: &World| {
+        let directory = start_hosts(world).await;
+        reserve(&directory).await;
+
+        world.lose(4);
+        troubles::lose_directory(world, &[2]).await;
+        for (host, replica) in world.replicas().await {
+            world
+                .host(host)
+                .unwrap()
+                .erase(replica.info.id)
+                .await
+                .unwrap();
+        }
+        restore_calm(world).await;
+
+        assert_eq!(directory.report().await.restores[0].reserved, NAMES.len());
+    });
+}
