@@ -75,6 +75,8 @@ impl Replicas {
         loop {
             match Box::pin(self.directory().find(name)).await {
                 Ok(record) => return Ok(record.map(|record| GroupId::new(record.id))),
+                // A restore may take hours, and waiting requests would use up the connections.
+                Err(problem) if self.directory().restores().has_name(name) => return Err(problem),
                 Err(_) if retry.pause().await => {}
                 Err(problem) => return Err(problem),
             }
@@ -86,8 +88,16 @@ impl Replicas {
     /// # Errors
     /// A [`Problem`] with the status 404 if the group does not exist, and 503 if no replica of it runs on this host.
     /// [`Service::group_of`](crate::Service::group_of) forwards such requests before they reach a handler. A request that
-    /// needs the write permission also gets 503 if the replica is [fenced](HostAdmin::fence).
+    /// needs the write permission also gets 503 if the replica is [fenced](HostAdmin::fence). Every request gets 503
+    /// while the group is being restored.
     pub async fn get(&self, group: GroupId) -> Result<Replica, Problem> {
+        let restores = self.directory().restores();
+        if restores.check(group).is_err() {
+            // The restore may just have ended.
+            Box::pin(self.directory().refresh()).await?;
+            restores.check(group)?;
+        }
+
         let fence = self.admin().fence(group);
         if IS_WRITE.try_with(|is| *is).unwrap_or(false) {
             fence.check()?;

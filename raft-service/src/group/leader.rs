@@ -149,6 +149,8 @@ impl LeaderTask {
             pinned: Some(fenced),
             ..self.origin.clone()
         };
+        target.until_restored().await;
+
         let start = Arc::clone(&self.start);
         // In a task of its own, so that a panic concerns no other group or term.
         let mut task = JoinSet::new();

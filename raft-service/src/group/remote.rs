@@ -142,6 +142,7 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Response, Fail
             ))
         })?;
     replicas.admin().fence(group).check()?;
+    replicas.directory().restores().check(group)?;
 
     let bytes_max = replica.node().config().entry_bytes_max;
     let command = to_bytes(request.into_body(), bytes_max)

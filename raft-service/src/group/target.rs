@@ -12,7 +12,7 @@ use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::node::{ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, Proposer as _};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::link::{Link, Local, Stage};
 use super::remote;
@@ -132,7 +132,10 @@ impl Target {
     }
 
     /// The local replica, once it is as recent as `mode` requires.
-    pub(super) async fn read_point(&self, mode: ReadMode) -> Result<(Local, ReadPoint), Problem> {
+    pub(super) async fn read_point(
+        &self,
+        mut mode: ReadMode,
+    ) -> Result<(Local, ReadPoint), Problem> {
         let began = Instant::now();
         let retry = Retry::within(self.timeout);
         loop {
@@ -142,6 +145,13 @@ impl Target {
             let left = self.timeout.saturating_sub(began.elapsed()).max(least);
             local.replica = local.replica.into_timeout(left);
             let error = match local.replica.read_point(mode).await {
+                Ok(point)
+                    if !matches!(mode, ReadMode::Linearizable | ReadMode::Timed { .. })
+                        && self.precedes_restore(&point) =>
+                {
+                    mode = ReadMode::Linearizable;
+                    continue;
+                }
                 Ok(point) => return Ok((local, point)),
                 Err(error) => error,
             };
@@ -150,6 +160,37 @@ impl Target {
             if !may_restart || !self.may_get_replica() || !retry.pause().await {
                 return Err(error.into());
             }
+        }
+    }
+
+    /// Whether the replica lags behind the group's last restore, and so may still have the empty state of a new group.
+    fn precedes_restore(&self, point: &ReadPoint) -> bool {
+        let Stage::Host(hosted) = self.stage() else {
+            return false;
+        };
+        let restored_at = hosted
+            .replicas
+            .directory()
+            .restores()
+            .restored_at(self.group);
+        restored_at.is_some_and(|index| point.index.get() < index)
+    }
+
+    /// Waits while a restore has reserved the group.
+    pub(super) async fn until_restored(&self) {
+        const LOOK_EVERY: Duration = Duration::from_millis(100);
+        let is_reserved = || match self.stage() {
+            Stage::Host(hosted) => hosted
+                .replicas
+                .directory()
+                .restores()
+                .check(self.group)
+                .is_err(),
+            _ => false,
+        };
+
+        while is_reserved() {
+            sleep(LOOK_EVERY).await;
         }
     }
 
@@ -210,10 +251,13 @@ impl Target {
         }
         match self.stage() {
             Stage::Lone(local) if !local.replica.node().is_gone() => Ok(Place::Here(local)),
-            Stage::Host(hosted) => Ok(match hosted.local(self.group) {
-                Some(local) => Place::Here(local),
-                None => Place::Elsewhere(hosted.replicas),
-            }),
+            Stage::Host(hosted) => {
+                hosted.replicas.directory().restores().check(self.group)?;
+                Ok(match hosted.local(self.group) {
+                    Some(local) => Place::Here(local),
+                    None => Place::Elsewhere(hosted.replicas),
+                })
+            }
             stage => Err(stage.problem()),
         }
     }

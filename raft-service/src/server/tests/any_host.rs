@@ -227,3 +227,41 @@ async fn no_command_of_the_application_reaches_the_directory() {
     assert!(impatient.execute(1).await.is_err());
     assert!(group.node().await.is_err());
 }
+
+#[tokio::test]
+async fn a_reserved_group_serves_neither_by_its_name_nor_through_an_earlier_handle() {
+    use serde_json::{from_value, json};
+
+    let cluster = Cluster::with_elections(1, "placement.replicas = 1");
+    let groups = handle();
+    let _application = cluster.embed(1, service(&groups)).await;
+    let group = groups.get_or_create(NAME).await.unwrap();
+
+    let directory = groups.directory().await.unwrap();
+    let new = json!({ "key": "", "command": "", "is_whole": true });
+    let restore = directory
+        .restores()
+        .begin(from_value(new).unwrap())
+        .await
+        .unwrap();
+    let take = |step| directory.step_restore(restore.id, from_value(step).unwrap());
+    let subject = json!({ "name": NAME });
+    take(json!({ "reserve": [{ "subject": subject, "backup_time": 0 }] }))
+        .await
+        .unwrap();
+
+    let once = group.with_timeout(Duration::ZERO);
+    for problem in [
+        groups.get(NAME).await.unwrap_err(),
+        groups.get_or_create(NAME).await.unwrap_err(),
+        groups.destroy(NAME).await.unwrap_err(),
+        once.execute(1).await.unwrap_err(),
+        once.read(Clone::clone).await.unwrap_err(),
+    ] {
+        assert!(problem.message.contains("is being restored"), "{problem}");
+    }
+    assert_eq!(cluster.send(1, "GET", PATH).await.0, 503);
+
+    take(json!({ "cancel": [subject] })).await.unwrap();
+    assert_eq!(group.execute(1).await.unwrap(), 1);
+}
