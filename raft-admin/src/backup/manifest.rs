@@ -1,13 +1,22 @@
 //! The list of groups in the backup of a cluster. It names no hosts, so that it can be restored onto any.
 
-use serde::{Deserialize, Serialize};
+use std::io;
 
+use futures_util::TryStreamExt as _;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::destination::Destination;
 use super::document::Document;
 use crate::api::REPLICAS_MAX;
 use crate::cluster::{GroupRecord, RecordState};
+#[cfg(feature = "client")]
+use crate::cluster::{RestoreTarget, Subject};
 
 /// The beginning of the name of every manifest.
 pub(crate) const PREFIX: &str = "manifest";
+/// More than the largest cluster directory needs.
+const BYTES_MAX: usize = u32::MAX as usize;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
@@ -29,7 +38,7 @@ pub(crate) struct Manifest {
 pub(crate) enum Layout {
     /// The file `g7.backup`.
     Files,
-    /// The newest file in the folder `g7` that has the group's bootstrap id.
+    /// The files in the folder `g7` that have the group's bootstrap id.
     Scheduled,
 }
 
@@ -44,6 +53,12 @@ pub(crate) struct SavedGroup {
     pub(crate) bootstrap_id: Option<String>,
     /// The CRC-32C of the state. `None` for a schedule, and until the file is written.
     pub(crate) state_checksum: Option<u32>,
+    /// The log index of its last restore. `None` if it began empty, or if that is not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) restored_at: Option<u64>,
+    /// The time at which a schedule first listed it as destroyed, in seconds since 1970. `None` if that is not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) destroyed_at: Option<u64>,
 }
 
 impl Document for Manifest {
@@ -70,6 +85,19 @@ impl Manifest {
         }
     }
 
+    /// The errors are those of the destination, and of [`Document::decode`].
+    pub(super) async fn read(destination: &dyn Destination, name: &str) -> io::Result<Self> {
+        let mut pieces = destination.read(name).await?;
+        let mut bytes = Vec::new();
+        while bytes.len() < BYTES_MAX
+            && let Some(piece) = pieces.try_next().await?
+        {
+            bytes.extend_from_slice(&piece);
+        }
+
+        spawn_blocking(move || Self::decode(&bytes)).await?
+    }
+
     /// Lists a group of the directory. One that is still being created has no data.
     pub(crate) fn add(&mut self, record: &GroupRecord) {
         match record.state {
@@ -90,8 +118,45 @@ impl SavedGroup {
             is_pinned: record.replicas.is_none(),
             bootstrap_id: record.bootstrap_id.clone(),
             state_checksum: None,
+            restored_at: record.last_restore.map(|it| it.index),
+            destroyed_at: None,
         }
     }
+
+    #[cfg(feature = "client")]
+    pub(crate) fn subject(&self) -> Subject {
+        Subject::of(self.id, &self.label)
+    }
+
+    #[cfg(feature = "client")]
+    pub(crate) fn target(&self) -> RestoreTarget {
+        RestoreTarget {
+            id: self.id,
+            label: self.label.clone(),
+            replicas: self.replicas,
+            is_pinned: self.is_pinned,
+        }
+    }
+}
+
+pub(super) fn is_manifest(file: &str) -> bool {
+    file.starts_with(PREFIX) && file.ends_with(".json")
+}
+
+/// Whether `path` is a manifest, or a folder with one.
+#[cfg(feature = "client")]
+pub(crate) fn is_at(path: &std::path::Path) -> bool {
+    let is_named_so = |name: &std::ffi::OsStr| is_manifest(&name.to_string_lossy());
+    match path.read_dir() {
+        Ok(entries) => entries.flatten().any(|it| is_named_so(&it.file_name())),
+        Err(_) => path.exists() && path.file_name().is_some_and(is_named_so),
+    }
+}
+
+/// The name of a group's backup in [`Layout::Files`].
+#[cfg(feature = "client")]
+pub(crate) fn file_of(group: u64) -> String {
+    format!("g{group}.backup")
 }
 
 /// The number of replicas with which a pinned group is restored.

@@ -1,5 +1,6 @@
 //! Keeps a current manifest beside the scheduled backups of a cluster.
 
+use std::collections::BTreeMap;
 use std::io::{self, Cursor};
 
 use raft_core::id::GroupId;
@@ -8,7 +9,8 @@ use tokio::task::spawn_blocking;
 use super::config::BackupConfig;
 use super::destination::{Destination, open};
 use super::document::Document as _;
-use super::manifest::{Manifest, PREFIX};
+use super::manifest::{Manifest, PREFIX, is_manifest};
+use super::name::parse_rfc3339;
 use super::stream::{BackupStream, pieces};
 use crate::cluster::Directory;
 
@@ -16,7 +18,7 @@ const PAGE: usize = 10_000;
 
 pub(crate) struct ManifestWriter {
     destination: Box<dyn Destination>,
-    /// The last file that this host has written, with its name.
+    /// The last file that this host has written or read, with its name.
     last: Option<(String, Manifest)>,
 }
 
@@ -56,9 +58,20 @@ impl ManifestWriter {
     }
 
     /// Replaces the files that begin with `series`.
-    async fn store(&mut self, series: &str, manifest: Manifest) -> io::Result<()> {
+    async fn store(&mut self, series: &str, mut manifest: Manifest) -> io::Result<()> {
         let name = format!("{series}{}.json", manifest.created_at.replace(':', "-"));
         let earlier = self.destination.list(series).await?;
+        if self.last.is_none()
+            && let Some(name) = earlier.iter().filter(|it| is_manifest(it)).max()
+        {
+            // An unreadable one costs only the times of earlier deletions.
+            let stored = Manifest::read(&*self.destination, name).await.ok();
+            self.last = stored.map(|it| (name.clone(), it));
+        }
+        if let Some((_, last)) = &self.last {
+            date_deletions(&mut manifest, last);
+        }
+
         let is_current = self.last.as_ref().is_some_and(|(name, last)| {
             earlier.contains(name)
                 && last.groups == manifest.groups
@@ -79,6 +92,21 @@ impl ManifestWriter {
             self.destination.delete(&name).await?;
         }
         Ok(())
+    }
+}
+
+/// The cluster directory has no clock. So a deletion gets the time of the first manifest that shows it.
+fn date_deletions(manifest: &mut Manifest, last: &Manifest) {
+    let known = BTreeMap::from_iter(last.destroyed.iter().map(|it| (it.id, it.destroyed_at)));
+    let now = parse_rfc3339(&manifest.created_at);
+
+    // A record without a bootstrap id stands for a deletion in an earlier cluster, or for a failed creation.
+    for group in manifest
+        .destroyed
+        .iter_mut()
+        .filter(|it| it.bootstrap_id.is_some())
+    {
+        group.destroyed_at = known.get(&group.id).copied().unwrap_or(now);
     }
 }
 

@@ -6,14 +6,14 @@
 
 #[cfg(feature = "server")]
 pub(crate) mod archive;
+#[cfg(feature = "client")]
+pub(crate) mod catalog;
 #[cfg(feature = "server")]
 mod config;
 #[cfg(feature = "server")]
 pub(crate) mod destination;
 pub(crate) mod document;
 pub(crate) mod file;
-#[cfg(feature = "client")]
-pub(crate) mod folder;
 #[cfg(test)]
 mod fuzzing;
 #[cfg(feature = "server")]
@@ -21,7 +21,7 @@ pub(crate) mod manifest;
 #[cfg(feature = "server")]
 pub(crate) mod manifest_writer;
 #[cfg(feature = "server")]
-mod name;
+pub(crate) mod name;
 #[cfg(feature = "server")]
 pub(crate) mod schedule;
 #[cfg(feature = "server")]

@@ -51,9 +51,26 @@ impl Name {
 }
 
 /// Formats a time in seconds since 1970.
-pub(super) fn rfc3339(time: u64) -> String {
+pub(crate) fn rfc3339(time: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_secs(time.min(TIME_MAX));
     humantime::format_rfc3339_seconds(time).to_string()
+}
+
+/// The seconds since 1970 of a time in UTC.
+pub(crate) fn parse_rfc3339(text: &str) -> Option<u64> {
+    let time = humantime::parse_rfc3339_weak(text).ok()?;
+    Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs())
+}
+
+/// The first and the last of some times, for people. `None` if there are none.
+#[cfg(feature = "client")]
+pub(crate) fn time_span(times: impl Iterator<Item = u64> + Clone) -> Option<String> {
+    let first = rfc3339(times.clone().min()?);
+    let last = rfc3339(times.max()?);
+    if first == last {
+        return Some(first);
+    }
+    Some(format!("{first} to {last}"))
 }
 
 #[cfg(test)]

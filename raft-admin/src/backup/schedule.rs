@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::archive::{Archive, Author, Source};
 use super::config::BackupConfig;
 use super::destination::{Folders, open, open_folders};
+use crate::cluster::Directory;
 use crate::replicas::Replicas;
 
 /// The number of groups that are listed at a time.
@@ -38,6 +39,8 @@ pub(crate) struct Schedule {
     after: Option<GroupId>,
     /// Whether a recovery has continued a group without this process.
     pub(crate) is_given_up: Box<dyn Fn(GroupId) -> bool + Send + Sync>,
+    /// Knows the groups that are being restored, or have been.
+    pub(crate) directory: Option<Directory>,
 }
 
 struct Led {
@@ -78,6 +81,7 @@ impl Schedule {
             led: BTreeMap::new(),
             after: None,
             is_given_up: Box::new(|_| false),
+            directory: None,
         })
     }
 
@@ -147,7 +151,14 @@ impl Schedule {
         let every = self.config.every.0;
         let now = now();
         let interval = Some(now / every.as_secs().max(1));
-        if led.done_in == interval {
+
+        let restores = self.directory.as_ref().map(Directory::restores);
+        let restored_at = restores.and_then(|it| it.restored_at(identity.group));
+        let restored_at = restored_at.unwrap_or(0);
+        let was_restored =
+            std::mem::replace(&mut led.archive.restored_at, restored_at) != restored_at;
+        let is_reserved = restores.is_some_and(|it| it.check(identity.group).is_err());
+        if is_reserved || (led.done_in == interval && !was_restored) {
             return (identity.group, led, Ok(Done::default()));
         }
 

@@ -12,4 +12,8 @@ pub mod online;
 mod private_file;
 #[cfg(feature = "client")]
 pub(crate) mod raftctl;
+#[cfg(feature = "client")]
+mod runtime;
 pub mod terminal;
+#[cfg(feature = "client")]
+mod time;

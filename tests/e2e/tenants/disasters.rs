@@ -15,10 +15,12 @@ use super::clients::Clients;
 use crate::common::succeeds;
 use crate::processes::Processes;
 
-struct Cluster {
-    processes: Processes,
-    clients: Clients,
-    tenants: Vec<u64>,
+pub(super) struct Cluster {
+    pub(super) processes: Processes,
+    pub(super) clients: Clients,
+    pub(super) tenants: Vec<u64>,
+    /// Further top-level keys of each host's file.
+    pub(super) settings: String,
 }
 
 #[tokio::test]
@@ -28,6 +30,7 @@ async fn no_payment_is_lost_with_hosts_a_zone_the_directory_or_all_machines() {
         processes: Processes::unstarted(15),
         clients: Clients::default(),
         tenants: (1..=sampled(48, 300)).collect(),
+        settings: String::new(),
     };
     let clients = &cluster.clients;
     cluster.bootstrap(1..=3).await;
@@ -166,7 +169,7 @@ impl Cluster {
             .unwrap();
     }
 
-    async fn bootstrap(&self, ids: RangeInclusive<u64>) {
+    pub(super) async fn bootstrap(&self, ids: RangeInclusive<u64>) {
         let peer = |id| {
             let raft = self.processes.raft_address(id);
             format!(
@@ -188,10 +191,11 @@ impl Cluster {
 
     async fn start(&self, id: u64, others: &str) {
         let text = format!(
-            "cluster = 'tenants'\nid = {id}\nhttp = '{}'\n{others}\n\
+            "cluster = 'tenants'\nid = {id}\nhttp = '{}'\n{others}\n{}\n\
              placement = {{ zone = 'zone-{}', move_delay = '1s' }}\n\
              [raft]\ntransport = 'tcp'\nlisten = '{}'\ndirectory = '{id}'\n{TIMEOUTS}",
             self.http(id),
+            self.settings,
             id % 3,
             self.processes.raft_address(id),
         );
@@ -205,7 +209,7 @@ impl Cluster {
             .insert(id, self.processes.url(id));
     }
 
-    fn destroy(&self, id: u64) {
+    pub(super) fn destroy(&self, id: u64) {
         self.clients.urls.borrow_mut().remove(&id);
         self.processes.kill(id);
         std::fs::remove_dir_all(self.processes.data_directory(id)).unwrap();
@@ -219,13 +223,18 @@ impl Cluster {
         format!("127.0.0.1:{}", self.processes.http_ports[&id])
     }
 
-    /// The clients go on meanwhile.
-    async fn raftctl(&self, words: &[&str]) {
+    pub(super) fn command(&self, words: &[&str]) -> Command {
         let newest = *self.running().last().unwrap();
         let mut command = Command::new(Path::new(TENANTS).with_file_name("raftctl"));
         command
             .env("RAFT_NODES", self.processes.url(newest) + "/raft")
             .args(words);
+        command
+    }
+
+    /// The clients go on meanwhile.
+    pub(super) async fn raftctl(&self, words: &[&str]) {
+        let mut command = self.command(words);
         let output = tokio::task::spawn_blocking(move || command.output());
         succeeds(&output.await.unwrap().unwrap());
     }

@@ -4,6 +4,7 @@
 pub(crate) mod clients;
 mod disasters;
 mod restarts;
+mod restore;
 
 use std::process::Command;
 

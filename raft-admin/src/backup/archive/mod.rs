@@ -42,6 +42,8 @@ pub(crate) struct Archive {
     pruned: Option<Name>,
     /// The time of the newest known backup, in seconds since 1970.
     newest: Option<u64>,
+    /// The log index of the group's last restore. An earlier backup has a state that was replaced, so it is never current.
+    pub(crate) restored_at: u64,
 }
 
 /// A state to be backed up.
@@ -101,6 +103,7 @@ impl Archive {
             verified: None,
             pruned: None,
             newest: None,
+            restored_at: 0,
         }
     }
 
@@ -122,7 +125,9 @@ impl Archive {
         source: impl Future<Output = io::Result<Source>>,
     ) -> io::Result<Option<String>> {
         let every = self.every;
-        let is_current = |name: &Name| name.time / every == now / every;
+        let restored_at = self.restored_at;
+        let is_current =
+            |name: &Name| name.time / every == now / every && name.index >= restored_at;
         if self.verified.as_ref().is_some_and(is_current) {
             return Ok(None);
         }

@@ -52,6 +52,11 @@ impl Faulty {
 }
 
 impl Destination for Faulty {
+    #[cfg(feature = "client")]
+    fn folders<'a>(&'a self, _: &'a str) -> Pending<'a, Vec<String>> {
+        unreachable!("a schedule lists no folders")
+    }
+
     fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
         self.unless(Fault::List, self.0.list(prefix))
     }

@@ -25,8 +25,8 @@ use object_store::client::{
 use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::Path;
 use object_store::{
-    ClientOptions, CredentialProvider, MultipartUpload, ObjectStoreExt as _, PutPayload,
-    RetryConfig,
+    ClientOptions, CredentialProvider, ListResult, MultipartUpload, ObjectStoreExt as _,
+    PutPayload, RetryConfig,
 };
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -120,13 +120,17 @@ impl Bucket {
     fn path(&self, name: &str) -> Path {
         self.prefix.clone().join(name)
     }
-}
 
-impl Destination for Bucket {
-    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+    /// The names that begin with `prefix`, among the paths that `select` takes from each page of a listing.
+    fn names<'a>(
+        &'a self,
+        prefix: &'a str,
+        select: fn(ListResult) -> Vec<Path>,
+    ) -> Pending<'a, Vec<String>> {
         Box::pin(async move {
             // The server selects, because `object_store` rejects a whole page for one legal key such as `a//b`.
-            let prefix = self.path(prefix);
+            let prefix = format!("{}/{prefix}", self.prefix);
+            let prefix = prefix.trim_start_matches('/');
             let mut options = PaginatedListOptions {
                 delimiter: Some("/".into()),
                 ..PaginatedListOptions::default()
@@ -134,18 +138,10 @@ impl Destination for Bucket {
 
             let mut names = Vec::new();
             for _ in 0..PAGES_MAX {
-                let page = timed(
-                    self.store
-                        .list_paginated(Some(prefix.as_ref()), options.clone()),
-                )
-                .await?;
+                let page = timed(self.store.list_paginated(Some(prefix), options.clone())).await?;
 
-                let found = page
-                    .result
-                    .objects
-                    .iter()
-                    .filter_map(|object| object.location.filename());
-                names.extend(found.map(str::to_owned));
+                let found = select(page.result);
+                names.extend(found.iter().filter_map(Path::filename).map(str::to_owned));
 
                 options.page_token = page.page_token.filter(|token| !token.is_empty());
                 if options.page_token.is_none() {
@@ -157,6 +153,19 @@ impl Destination for Bucket {
                 "the list has more than {PAGES_MAX} pages: delete old backups"
             )))
         })
+    }
+}
+
+impl Destination for Bucket {
+    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+        self.names(prefix, |page| {
+            page.objects.into_iter().map(|it| it.location).collect()
+        })
+    }
+
+    #[cfg(feature = "client")]
+    fn folders<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+        self.names(prefix, |page| page.common_prefixes)
     }
 
     fn write<'a>(&'a self, name: &'a str, file: BackupStream, _: u64) -> Pending<'a, ()> {

@@ -1,6 +1,6 @@
 //! Backups in a directory, which may be on a network file system.
 
-use std::fs::{self, File};
+use std::fs::{self, File, FileType};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::{fmt, path};
@@ -23,10 +23,12 @@ impl Directory {
         let directory = self.0.clone();
         Box::pin(async { spawn_blocking(move || work(&path::absolute(directory)?)).await? })
     }
-}
 
-impl Destination for Directory {
-    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+    fn names(
+        &self,
+        prefix: &str,
+        is_wanted: fn(&FileType) -> bool,
+    ) -> Pending<'static, Vec<String>> {
         let prefix = prefix.to_owned();
         self.blocking(move |directory| {
             let entries = match fs::read_dir(directory) {
@@ -36,13 +38,24 @@ impl Destination for Directory {
             let mut names = Vec::new();
             for entry in entries {
                 let entry = entry?;
-                if entry.file_type().is_ok_and(|kind| kind.is_file()) {
+                if entry.file_type().is_ok_and(|kind| is_wanted(&kind)) {
                     names.extend(entry.file_name().into_string());
                 }
             }
             names.retain(|name: &String| name.starts_with(&prefix));
             Ok(names)
         })
+    }
+}
+
+impl Destination for Directory {
+    fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+        self.names(prefix, FileType::is_file)
+    }
+
+    #[cfg(feature = "client")]
+    fn folders<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>> {
+        self.names(prefix, |kind| kind.is_dir() || kind.is_symlink())
     }
 
     fn write<'a>(&'a self, name: &'a str, file: BackupStream, reserve: u64) -> Pending<'a, ()> {

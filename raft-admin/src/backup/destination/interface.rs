@@ -1,4 +1,4 @@
-//! The operations that the schedule needs from a destination.
+//! The operations that the schedule and a restore need from a destination.
 
 use std::{fmt, io};
 
@@ -15,6 +15,10 @@ pub(crate) type Pending<'a, T> = BoxFuture<'a, io::Result<T>>;
 pub(crate) trait Destination: fmt::Display + Send + Sync {
     /// The names of the files that begin with `prefix`, in any order.
     fn list<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>>;
+
+    /// As [`Self::list`], for the folders beside those files.
+    #[cfg(feature = "client")]
+    fn folders<'a>(&'a self, prefix: &'a str) -> Pending<'a, Vec<String>>;
 
     /// Stores a file. It is durable on return, and never visible under `name` unless it is complete. A crash may leave
     /// a file with [`INCOMPLETE`] after that name. The write must leave `reserve` bytes free on a local disk.

@@ -43,6 +43,15 @@ impl Selection {
         self.0.is_empty() || self.0.iter().any(|term| matches!(term, Term::All))
     }
 
+    /// The values of `--groups` that give this selection, in a fixed order. Empty for all groups.
+    #[cfg(feature = "client")]
+    pub(in crate::cli) fn terms(&self) -> BTreeSet<String> {
+        if self.is_all() {
+            return BTreeSet::new();
+        }
+        self.0.iter().map(Term::to_string).collect()
+    }
+
     /// Whether a term is exactly the id or the name of this group.
     #[cfg(feature = "client")]
     pub(in crate::cli) fn singles_out(&self, group: Candidate<'_>) -> bool {

@@ -1,5 +1,7 @@
 //! The commands for stopped nodes, as a part of any command line.
 
+#[cfg(feature = "client")]
+pub(crate) mod backups;
 #[cfg(feature = "certs")]
 pub mod certs;
 mod find_group;

@@ -7,7 +7,7 @@ use raft_core::id::{LogId, LogIndex, Term};
 use raft_core::membership::Priority;
 
 use super::client::{AdminClient, NEEDS_GROUP, Session, block_on};
-use super::flags::ExtraFlags;
+use super::flags::{CANCEL, ExtraFlags};
 use super::settings::{self, Among, NewSetting};
 use super::{actions, backup, events, hosts, restore, status};
 use crate::api::{ChangeRequest, NewMember};
@@ -209,11 +209,14 @@ pub enum OnlineCommand {
     /// Replace the state of a group or a cluster with a backup.
     ///
     /// Without --yes, only verifies the backup and describes it. On hosts, without --group: restores the folder of a
-    /// cluster, and creates the groups that do not exist.
+    /// cluster, and creates the groups that do not exist. Each group answers 503 until it is restored. Repeat that command after
+    /// an interruption.
     #[command(args = ExtraFlags::of_restore(), args = ExtraFlags::of_many())]
-    #[command(arg = ExtraFlags::of_journal(), arg = dry_run::instead_of_yes())]
+    #[command(args = ExtraFlags::of_cluster_restore(), arg = dry_run::instead_of_yes())]
     Restore {
-        /// The file or folder, or - for standard input.
+        /// The file, or - for standard input. For a cluster: a folder, `s3://BUCKET/PREFIX`, or a host's configuration file.
+        #[arg(required = false, required_unless_present = CANCEL, conflicts_with = CANCEL)]
+        #[arg(default_value_if(CANCEL, "true", "-"))]
         file: PathBuf,
         /// Confirm the command. Everything that was written since the backup is lost.
         #[arg(long)]
@@ -299,6 +302,9 @@ impl OnlineCommand {
                 old, new, address, ..
             } if unchanged_since.is_none() => hosts::replace(session, *old, *new, address).await,
             Self::Backup { file, .. } => backup::many_groups::backup(session, file).await,
+            Self::Restore { yes, .. } if session.overrides().cancels => {
+                restore::cancel(session, *yes).await
+            }
             Self::Restore { file, yes, .. }
                 if !session.overrides().is_raw && !is_standard_stream(file) =>
             {

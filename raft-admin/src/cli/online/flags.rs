@@ -7,13 +7,14 @@ use raft_core::node::BackupDescription;
 
 use crate::cli::bulk::{SELECTION_HELP, Selection, Selector};
 use crate::cli::group_ref::GroupRef;
+use crate::cli::time::PointInTime;
 
 /// `OnlineCommand` is exhaustive, so its variants cannot get more fields. A variant declares the arguments, and its
 /// `AdminClient` reads them. For all other commands they are off.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExtraFlags {
     pub(super) any_cluster: bool,
-    any_kind: bool,
+    pub(super) any_kind: bool,
     pub(super) accepts_loss: bool,
     erases: bool,
     pub(super) is_raw: bool,
@@ -25,7 +26,8 @@ pub(super) struct ExtraFlags {
     pub(super) group: Option<GroupRef>,
     pub(super) selection: Selection,
     pub(super) is_dry_run: bool,
-    pub(super) journal: Option<PathBuf>,
+    pub(super) at: Option<PointInTime>,
+    pub(super) cancels: bool,
 }
 
 const ANY_CLUSTER: &str = "any-cluster";
@@ -39,6 +41,8 @@ const GROUP: &str = "raft-group";
 const GROUPS: &str = "raft-groups";
 const DRY_RUN: &str = "raft-dry-run";
 const JOURNAL: &str = "raft-journal";
+const AT: &str = "raft-at";
+pub(super) const CANCEL: &str = "raft-cancel";
 const WATCH: &str = "watch";
 
 impl ExtraFlags {
@@ -137,13 +141,26 @@ impl ExtraFlags {
             .help("On hosts, without --group: show the work for each group, and change nothing")
     }
 
-    pub(super) fn of_journal() -> Arg {
-        Arg::new(JOURNAL)
-            .long("journal")
-            .value_name("FILE")
-            .value_parser(value_parser!(PathBuf))
-            .conflicts_with(GROUP)
-            .help("For a cluster: the file that lists the restored groups until all are done. Default: restore.journal in the backup's folder")
+    /// The options of `restore` for a cluster.
+    pub(super) fn of_cluster_restore() -> [Arg; 3] {
+        [
+            Arg::new(AT)
+                .long("at")
+                .value_name("TIME")
+                .value_parser(value_parser!(PointInTime))
+                .conflicts_with(RAW)
+                .help("On hosts: restore each group's last backup at or before this time, such as 2026-03-01T14:30:00Z, or `latest`. `backups` lists the times"),
+            flag(CANCEL)
+                .long("cancel")
+                .conflicts_with_all([GROUP, AT, RAW])
+                .help("On hosts: give up the groups that unfinished restores have left, so that clients can use their names again"),
+            Arg::new(JOURNAL)
+                .long("journal")
+                .value_name("FILE")
+                .value_parser(value_parser!(PathBuf))
+                .conflicts_with(GROUP)
+                .help("Has no effect: the cluster directory keeps the progress of a restore"),
+        ]
     }
 
     /// A flag that was given, and that means nothing for a single group.
@@ -151,7 +168,8 @@ impl ExtraFlags {
         let flags = [
             ("--dry-run", self.is_dry_run),
             ("--groups", self.selection.is_given()),
-            ("--journal", self.journal.is_some()),
+            ("--at", self.at.is_some()),
+            ("--cancel", self.cancels),
         ];
         flags
             .into_iter()
@@ -217,7 +235,8 @@ impl FromArgMatches for ExtraFlags {
                     .flatten(),
             ),
             is_dry_run: is_set(DRY_RUN),
-            journal: matches.try_get_one(JOURNAL).ok().flatten().cloned(),
+            at: matches.try_get_one(AT).ok().flatten().copied(),
+            cancels: is_set(CANCEL),
         })
     }
 

@@ -46,7 +46,10 @@ pub(super) const SECTIONS: [(&str, &[&str]); 7] = [
             "forget-group",
         ],
     ),
-    ("Offline commands", &["inspect", "recover", "migrate"]),
+    (
+        "Offline commands",
+        &["inspect", "backups", "recover", "migrate"],
+    ),
     ("Setup commands", &["certs", "completions"]),
 ];
 

@@ -10,6 +10,7 @@ use clap_complete::{Shell, generate};
 
 use crate::cli::failure::Failure;
 use crate::cli::offline::OfflineCommand;
+use crate::cli::offline::backups::Backups;
 use crate::cli::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Verify, Wait};
 use crate::cli::terminal::complain;
 
@@ -33,6 +34,7 @@ enum Command {
     Wait(Wait),
     Verify(Verify),
     Debug(DebugBundle),
+    Backups(Backups),
     #[command(flatten)]
     Offline(OfflineCommand),
     /// Print a script that completes these commands in a shell.
@@ -79,6 +81,7 @@ impl Raftctl {
             Command::Wait(command) => command.run(),
             Command::Verify(command) => command.run(),
             Command::Debug(command) => command.run(),
+            Command::Backups(command) => command.run(),
             Command::Offline(command) => command.run(|_| None),
             Command::Completions { shell } => {
                 generate(shell, &mut Self::command(), name, &mut stdout());

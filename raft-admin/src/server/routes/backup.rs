@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::IntoResponse;
 use futures_util::future::join_all;
 use futures_util::stream::poll_fn;
@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
+use super::parameters::{RESTORE, value};
 use crate::api::{NodeReport, Problem, SettingsReport};
 use crate::backup::archive::Source;
 use crate::backup::file::Header;
@@ -39,6 +40,10 @@ pub(super) async fn snapshot(api: Api) -> Result<Json<Value>, Problem> {
 
 /// Sends the state with every write that was answered before the request.
 pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
+    if let Some(directory) = &api.directory {
+        directory.restores().check(api.node.identity().group)?;
+    }
+
     match api.node.read_barrier(ReadMode::Linearizable).await {
         // A client would repeat the request after the error of a read.
         Err(ReadError::Diverged) => return Err(SnapshotError::Diverged.into()),
@@ -59,7 +64,8 @@ pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
     Ok((headers, Body::from_stream(file.pieces)))
 }
 
-pub(super) async fn restore(api: Api, body: Body) -> Result<Json<Value>, Problem> {
+pub(super) async fn restore(api: Api, uri: Uri, body: Body) -> Result<Json<Value>, Problem> {
+    let restore = value(&uri, RESTORE, "the number of a restore")?;
     let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
     tokio::spawn(receive_parts(body, sender));
     let parts = poll_fn(move |context| parts.poll_recv(context));
@@ -72,10 +78,19 @@ pub(super) async fn restore(api: Api, body: Body) -> Result<Json<Value>, Problem
         Problem::new(StatusCode::BAD_REQUEST, "refused", &text)
     })?;
     check_space_of_peers(&api, &backup).await?;
-    let restored = api.node.restore_backup(backup.clone(), data).await;
-    let restored = restored.map_err(|error| for_operator(error, &backup))?;
+
+    let load = Box::pin(async {
+        let restored = api.node.restore_backup(backup.clone(), data).await;
+        restored
+            .map(|it| it.id)
+            .map_err(|error| for_operator(error, &backup))
+    });
+    let entry = match &api.directory {
+        Some(directory) => directory.restores().load(restore, &api.node, load).await?,
+        None => load.await?,
+    };
     Ok(Json(
-        json!({ "index": restored.id.index.get(), "term": restored.id.term.get() }),
+        json!({ "index": entry.index.get(), "term": entry.term.get() }),
     ))
 }
 

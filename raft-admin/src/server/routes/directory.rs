@@ -17,10 +17,10 @@ use crate::cluster::{
 };
 use crate::server::host_state::HostApi;
 
-type Reply<T> = Result<Json<T>, Problem>;
+pub(super) type Reply<T> = Result<Json<T>, Problem>;
 
 /// The directory of the host that has the request.
-struct Own(Directory);
+pub(super) struct Own(pub(super) Directory);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -29,7 +29,7 @@ struct Forget {
 }
 
 #[derive(Serialize)]
-struct Done {}
+pub(super) struct Done {}
 
 const PAGE_DEFAULT: usize = 1_000;
 const NOT_KEPT: &str = "this program keeps no directory: start it with AdminOptions::directory";
@@ -72,7 +72,10 @@ async fn list(Own(directory): Own, uri: Uri) -> Reply<RecordList> {
         return Ok(Json(directory.groups(after(&uri)?, limit(&uri)?).await?));
     };
     let is_current = directory.refresh().await.is_ok();
-    let groups = Vec::from_iter(directory.find(&name).await?);
+    let groups = match directory.restores().group_of(&name) {
+        Some(reserved) => vec![reserved],
+        None => Vec::from_iter(directory.find(&name).await?),
+    };
 
     let mut page = RecordList::default();
     page.groups = groups;

@@ -14,6 +14,7 @@ mod page;
 mod parameters;
 mod probes;
 mod reports;
+mod restores;
 mod search;
 mod to_replica;
 mod verify;
@@ -57,6 +58,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/usage", get(host::usage))
         .route_layer(to_named())
         .merge(directory::read())
+        .merge(restores::read())
         .route("/hosts", get(host::all))
         .route("/search", get(search::search))
         .route("/metrics", get(prometheus::metrics_of_host));
@@ -73,6 +75,7 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/groups/{group}/drop-copy", post(copies::drop_copy))
         .route_layer(to_named())
         .merge(directory::operate())
+        .merge(restores::operate())
         .route("/nodes", post(announce::answer_as_host));
 
     let open = Router::new()

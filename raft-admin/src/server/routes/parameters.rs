@@ -19,6 +19,7 @@ pub(super) const ACCEPT_LOSS: &str = "accept_loss";
 pub(super) const COPY: &str = "copy";
 pub(super) const ERASE: &str = "erase";
 pub(super) const IF_ABSENT: &str = "if_absent";
+pub(super) const RESTORE: &str = "restore";
 
 /// The routes that read no body, by the last segment of their path. The others reject unknown fields.
 const WITHOUT_BODY: &[&str] = &[
@@ -40,7 +41,8 @@ const WITHOUT_BODY: &[&str] = &[
 fn taken_by(route: &str) -> Option<&'static [&'static str]> {
     match route {
         "members" => Some(&[ACCEPT_LOSS]),
-        "restore" | "forget" | "remove" | "placement" | "roster" | "found" | "rebuild" => Some(&[]),
+        "restore" => Some(&[RESTORE]),
+        "forget" | "remove" | "placement" | "roster" | "found" | "rebuild" => Some(&[]),
         "destroy" => Some(&[NODE, ACCEPT_LOSS]),
         "discard" => Some(&[NODE, ACCEPT_LOSS, ERASE]),
         "bring-back" => Some(&[NODE, COPY]),

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::now;
 use crate::backup::BackupConfig;
@@ -16,15 +16,18 @@ use crate::server::state::Admin;
 
 /// The longest pause between two looks at the wall clock, which may be stepped.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// The time within which a round begins after a restore.
+const LOOK_FOR_RESTORES_EVERY: Duration = Duration::from_secs(5);
 /// The pause after a failure. It doubles with each further one.
 const RETRY_MIN: Duration = Duration::from_secs(5);
 const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
 
-pub(super) async fn run(admin: Weak<Admin>, config: BackupConfig) {
+pub(super) async fn run(weak: Weak<Admin>, config: BackupConfig) {
     let mut schedule = None;
     let mut manifests = None;
     let mut failures = 0_u32;
-    while let Some(admin) = when_it_may_lead(&admin).await {
+    while let Some(admin) = when_it_may_lead(&weak).await {
+        let restores = restores_revision(&weak);
         let began = now();
         let round = Box::pin(round(&admin, &config, &mut schedule));
         let Some(round) = admin.while_running(round).await else {
@@ -45,7 +48,28 @@ pub(super) async fn run(admin: Weak<Admin>, config: BackupConfig) {
             }
         };
         drop(admin);
-        sleep(pause(config.every.0, began, now(), failures)).await;
+
+        let pause = pause(config.every.0, began, now(), failures);
+        if failures > 0 {
+            sleep(pause).await;
+        } else {
+            // The backups of a restored group have the state that the operator has rejected.
+            let _ = timeout(pause, until_restored(&weak, restores)).await;
+        }
+    }
+}
+
+/// A number that changes with each step of a restore. `None` without a cluster directory.
+fn restores_revision(admin: &Weak<Admin>) -> Option<u64> {
+    Some(admin.upgrade()?.directory.as_ref()?.restores().revision())
+}
+
+async fn until_restored(admin: &Weak<Admin>, since: Option<u64>) {
+    loop {
+        sleep(LOOK_FOR_RESTORES_EVERY).await;
+        if restores_revision(admin) != since {
+            return;
+        }
     }
 }
 
@@ -74,6 +98,7 @@ async fn round(
             let mut new = Schedule::new(config, admin.cluster_name.clone())?;
             let recoveries = Arc::clone(&admin.recoveries);
             new.is_given_up = Box::new(move |group| recoveries.seems_given_up(group));
+            new.directory.clone_from(&admin.directory);
             schedule.insert(new)
         }
     };

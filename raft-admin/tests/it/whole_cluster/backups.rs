@@ -9,7 +9,7 @@ use raft_core::units::HumanDuration;
 use tokio::net::TcpSocket;
 
 use super::site::Site;
-use crate::common::{output_of, raftctl, said, says, until};
+use crate::common::{output_of, raftctl, says, until};
 use crate::host_directories::{create, write};
 
 /// Three hosts with the folder `saved`: two tenants, the pinned group 0, and the destroyed group 9.
@@ -122,7 +122,8 @@ async fn a_repeated_restore_keeps_the_writes_to_groups_that_it_has_done() {
     fs::write(&file, intact).unwrap();
     site.run("restore saved --yes --groups 0", 0, "restored: 1 of 1")
         .await;
-    site.run("restore saved --yes", 0, "4 needed nothing").await;
+    site.run("restore saved --yes", 0, "0 of 3; 3 needed nothing")
+        .await;
     assert_eq!(site.state("acme").await, "later");
     site.run(
         "restore saved --yes --groups name=acme",
@@ -140,18 +141,6 @@ async fn a_restore_pins_only_the_groups_that_it_has_created() {
     site.run("restore saved --yes --groups 0", 0, "1 of 1")
         .await;
     assert_eq!(site.record(0).await.replicas, Some(2));
-
-    // A run that was interrupted right after the creation.
-    let journal = site.place.path("saved/restore.journal");
-    fs::write(
-        &journal,
-        "raftctl restore journal 1\ngroup 0 is to be pinned\n",
-    )
-    .unwrap();
-    site.run("restore saved --yes --groups 0", 0, "1 of 1")
-        .await;
-    assert_eq!(site.record(0).await.replicas, None);
-    assert!(!journal.exists());
 }
 
 #[tokio::test]
@@ -176,6 +165,12 @@ async fn a_restore_neither_overwrites_nor_deletes_a_different_group() {
     assert!(said.contains("group 9: it exists"), "{said}");
     assert!(!said.contains("lose what was written"), "{said}");
     assert_eq!([site.state("0").await, site.state("9").await], ["other"; 2]);
+
+    site.run("restore saved --yes", 1, "group 0: it has the label")
+        .await;
+    site.run("restore saved/g0.backup --group 0 --yes", 0, "")
+        .await;
+    site.run("wait", 0, "healthy").await;
 }
 
 #[tokio::test]
@@ -214,13 +209,20 @@ async fn a_group_on_a_dead_host_fails_the_backup_and_is_restored_from_an_earlier
     assert_eq!(site.state("7").await, "seven");
 }
 
-fn scheduled(site: &mut Site) {
+pub(super) fn scheduled(site: &mut Site) {
     site.backups.directory = Some(site.place.path("saved"));
     site.backups.every = HumanDuration::from_millis(1_000);
 }
 
+pub(super) async fn delete(site: &Site, name: &str) {
+    let id = site.directory().cached_id(name).unwrap();
+    until(async || site.directory().destroy(id).await, Result::is_ok)
+        .await
+        .unwrap();
+}
+
 /// Waits until a complete file in the folder has this text.
-async fn await_file(site: &Site, folder: &str, text: &str) {
+pub(super) async fn await_file(site: &Site, folder: &str, text: &str) {
     let has_it = async || {
         let files = fs::read_dir(site.place.path(folder))
             .into_iter()
@@ -262,12 +264,7 @@ async fn scheduled_backups_restore_a_cluster_and_on_request_a_destroyed_tenant()
     // The new cluster writes into the same folders.
     let id = site.set("acme", "third state").await;
     await_file(&site, &format!("saved/g{id}"), "third state").await;
-    let inspect = async || {
-        let mut command = raftctl("inspect");
-        command.arg(site.place.path("saved"));
-        said(&output_of(command).await)
-    };
-    until(inspect, |it| it.contains("several manifests")).await;
+    site.run("inspect saved", 0, "intact: 1 of 1").await;
     let restore = format!("restore saved/{manifest} --yes --groups");
     site.run(&format!("{restore} name=*"), 0, "1 of 1").await;
     assert_eq!(site.state("acme").await, "second state");
@@ -297,13 +294,9 @@ async fn the_events_of_hosts_give_the_reason_for_a_failed_backup() {
 }
 
 #[tokio::test]
-async fn a_restore_warns_of_the_groups_that_it_overwrites_and_of_those_that_begin_empty() {
-    let mut site = backed_up().await;
+async fn a_restore_warns_of_the_groups_that_it_overwrites() {
+    let site = backed_up().await;
     site.run("restore saved --yes", 0, "written since the backup: 3")
-        .await;
-    site.stop(&[1, 2, 3]).await;
-    site.start(&[4]).await;
-    site.run("restore saved --yes", 0, "empty until they are restored: 3")
         .await;
 }
 
@@ -318,4 +311,18 @@ async fn hosts_that_are_gone_are_not_blamed_on_a_flag() {
         command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures"));
         says(&output_of(command).await, 1, &url);
     }
+}
+
+#[tokio::test]
+async fn a_name_is_restored_into_a_group_whose_id_the_backup_has_as_destroyed() {
+    let mut site = Site::with_tenants(&[1], &["acme"]).await;
+    delete(&site, "acme").await;
+    site.set("acme", "second").await;
+    site.run("backup saved", 0, "").await;
+
+    site.stop(&[1]).await;
+    site.start(&[2]).await;
+    site.set("acme", "empty").await;
+    site.run("restore saved --yes", 0, "").await;
+    assert_eq!(site.state("acme").await, "second");
 }

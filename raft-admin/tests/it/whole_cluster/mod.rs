@@ -3,12 +3,15 @@
 #![cfg(all(feature = "redb", feature = "wal"))]
 
 mod backups;
+#[cfg(feature = "s3")]
+mod bucket;
 mod dry_runs;
 mod full_disks;
 mod names;
 mod offline;
 mod one_cluster;
 mod panics;
+mod restores;
 mod roster;
 mod site;
 mod without_directory;

@@ -6,6 +6,7 @@ use raft_core::node::ProposeOptions;
 
 use super::site::Site;
 use crate::common::until;
+use crate::host_directories::{create, write};
 
 const FATAL: &str = "divide by zero";
 
@@ -54,12 +55,57 @@ async fn a_stopped_group_does_not_hold_up_the_rollout_of_the_fixed_program() {
 async fn a_stopped_group_is_destroyed_and_restored_under_its_name() {
     let site = with_stopped_tenant().await;
 
-    site.run("destroy-group acme --yes", 0, "").await;
-    site.comes_to("forget-group acme --yes", 0, "forgotten: 1 of 1")
-        .await;
     site.run("restore saved --groups name=acme --yes", 0, "1 of 1")
         .await;
 
     assert_eq!(site.state("acme").await, "before");
+    site.run("wait --within 60s", 0, "healthy").await;
+}
+
+#[tokio::test]
+async fn a_stopped_group_is_restored_from_a_single_file() {
+    let site = with_stopped_tenant().await;
+    let id = site.directory().cached_id("acme").unwrap();
+    let running = async || (1..=3).filter_map(|host| site.host(host).node(id)).count();
+    until(running, |count| *count < 2).await;
+    let has_leader = async || {
+        (1..=3)
+            .filter_map(|host| site.host(host).node(id))
+            .any(|node| node.watch().borrow().leader == Some(node.id()))
+    };
+    until(has_leader, |it| !it).await;
+
+    site.run(
+        &format!("restore saved/g{id}.backup --group acme --yes"),
+        0,
+        "is the state",
+    )
+    .await;
+    assert_eq!(site.state("acme").await, "before");
+    site.run("wait --within 60s", 0, "healthy").await;
+}
+
+#[tokio::test]
+async fn a_stopped_group_without_a_name_is_restored_under_its_id() {
+    let mut site = Site::new();
+    site.panics_at = Some(FATAL);
+    site.start(&[1, 2]).await;
+    create(site.host(1), 7, 2).await;
+    write(site.host(1), 7, "before".into()).await;
+    site.record(7).await;
+    site.run("backup saved", 0, "1 of 1").await;
+
+    let propose = async || {
+        let nodes = Vec::from_iter((1..=2).filter_map(|id| site.host(id).node(GroupId::new(7))));
+        if let [node, _] = nodes.as_slice() {
+            let options = ProposeOptions::new().forward();
+            node.propose_with(FATAL, options).await.unwrap_err();
+        }
+        nodes.len()
+    };
+    until(propose, |running| *running < 2).await;
+
+    site.run("restore saved --yes", 0, "1 of 1").await;
+    assert_eq!(site.state("7").await, "before");
     site.run("wait --within 60s", 0, "healthy").await;
 }

@@ -2,7 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use indicatif::ProgressBar;
@@ -11,8 +12,8 @@ use raft_core::store::create_directory;
 use super::receive_file;
 use crate::api::now;
 use crate::backup::document::Document as _;
-use crate::backup::folder::{BackupFolder, MANIFEST};
-use crate::backup::manifest::{Layout, Manifest, SavedGroup, replicas_for};
+use crate::backup::file::Verifier;
+use crate::backup::manifest::{Layout, Manifest, SavedGroup, file_of, replicas_for};
 use crate::cli::backup_input::is_standard_stream;
 use crate::cli::bulk::{Outcome, Summary};
 use crate::cli::failure::{Failure, OrFail as _};
@@ -23,6 +24,8 @@ use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 use crate::cli::terminal::complain;
 use crate::cluster::RecordState;
 
+const MANIFEST: &str = "manifest.json";
+
 /// The manifest is written first, and marked as complete last. A repeated run keeps the intact files of an incomplete backup.
 pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Failure> {
     if is_standard_stream(path) {
@@ -32,6 +35,7 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
     }
 
     let mut inventory = Inventory::selected(session).await?;
+    check_no_restore(&inventory)?;
     let mut manifest = manifest_of(&inventory)?;
     if let Some(began) = earlier_run(path, &manifest)? {
         complain(format_args!("continuing the backup that began at {began}"));
@@ -48,12 +52,11 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
     };
     save(&manifest)?;
 
-    let folder = BackupFolder::new(path, &manifest);
     let tally = inventory.tally("groups backed up");
     let mut checksums = BTreeMap::new();
     for group in &manifest.groups {
-        if let Ok(earlier) = folder.verify(group) {
-            checksums.insert(group.id, earlier.header.backup.snapshot.checksum);
+        if let Some(checksum) = intact_checksum(path, &manifest, group.id) {
+            checksums.insert(group.id, checksum);
             inventory.groups.remove(&group.id);
             tally.record(group.id, Ok(Outcome::Already));
         }
@@ -61,7 +64,7 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
 
     let checksums = RefCell::new(checksums);
     let download = async |_: &Fleet, group: &Group, leader: Leader| {
-        let file = folder.file_of(group.id);
+        let file = path.join(file_of(group.id));
         let to_file = async |answer| receive_file(answer, &file, &ProgressBar::hidden()).await;
         let header = session
             .download_from(&leader.url, "/backup", to_file)
@@ -79,6 +82,32 @@ pub(crate) async fn backup(session: &Session<'_>, path: &Path) -> Result<(), Fai
 
     summary.conclude(session.is_for_program())?;
     inventory.check_complete()
+}
+
+/// A reserved name may have no group yet, so the backup would lack it unnoticed.
+fn check_no_restore(inventory: &Inventory<'_>) -> Result<(), Failure> {
+    let mut restores = inventory
+        .directory
+        .iter()
+        .flat_map(|it| &it.report.restores);
+    if inventory.session.overrides().selection.is_all() && restores.any(|it| it.reserved > 0) {
+        return Err(Failure::new(
+            "nothing was done: a restore is unfinished, so the backup would lack groups. See `status`, or select others with --groups",
+        ));
+    }
+    Ok(())
+}
+
+/// The checksum of the state in the file that an earlier run has written for a group. `None` unless that file is intact.
+fn intact_checksum(folder: &Path, manifest: &Manifest, group: u64) -> Option<u32> {
+    let mut file = File::open(folder.join(file_of(group))).ok()?;
+    let mut verifier = Verifier::default();
+    io::copy(&mut file, &mut verifier).ok()?;
+
+    let is_of_group = verifier.hosted().is_none_or(|it| it.group == group);
+    let backup = verifier.finish().ok()?.backup;
+    (is_of_group && backup.cluster?.to_string() == manifest.cluster)
+        .then_some(backup.snapshot.checksum)
 }
 
 fn manifest_of(inventory: &Inventory<'_>) -> Result<Manifest, Failure> {

@@ -4,7 +4,6 @@ mod groups;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::future::Future;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -31,6 +30,7 @@ use super::response::{body, json, parse};
 use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::GroupRef;
+pub(super) use crate::cli::runtime::block_on;
 use crate::cli::terminal::{say, say_text};
 use crate::health::ClusterReport;
 use crate::health::HostsReport;
@@ -746,22 +746,5 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
             );
             Problem::new(status, "refused", &text)
         }
-    }
-}
-
-/// Runs a command to its end, also if the caller is within a Tokio runtime.
-pub(super) fn block_on<T: Send, F: Future<Output = T>>(
-    command: impl FnOnce() -> F + Send,
-) -> Result<T, Failure> {
-    let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        runtime.map(|runtime| runtime.block_on(command()))
-    };
-    let ended = std::thread::scope(|scope| scope.spawn(run).join());
-    match ended {
-        Ok(ended) => ended.or_fail(|| "cannot start".into()),
-        Err(panic) => std::panic::resume_unwind(panic),
     }
 }

@@ -1,8 +1,13 @@
 //! Restores a group from a file or from standard input.
 
+mod cancel;
 mod hashicorp;
-mod journal;
+mod identity;
 pub(super) mod many_groups;
+mod plan;
+mod reservations;
+mod stopped;
+mod work;
 
 use std::io::{self, BufReader};
 use std::path::Path;
@@ -14,10 +19,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use indicatif::ProgressBar;
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::cancel::cancel;
 use super::client::Session;
 use crate::api::{Changed, Extended, NodeReport};
 use crate::backup::file::{Header, Verifier};
-use crate::backup::folder::BackupFolder;
+use crate::backup::manifest;
 use crate::backup::stream::BackupStream;
 use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
@@ -32,7 +38,7 @@ const COMPARE_WITHIN: Duration = Duration::from_secs(5);
 pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {
     let name = BackupInput::name(file);
     let cannot = || format!("cannot restore {name}, so the group is unchanged");
-    if !is_standard_stream(file) && file.is_dir() && BackupFolder::is_at(file) {
+    if !is_standard_stream(file) && file.is_dir() && manifest::is_at(file) {
         session.require_answer().await?;
         return Err(Failure::new(format!(
             "nothing was done: {name} is the backup of a cluster. It needs hosts, and --groups in place of --group. Or name one file in it"
@@ -74,8 +80,17 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let sent = bar.clone();
     let pieces = stream.pieces;
     let body = Body::from_stream(pieces.inspect_ok(move |piece| sent.inc(piece.len() as u64)));
+    let upload = Box::pin(async {
+        // A group is replaced only for a file that has been verified.
+        if file.is_file()
+            && let Some(group) = stopped::find(session).await
+        {
+            return stopped::replace(session, &group, file, body).await;
+        }
+        session.upload("/restore", body).await
+    });
     let restored = tokio::select! {
-        restored = session.upload("/restore", body) => restored,
+        restored = upload => restored,
         () = show_rest(session, &bar) => return Ok(()), // It has no end.
     };
     bar.finish_and_clear();

@@ -1,0 +1,117 @@
+//! Opens the place that a command line names, and reads its files.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::{fmt, fs};
+
+use futures_util::TryStreamExt as _;
+use serde::Deserialize;
+
+use crate::backup::config::BackupConfig;
+use crate::backup::destination::{Destination, Folders, open, open_folders};
+use crate::backup::file::Verifier;
+use crate::backup::manifest::is_manifest;
+use crate::backup::stream::Pieces;
+
+pub(crate) const SOURCE_HELP: &str = "A folder, a manifest in it, s3://BUCKET/PREFIX, or a host's configuration file with a [backup] section";
+const BUCKET_SCHEME: &str = "s3://";
+
+/// A folder or a bucket with the backups of a cluster. Nothing is ever written to it.
+pub(super) struct Store {
+    pub(super) root: Box<dyn Destination>,
+    folders: Folders,
+    /// The manifest that the command line names. Only its groups count then.
+    pub(super) manifest: Option<String>,
+}
+
+/// The place of a file in a [`Store`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Location {
+    /// The group in whose folder the file is. `None` if it is beside the manifest.
+    pub(super) folder: Option<u64>,
+    pub(super) file: String,
+}
+
+/// The part of a host's configuration that matters here.
+#[derive(Deserialize)]
+struct HostConfig {
+    backup: BackupConfig,
+}
+
+impl Store {
+    pub(super) fn open(source: &Path) -> io::Result<Self> {
+        let mut config = BackupConfig::default();
+        let name = source.file_name().unwrap_or_default().to_string_lossy();
+        let manifest = is_manifest(&name).then(|| name.into_owned());
+        let place = source
+            .parent()
+            .filter(|_| manifest.is_some())
+            .unwrap_or(source);
+
+        if let Some(url) = place.to_str().and_then(|it| it.strip_prefix(BUCKET_SCHEME)) {
+            let (bucket, prefix) = url.split_once('/').unwrap_or((url, ""));
+            config.s3.bucket = Some(bucket.to_owned());
+            prefix.clone_into(&mut config.s3.prefix);
+        } else if source.metadata()?.is_dir() || manifest.is_some() {
+            config.directory = Some(Path::new(".").join(place));
+        } else if source.extension().is_some_and(|it| it == "toml") {
+            config = schedule_in(source)?;
+        } else {
+            return Err(io::Error::other(
+                "it is a single file: add --group, or name the folder of a cluster's backup",
+            ));
+        }
+
+        Ok(Self {
+            root: open(&config)?,
+            folders: open_folders(&config)?,
+            manifest,
+        })
+    }
+
+    pub(super) fn folder(&self, group: u64) -> Box<dyn Destination> {
+        (self.folders)(&format!("g{group}"))
+    }
+
+    pub(super) async fn pieces(&self, location: &Location) -> io::Result<Pieces> {
+        match location.folder {
+            Some(group) => self.folder(group).read(&location.file).await,
+            None => self.root.read(&location.file).await,
+        }
+    }
+
+    /// Reads a file until it ends or `is_enough`.
+    pub(super) async fn read(
+        &self,
+        location: &Location,
+        is_enough: fn(&Verifier) -> bool,
+    ) -> io::Result<Verifier> {
+        let mut pieces = self.pieces(location).await?;
+        let mut verifier = Verifier::default();
+        while !is_enough(&verifier)
+            && let Some(piece) = pieces.try_next().await?
+        {
+            verifier.add(&piece)?;
+        }
+        Ok(verifier)
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.folder {
+            Some(group) => write!(f, "g{group}/{}", self.file),
+            None => f.write_str(&self.file),
+        }
+    }
+}
+
+fn schedule_in(file: &Path) -> io::Result<BackupConfig> {
+    // The whole error would quote a line, which may have a secret.
+    let HostConfig { mut backup } = toml::from_str(&fs::read_to_string(file)?)
+        .map_err(|error| io::Error::new(ErrorKind::InvalidData, error.message().to_owned()))?;
+
+    let base = file.parent().unwrap_or(file);
+    backup.directory = backup.directory.map(|it| base.join(it));
+    Ok(backup)
+}

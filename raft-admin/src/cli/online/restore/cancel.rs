@@ -1,0 +1,85 @@
+//! Gives up the groups that restores have left.
+
+use crate::cli::bulk::{Outcome, Tally};
+use crate::cli::failure::Failure;
+use crate::cli::group_ref::Candidate;
+use crate::cli::online::client::Session;
+use crate::cli::online::restore::reservations::Reservations;
+use crate::cluster::{RESERVATIONS_PER_REQUEST_MAX, RestoreStep, Subject};
+use crate::group_name::ids_of;
+
+const STAYS_RESERVED: &str = "the restore has created it, and it is empty, so it stays reserved: restore it, or use `destroy-group`, \
+                              after which its id cannot be used again";
+
+pub(crate) async fn cancel(session: &Session<'_>, is_confirmed: bool) -> Result<(), Failure> {
+    let reservations = Reservations::require(session).await?;
+    let mut restores = Vec::new();
+    for restore in reservations.list().await? {
+        restores.push((restore.id, pending(&reservations, restore.id).await?));
+    }
+
+    let all = restores
+        .iter()
+        .flat_map(|(_, subjects)| subjects)
+        .map(candidate);
+    let chosen = session.overrides().selection.choose(all)?;
+
+    let tally = Tally::new("groups given up", 0);
+    for (restore, mut subjects) in restores {
+        subjects.retain(|it| chosen.contains(&candidate(it).id));
+        let left = if is_confirmed {
+            give_up(&reservations, restore, &subjects).await?
+        } else {
+            Vec::new()
+        };
+
+        for subject in &subjects {
+            let outcome = if !is_confirmed {
+                Ok(Outcome::Planned(
+                    "would stay unrestored, and clients could use or create it".into(),
+                ))
+            } else if left.binary_search(subject).is_ok() {
+                Err(Failure::new(STAYS_RESERVED))
+            } else {
+                Ok(Outcome::Done)
+            };
+            tally.expect(candidate(subject));
+            tally.record(candidate(subject).id, outcome);
+        }
+    }
+
+    tally.finish().conclude(session.is_for_program())
+}
+
+/// Returns the groups that the restore has left afterwards, and ends it if there are none.
+pub(super) async fn give_up(
+    reservations: &Reservations<'_>,
+    restore: u64,
+    subjects: &[Subject],
+) -> Result<Vec<Subject>, Failure> {
+    for slice in subjects.chunks(RESERVATIONS_PER_REQUEST_MAX) {
+        reservations
+            .step(restore, RestoreStep::Cancel(slice.to_vec()))
+            .await?;
+    }
+
+    let left = pending(reservations, restore).await?;
+    if left.is_empty() {
+        reservations.step(restore, RestoreStep::End).await?;
+    }
+    Ok(left)
+}
+
+/// In ascending order.
+async fn pending(reservations: &Reservations<'_>, restore: u64) -> Result<Vec<Subject>, Failure> {
+    let pending = reservations.pending(restore).await?;
+    Ok(pending.into_iter().map(|it| it.subject).collect())
+}
+
+/// A name may have no group yet, so its first possible id stands for it.
+fn candidate(subject: &Subject) -> Candidate<'_> {
+    match subject {
+        Subject::Name(name) => Candidate::new(*ids_of(name).start(), name),
+        Subject::Id(id) => Candidate::new(*id, ""),
+    }
+}

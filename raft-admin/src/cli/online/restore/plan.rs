@@ -1,0 +1,276 @@
+//! Decides which groups a restore changes, and which backup each one gets.
+
+use std::collections::BTreeMap;
+
+use crate::backup::catalog::{Backup, Catalog, Choice, Depth, History, choose};
+use crate::backup::manifest::SavedGroup;
+use crate::backup::name::rfc3339;
+use crate::cli::bulk::some_of;
+use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::group_ref::Candidate;
+use crate::cli::online::hosts::inventory::{Group, Inventory};
+use crate::cli::time::PointInTime;
+use crate::cluster::{GroupRecord, PendingGroup, Subject};
+
+#[derive(Default)]
+pub(super) struct Plan<'a> {
+    pub(super) jobs: Vec<Job<'a>>,
+    /// The groups that are left out or need the operator's attention, by the reason.
+    pub(super) warnings: BTreeMap<&'static str, Vec<String>>,
+}
+
+pub(super) struct Job<'a> {
+    pub(super) saved: SavedGroup,
+    /// `None` if the files are missing. The group is reserved all the same, so that no client creates it empty.
+    pub(super) backup: Option<Backup>,
+    /// The group that has the name or the id now.
+    pub(super) existing: Option<&'a Group>,
+}
+
+impl<'a> Plan<'a> {
+    /// A continued restore has only its `pending` groups, with the backups that it has chosen at first.
+    pub(super) async fn new(
+        catalog: &Catalog,
+        inventory: &'a Inventory<'a>,
+        pending: Option<Vec<PendingGroup>>,
+    ) -> Result<Self, Failure> {
+        let flags = inventory.session.overrides();
+        let pending: Option<BTreeMap<_, _>> = pending.map(|all| {
+            all.into_iter()
+                .map(|it| (it.subject, it.backup_time))
+                .collect()
+        });
+        let is_wanted =
+            |subject: &Subject| pending.as_ref().is_none_or(|it| it.contains_key(subject));
+        let time_of = |subject: &Subject| {
+            let chosen = pending.as_ref().and_then(|it| it.get(subject).copied());
+            chosen
+                .filter(|time| *time > 0)
+                .or(flags.at.map(PointInTime::seconds))
+        };
+
+        let all = catalog
+            .groups
+            .iter()
+            .map(|(id, label)| Candidate::new(*id, label));
+        let selected = flags.selection.choose(all)?;
+        let wanted = catalog
+            .groups
+            .iter()
+            .map(|(id, label)| (*id, Subject::of(*id, label)))
+            .filter(|(id, subject)| selected.contains(id) && is_wanted(subject))
+            .map(|(id, subject)| (id, Depth::Latest(time_of(&subject))))
+            .collect();
+        let mut histories = catalog
+            .histories(wanted)
+            .await
+            .or_fail(|| "nothing was done".into())?;
+
+        // The cluster knows of a restore before its manifest does.
+        for history in histories.values_mut().flatten() {
+            let last = own_record(inventory, &history.group).and_then(|it| it.last_restore);
+            history.group.restored_at = history.group.restored_at.or(last.map(|it| it.index));
+        }
+
+        // A name counts more than an id, because a name that was created again has a new one.
+        let existing = BTreeMap::from_iter(
+            inventory
+                .groups
+                .values()
+                .map(|it| (Subject::of(it.id, &it.label), it)),
+        );
+
+        let mut plan = Self::default();
+        let mut ambiguous = Vec::new();
+        for (subject, of_name) in histories.iter().filter(|(it, _)| is_wanted(it)) {
+            let is_asked_for = pending.is_some()
+                || of_name
+                    .iter()
+                    .any(|it| flags.selection.singles_out(candidate(&it.group)));
+            let existing = existing.get(subject).copied();
+
+            match choose(of_name, time_of(subject), is_asked_for) {
+                Choice::Backup(history, backup) => plan.add(&history.group, Some(backup), existing),
+                Choice::Ambiguous(earlier, last) => ambiguous.push((earlier, last)),
+                Choice::Deleted(history) => {
+                    if flags.at.is_some() && history.group.destroyed_at.is_none() {
+                        plan.warn("were deleted at an unknown time, and are restored only if --groups names them", &history.group);
+                    }
+                }
+                Choice::Nothing if pending.is_some() => {
+                    if let Some(history) = of_name.last() {
+                        plan.add(&history.group, None, existing);
+                    }
+                }
+                Choice::Nothing if is_asked_for => return Err(no_backup(subject, of_name)),
+                Choice::Nothing => plan.add_without_backup(inventory, of_name, existing),
+            }
+        }
+
+        plan.check_unambiguous(&ambiguous, inventory)?;
+        if pending.is_none() && flags.selection.is_all() {
+            plan.keep_groups_restored_first(inventory);
+        }
+
+        // These are reserved only so that a repeated command returns to them. They serve again as soon as they have failed.
+        plan.jobs.sort_by_key(|job| job.conflict().is_none());
+        Ok(plan)
+    }
+
+    fn add(&mut self, saved: &SavedGroup, backup: Option<&Backup>, existing: Option<&'a Group>) {
+        self.jobs.push(Job {
+            saved: saved.clone(),
+            backup: backup.cloned(),
+            existing,
+        });
+    }
+
+    fn add_without_backup(
+        &mut self,
+        inventory: &Inventory<'_>,
+        histories: &[History],
+        existing: Option<&'a Group>,
+    ) {
+        let Some(History { group, .. }) = histories.iter().rfind(|it| !it.is_destroyed) else {
+            return;
+        };
+
+        if histories.iter().any(|it| !it.backups.is_empty()) {
+            self.warn(
+                "have no backup at or before that time, and are left out",
+                group,
+            );
+        } else if own_record(inventory, group).is_some() {
+            self.warn("have no backup yet, and are left out", group);
+        } else {
+            self.add(group, None, existing);
+        }
+    }
+
+    fn warn(&mut self, reason: &'static str, group: &SavedGroup) {
+        self.warnings.entry(reason).or_default().push(title(group));
+    }
+
+    /// Fails with the two times between which the operator must choose.
+    fn check_unambiguous(
+        &self,
+        ambiguous: &[(&History, &Backup)],
+        inventory: &Inventory<'_>,
+    ) -> Result<(), Failure> {
+        let Some(last) = ambiguous.iter().map(|(_, it)| it.time).max() else {
+            return Ok(());
+        };
+
+        // The other groups of a lost cluster may have later backups than these.
+        let last = self
+            .jobs
+            .iter()
+            .filter(|job| own_record(inventory, &job.saved).is_none())
+            .filter_map(|job| job.backup.as_ref())
+            .map(|it| it.time)
+            .fold(last, u64::max);
+        let names = Vec::from_iter(ambiguous.iter().map(|(it, _)| title(&it.group)));
+
+        Err(Failure::new(format!(
+            "nothing was done: these groups were deleted or lost, and their newest backups are of successors that began empty: {}. \
+             For the earlier data, add `--at {}`. For the successors, add `--at latest`. `backups` lists the backups of both",
+            some_of(&names),
+            rfc3339(last)
+        )))
+    }
+
+    /// After the loss of a cluster, an operator may restore the most urgent groups first. The restore of the others must not
+    /// discard the writes that those have had meanwhile.
+    fn keep_groups_restored_first(&mut self, inventory: &Inventory<'_>) {
+        let last_restore = |job: &Job<'_>| {
+            inventory
+                .records
+                .groups
+                .get(&job.existing?.id)?
+                .last_restore
+        };
+        let is_own = |job: &Job<'_>| own_record(inventory, &job.saved).is_some();
+        let is_lost = |job: &Job<'_>| {
+            job.saved.bootstrap_id.is_some() && !is_own(job) && last_restore(job).is_none()
+        };
+        if !self.jobs.iter().any(is_lost) {
+            return;
+        }
+
+        let wants_newest = inventory.session.overrides().at.is_none();
+        for job in std::mem::take(&mut self.jobs) {
+            let is_done = last_restore(&job).is_some_and(|last| {
+                let is_same_backup = job
+                    .backup
+                    .as_ref()
+                    .is_some_and(|it| it.time == last.backup_time);
+                !last.is_whole
+                    && if is_own(&job) {
+                        wants_newest
+                    } else {
+                        is_same_backup
+                    }
+            });
+
+            if is_done {
+                self.warn(
+                    "were restored already, and keep their state unless --groups names them",
+                    &job.saved,
+                );
+            } else {
+                self.jobs.push(job);
+            }
+        }
+    }
+}
+
+impl Job<'_> {
+    /// The reason why the existing group must not be overwritten.
+    pub(super) fn conflict(&self) -> Option<String> {
+        let other = self.existing.filter(|it| it.label != self.saved.label)?;
+        Some(format!(
+            "it has the label {:?} here, and {:?} in the backup. To overwrite it, restore its file with --group",
+            other.label, self.saved.label
+        ))
+    }
+
+    pub(super) fn as_pending(&self) -> PendingGroup {
+        // The time of an unreadable file is only a guess.
+        let backup = self.backup.as_ref().filter(|it| it.bytes.is_some());
+        PendingGroup {
+            subject: self.saved.subject(),
+            backup_time: backup.map_or(0, |it| it.time),
+        }
+    }
+}
+
+fn no_backup(subject: &Subject, histories: &[History]) -> Failure {
+    let oldest = histories
+        .iter()
+        .flat_map(|it| &it.backups)
+        .map(|it| it.time)
+        .min();
+    let reason = match oldest {
+        Some(time) => format!("before {}: choose a later time", rfc3339(time)),
+        None => "here: use a different backup".to_owned(),
+    };
+    Failure::new(format!(
+        "nothing was done: {subject} has no backup {reason}"
+    ))
+}
+
+pub(super) fn candidate(group: &SavedGroup) -> Candidate<'_> {
+    Candidate::new(group.id, &group.label)
+}
+
+fn title(group: &SavedGroup) -> String {
+    candidate(group)
+        .title()
+        .unwrap_or_else(|| group.id.to_string())
+}
+
+/// The cluster's record of the very group that was backed up. `None` if that belongs to a lost or a different cluster.
+fn own_record<'a>(inventory: &'a Inventory<'_>, saved: &SavedGroup) -> Option<&'a GroupRecord> {
+    let record = inventory.records.groups.get(&saved.id)?;
+    (record.bootstrap_id == saved.bootstrap_id).then_some(record)
+}

@@ -1,0 +1,152 @@
+//! The client of the restores in the cluster directory. It goes on at a different host if one fails.
+
+use std::cell::Cell;
+
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{Miss, PAUSE, Session};
+use crate::cli::online::hosts::directory::DirectoryClient;
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cluster::{
+    GroupRecord, NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreReport,
+    RestoreStep, RestoreTarget,
+};
+
+pub(super) struct Reservations<'a> {
+    session: &'a Session<'a>,
+    /// Never empty.
+    urls: Vec<String>,
+    /// The position of the host that is asked next.
+    turn: Cell<usize>,
+}
+
+/// The part of the cluster directory's report that a host of an earlier release lacks.
+#[derive(Deserialize)]
+struct Support {
+    restores: Option<IgnoredAny>,
+}
+
+const ROUTE: &str = "/directory/restores";
+
+impl<'a> Reservations<'a> {
+    /// `None` if the host runs a release before 0.1.4.
+    pub(super) async fn connect(
+        directory: &DirectoryClient<'a>,
+        fleet: &Fleet,
+    ) -> Result<Option<Self>, Failure> {
+        let support: Support = directory.look("").await?;
+
+        let mut urls = vec![directory.url.clone()];
+        urls.extend(fleet.answering().map(|(_, url)| url.to_owned()));
+        Ok(support.restores.map(|_| Self {
+            session: directory.session,
+            urls,
+            turn: Cell::new(0),
+        }))
+    }
+
+    /// As [`Self::connect`], for a command that cannot do without reservations.
+    pub(super) async fn require(session: &'a Session<'a>) -> Result<Self, Failure> {
+        let directory = DirectoryClient::require(session, &[]).await?;
+        Self::connect(&directory, &Fleet::survey(session).await?)
+            .await?
+            .ok_or_else(|| {
+                Failure::new("nothing was done: this needs version 0.1.4 or later on every host")
+            })
+    }
+
+    /// The restores that have not ended. Waits until the cluster directory is ready.
+    pub(super) async fn list(&self) -> Result<Vec<RestoreReport>, Failure> {
+        self.get(ROUTE).await
+    }
+
+    pub(super) async fn pending(&self, restore: u64) -> Result<Vec<PendingGroup>, Failure> {
+        let mut all = Vec::new();
+        loop {
+            let page: Vec<PendingGroup> = self
+                .get(&format!("{ROUTE}/{restore}?skip={}", all.len()))
+                .await?;
+            if page.is_empty() {
+                return Ok(all);
+            }
+            all.extend(page);
+        }
+    }
+
+    /// Begins or continues a restore, and returns its number once all hosts keep clients from these groups.
+    pub(super) async fn reserve(
+        &self,
+        new: &NewRestore,
+        groups: &[PendingGroup],
+    ) -> Result<u64, Failure> {
+        let restore: RestoreReport = self.post(ROUTE, new).await?;
+        for slice in groups.chunks(RESERVATIONS_PER_REQUEST_MAX) {
+            self.step(restore.id, RestoreStep::Reserve(slice.to_vec()))
+                .await?;
+        }
+
+        self.step(restore.id, RestoreStep::Seal).await?;
+        Ok(restore.id)
+    }
+
+    pub(super) async fn step(&self, restore: u64, step: RestoreStep) -> Result<(), Failure> {
+        self.post::<IgnoredAny>(&format!("{ROUTE}/{restore}"), &step)
+            .await?;
+        Ok(())
+    }
+
+    /// One attempt to get the group that is to take a backup.
+    pub(super) async fn prepare(
+        &self,
+        restore: u64,
+        target: &RestoreTarget,
+    ) -> Result<GroupRecord, Miss> {
+        let route = format!("{ROUTE}/{restore}/prepare");
+        self.attempt(&async |url: &str| self.session.exchange(url, &route, target).await)
+            .await
+    }
+
+    /// Repeats `attempt` while it may still succeed.
+    pub(super) async fn retry<T>(
+        &self,
+        attempt: impl AsyncFn() -> Result<T, Miss>,
+    ) -> Result<T, Failure> {
+        let began = Instant::now();
+        loop {
+            match attempt().await {
+                Err(miss) if miss.is_transient() && began.elapsed() < self.session.wait_max() => {
+                    sleep(PAUSE).await
+                }
+                answer => return answer.map_err(Miss::failure),
+            }
+        }
+    }
+
+    async fn get<T: DeserializeOwned>(&self, route: &str) -> Result<T, Failure> {
+        let read = async |url: &str| self.session.read(url, route).await.map_err(Miss::Elsewhere);
+        self.retry(async || self.attempt(&read).await).await
+    }
+
+    async fn post<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Failure> {
+        let exchange = async |url: &str| self.session.exchange(url, route, body).await;
+        self.retry(async || self.attempt(&exchange).await).await
+    }
+
+    async fn attempt<T>(&self, request: &impl AsyncFn(&str) -> Result<T, Miss>) -> Result<T, Miss> {
+        let turn = self.turn.get();
+        let url = self.urls.get(turn).expect("the turn wraps around");
+
+        let answer = Box::pin(request(url)).await;
+        if answer.as_ref().is_err_and(Miss::is_transient) {
+            self.turn.set((turn + 1) % self.urls.len());
+        }
+        answer
+    }
+}

@@ -1,0 +1,85 @@
+//! Restores a file into a hosted group whose replicas have stopped. The cluster replaces that group first.
+
+use std::path::Path;
+
+use axum::body::Body;
+use axum::extract::Request;
+
+use super::identity;
+use super::reservations::Reservations;
+use crate::api::{Changed, now};
+use crate::backup::manifest::SavedGroup;
+use crate::cli::failure::Failure;
+use crate::cli::group_ref::Candidate;
+use crate::cli::online::client::Session;
+use crate::cli::online::hosts::directory::DirectoryClient;
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::hosts::inventory::Group;
+use crate::cluster::{GroupRecord, NewRestore, PendingGroup, RestoreStep};
+
+/// The record of the session's group, if that has a stopped replica and no leader.
+pub(super) async fn find(session: &Session<'_>) -> Option<GroupRecord> {
+    let id = session.group?;
+    if session
+        .cluster()
+        .await
+        .is_ok_and(|(it, _)| it.leader().is_some())
+    {
+        return None;
+    }
+
+    let hosts = session.with_whole_hosts().ok()?;
+    let fleet = Fleet::survey(&hosts).await.ok()?;
+    fleet.list(&hosts, "state=stopped").await.ok()?.get(&id)?;
+
+    let directory = DirectoryClient::find(&hosts, &fleet, &[]).await?;
+    directory.look(&format!("/groups/{id}")).await.ok()
+}
+
+/// `body` has the content of `file`.
+pub(super) async fn replace(
+    session: &Session<'_>,
+    group: &GroupRecord,
+    file: &Path,
+    body: Body,
+) -> Result<Changed, Failure> {
+    let hosts = session.with_whole_hosts()?;
+    let fleet = Fleet::survey(&hosts).await?;
+    let reservations = Reservations::require(&hosts).await?;
+
+    let saved = SavedGroup::of(group);
+    let option = format!(
+        "--group {}",
+        Candidate::new(group.id, &group.label).reference()
+    );
+    let new = NewRestore {
+        key: format!("group {} at {}", group.id, now()),
+        command: identity::command(file, vec![option], session.overrides()),
+        is_whole: false,
+    };
+    let pending = PendingGroup {
+        subject: saved.subject(),
+        backup_time: 0,
+    };
+    let id = reservations.reserve(&new, &[pending]).await?;
+
+    let find_leader = async || {
+        let successor = reservations.prepare(id, &saved.target()).await?;
+        Group::of_record(&successor).leader(&hosts, &fleet).await
+    };
+    let leader = reservations.retry(find_leader).await?;
+
+    let upload = Request::post(format!("/restore?restore={id}"));
+    let restored = hosts
+        .change(&leader.url, upload, body)
+        .await
+        .map_err(|miss| {
+            Failure::new(format!(
+                "{}. The group answers 503 until it is restored",
+                miss.failure()
+            ))
+        })?;
+
+    reservations.step(id, RestoreStep::End).await?;
+    Ok(restored)
+}

@@ -1,0 +1,210 @@
+//! The work of a cluster's restore on each of its groups.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use axum::body::Body;
+use axum::extract::Request;
+use serde_json::{Value, json};
+use tokio::sync::OnceCell;
+
+use super::plan::Job;
+use super::reservations::Reservations;
+use crate::api::Changed;
+use crate::backup::catalog::{Backup, Catalog, NO_BACKUP};
+use crate::backup::file::Header;
+use crate::backup::manifest::SavedGroup;
+use crate::backup::name::rfc3339;
+use crate::cli::bulk::{Outcome, Tally};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::Miss;
+use crate::cli::online::hosts::each::{Attempt, for_each};
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::hosts::inventory::{Group, Inventory};
+use crate::cluster::{RecordState, RestoreStep};
+
+const CANNOT_CREATE: &str = "it does not exist, and the hosts have no directory that can reserve it: upgrade and start all hosts, or use \
+                             `create-group` with its id and label";
+
+pub(super) struct Work<'a> {
+    pub(super) inventory: &'a Inventory<'a>,
+    pub(super) catalog: &'a Catalog,
+    pub(super) mode: Mode<'a>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Mode<'a> {
+    DryRun,
+    /// With the number of the restore.
+    Reserved(&'a Reservations<'a>, u64),
+    /// The hosts cannot reserve groups, so only existing ones are restored.
+    Unreserved,
+}
+
+impl Work<'_> {
+    pub(super) async fn run(&self, jobs: &[Job<'_>], tally: &Tally) {
+        let Inventory { session, fleet, .. } = self.inventory;
+
+        if session.overrides().selection.is_all() {
+            let destroyed = self.destroyed(jobs);
+            tally.expect_more(destroyed.len());
+            for_each(session, fleet, tally, destroyed, async |_, group| {
+                self.record_destruction(group).await
+            })
+            .await;
+        }
+
+        // A retry need not verify the file again.
+        let jobs = jobs
+            .iter()
+            .map(|job| (job.saved.id, (job, OnceCell::new())));
+        for_each(session, fleet, tally, jobs, async |fleet, (job, header)| {
+            self.restore_group(fleet, job, header).await
+        })
+        .await;
+    }
+
+    /// The groups that the backup has as destroyed, except those that are restored.
+    fn destroyed(&self, jobs: &[Job<'_>]) -> BTreeMap<u64, &SavedGroup> {
+        let mut destroyed: BTreeMap<_, _> = self
+            .catalog
+            .manifests
+            .all()
+            .filter(|it| it.is_destroyed)
+            .map(|it| (it.group.id, &it.group))
+            .collect();
+
+        for job in jobs {
+            destroyed.remove(&job.saved.id);
+        }
+        destroyed
+    }
+
+    /// Keeps the id from being used again. A restore never deletes a group.
+    async fn record_destruction(&self, group: &SavedGroup) -> Attempt {
+        let record = self.inventory.records.groups.get(&group.id);
+        // Every cluster gives a name the same ids, so a group with this one is the name's current group.
+        let is_settled = record.is_some_and(|it| {
+            it.state == RecordState::Destroyed || it.name.is_some() || it.last_restore.is_some()
+        });
+        if is_settled {
+            return Ok(Outcome::Already);
+        }
+        if self.inventory.groups.contains_key(&group.id) {
+            return Err(rejected(
+                "it exists, and the backup has it as destroyed: use `destroy-group`, or select others with --groups",
+            ));
+        }
+
+        let directory = self
+            .inventory
+            .directory
+            .as_ref()
+            .ok_or_else(|| rejected(CANNOT_CREATE))?;
+        if matches!(self.mode, Mode::DryRun) {
+            return Ok(Outcome::Planned("would be recorded as destroyed".into()));
+        }
+
+        let route = format!("/groups/{}/forget", group.id);
+        match directory
+            .exchange::<Value>(&route, &json!({ "label": group.label }))
+            .await
+        {
+            // A client has just created the name.
+            Err(Miss::Refused(_)) if group.name.is_some() => Ok(Outcome::Already),
+            answer => answer.map(|_| Outcome::Done),
+        }
+    }
+
+    async fn restore_group(
+        &self,
+        fleet: &Fleet,
+        job: &Job<'_>,
+        header: &OnceCell<Box<Header>>,
+    ) -> Attempt {
+        // No group is created or replaced for a corrupt file.
+        let verified = async {
+            if let Some(reason) = job.conflict() {
+                return Err(rejected(reason));
+            }
+            let backup = job.backup.as_ref().ok_or_else(|| rejected(NO_BACKUP))?;
+            let header = header.get_or_try_init(|| self.verify(job, backup)).await?;
+            Ok((backup, header))
+        };
+        let (backup, header) = match verified.await {
+            Ok(verified) => verified,
+            Err(miss) => return Err(self.release(job, miss).await),
+        };
+
+        let (group, route) = match self.mode {
+            Mode::DryRun => return self.describe(job, backup),
+            Mode::Unreserved => {
+                let group = job.existing.ok_or_else(|| rejected(CANNOT_CREATE))?;
+                (group.clone(), "/restore".to_owned())
+            }
+            Mode::Reserved(reservations, id) => {
+                let record = reservations.prepare(id, &job.saved.target()).await?;
+                if !record.is_restoring {
+                    return Ok(Outcome::Done);
+                }
+                (Group::of_record(&record), format!("/restore?restore={id}"))
+            }
+        };
+
+        let session = self.inventory.session;
+        let leader = group.leader(session, fleet).await?;
+        let file = self
+            .catalog
+            .read_as(backup, header)
+            .await
+            .map_err(rejected)?;
+        match session
+            .change::<Changed>(&leader.url, Request::post(route), Body::from_stream(file))
+            .await
+        {
+            // After a timeout, in contrast, the backup may still become the state.
+            Err(Miss::Refused(failure)) if failure.problem().is_some() => {
+                Err(self.release(job, Miss::Refused(failure)).await)
+            }
+            answer => answer.map(|_| Outcome::Done),
+        }
+    }
+
+    /// Returns the first line that the leader is to get.
+    async fn verify(&self, job: &Job<'_>, backup: &Backup) -> Result<Box<Header>, Miss> {
+        let mut header = self
+            .catalog
+            .verify(&job.saved, backup)
+            .await
+            .map_err(rejected)?;
+        header.backup = self.inventory.session.overrides().apply(header.backup);
+        Ok(Box::new(header))
+    }
+
+    /// A backup that cannot be used must not keep clients from a group that they have had before.
+    async fn release(&self, job: &Job<'_>, reason: Miss) -> Miss {
+        if let Mode::Reserved(reservations, id) = self.mode
+            && job.existing.is_some()
+        {
+            // If this fails too, the command ends with the number of reserved groups.
+            let _ = reservations
+                .step(id, RestoreStep::Release(job.saved.subject()))
+                .await;
+        }
+        reason
+    }
+
+    fn describe(&self, job: &Job<'_>, backup: &Backup) -> Attempt {
+        let time = rfc3339(backup.time);
+        let work = match job.existing {
+            Some(_) => format!("would be restored to {time}, and lose what was written since"),
+            None if self.inventory.directory.is_none() => return Err(rejected(CANNOT_CREATE)),
+            None => format!("would be created and restored to {time}"),
+        };
+        Ok(Outcome::Planned(work))
+    }
+}
+
+fn rejected(reason: impl Display) -> Miss {
+    Miss::Refused(Failure::new(reason.to_string()))
+}

@@ -1,0 +1,275 @@
+//! Restores by name and time, and the reservations of unfinished ones.
+
+use std::fs;
+use std::time::{Duration, SystemTime};
+
+use raft_core::units::HumanDuration;
+use serde_json::Value;
+
+use super::backups::{await_file, delete, scheduled};
+use super::site::Site;
+use crate::common::until;
+
+/// One host with a schedule, which has saved these tenants. The state of each is `old NAME`.
+async fn with_schedule(names: &[&str]) -> Site {
+    let mut site = Site::new();
+    scheduled(&mut site);
+    site.start(&[1]).await;
+
+    for name in names {
+        save(&site, name, &format!("old {name}")).await;
+    }
+    site
+}
+
+/// Sets the state of a tenant, and returns the time of its backup once that second is over.
+async fn save(site: &Site, name: &str, state: &str) -> String {
+    let id = site.set(name, state).await;
+    await_file(site, &format!("saved/g{id}"), state).await;
+    await_file(site, "saved", &site.record(id).await.bootstrap_id.unwrap()).await;
+
+    let listing = site
+        .run(&format!("backups saved --groups {name} --json"), 0, "")
+        .await;
+    let listing: Value = serde_json::from_str(&listing).unwrap();
+    let newest = listing["backups"].as_array().unwrap().last().unwrap();
+    let time = newest["time"].as_str().unwrap();
+
+    let end = humantime::parse_rfc3339(time).unwrap() + Duration::from_secs(1);
+    until(async || SystemTime::now(), |now| *now >= end).await;
+    time.to_owned()
+}
+
+async fn lose_everything(site: &mut Site) {
+    site.stop(&[1]).await;
+    site.start(&[2]).await;
+}
+
+#[tokio::test]
+async fn a_tenant_goes_back_to_the_time_that_the_dry_run_names() {
+    let site = with_schedule(&[]).await;
+    let good = save(&site, "acme", "good state").await;
+    let bad = save(&site, "acme", "bad state").await;
+
+    site.run(
+        "restore saved --groups acme",
+        0,
+        &format!("restored to {bad}"),
+    )
+    .await;
+    site.run(
+        "restore saved --groups acme --at 2020-01-01T00:00:00Z --yes",
+        1,
+        "choose a later time",
+    )
+    .await;
+    site.run(
+        "restore saved --at 2020-01-01T00:00:00Z --yes",
+        1,
+        "nothing was done",
+    )
+    .await;
+
+    let restore = format!("restore saved --groups acme --at {good}");
+    site.run(&restore, 0, &format!("restored to {good}")).await;
+    site.run(&format!("{restore} --yes"), 0, "1 of 1").await;
+    assert_eq!(site.state("acme").await, "good state");
+}
+
+#[tokio::test]
+async fn a_deletion_is_undone_although_the_name_has_a_successor() {
+    let site = with_schedule(&["globex"]).await;
+    let before = save(&site, "acme", "its data").await;
+    delete(&site, "globex").await;
+    delete(&site, "acme").await;
+    save(&site, "acme", "the successor").await;
+
+    site.run("backups saved --groups acme", 0, "deleted by")
+        .await;
+    site.run(
+        "restore saved --groups acme --yes",
+        1,
+        &format!("`--at {before}`"),
+    )
+    .await;
+
+    site.run(&format!("restore saved --at {before} --yes"), 0, "2 of 2")
+        .await;
+    assert_eq!(site.state("acme").await, "its data");
+    assert_eq!(site.state("globex").await, "old globex");
+}
+
+#[tokio::test]
+async fn a_tenant_that_was_restored_first_keeps_its_writes_and_hides_no_other() {
+    let mut site = with_schedule(&["acme", "globex"]).await;
+    lose_everything(&mut site).await;
+    site.run("restore saved --groups acme --yes", 0, "1 of 1")
+        .await;
+    save(&site, "acme", "saved again").await;
+    site.set("acme", "latest write").await;
+
+    site.run("restore saved --yes", 0, "were restored already")
+        .await;
+    assert_eq!(site.state("acme").await, "latest write");
+    assert_eq!(site.state("globex").await, "old globex");
+}
+
+#[tokio::test]
+async fn a_tenant_that_a_client_has_created_after_the_loss_does_not_pass_for_the_lost_one() {
+    let mut site = with_schedule(&["acme"]).await;
+    let last = save(&site, "globex", "old globex").await;
+    lose_everything(&mut site).await;
+    save(&site, "acme", "the successor").await;
+
+    site.run("restore saved --yes", 1, &format!("`--at {last}`"))
+        .await;
+    site.run(&format!("restore saved --at {last} --yes"), 0, "2 of 2")
+        .await;
+    assert_eq!(site.state("acme").await, "old acme");
+}
+
+#[tokio::test]
+async fn the_destination_in_a_hosts_file_is_restored_without_an_intact_manifest() {
+    let mut site = with_schedule(&["acme"]).await;
+    lose_everything(&mut site).await;
+    for entry in fs::read_dir(site.place.path("saved")).unwrap().flatten() {
+        if entry.path().is_file() {
+            fs::write(entry.path(), "{").unwrap();
+        }
+    }
+    fs::write(
+        site.place.path("2.toml"),
+        "id = 2\nbackup.directory = 'saved'",
+    )
+    .unwrap();
+
+    site.run("restore 2.toml --yes", 0, "a manifest is ignored")
+        .await;
+    assert_eq!(site.state("acme").await, "old acme");
+}
+
+#[tokio::test]
+async fn the_schedule_skips_a_reserved_group_and_saves_each_restored_state() {
+    let mut site = Site::with_tenants(&[1], &[]).await;
+    let id = site.set("acme", "of monday").await;
+    site.run("backup monday", 0, "").await;
+    site.set("acme", "of tuesday").await;
+    site.run("backup tuesday", 0, "").await;
+    site.set("globex", "its state").await;
+    site.run("backup other --groups globex", 0, "").await;
+
+    scheduled(&mut site);
+    site.backups.every = HumanDuration(Duration::from_secs(1 << 40));
+    lose_everything(&mut site).await;
+    site.interrupt_restore("acme", id).await;
+    site.run("restore other --yes", 0, "1 of 1").await;
+    await_file(&site, "saved", "globex").await;
+    assert!(!site.place.path(format!("saved/g{id}")).exists());
+
+    for day in ["tuesday", "monday"] {
+        site.run(&format!("restore {day} --yes"), 0, "1 of 1").await;
+        await_file(&site, &format!("saved/g{id}"), day).await;
+    }
+}
+
+#[tokio::test]
+async fn a_name_without_its_backup_stays_reserved_until_the_restore_is_cancelled() {
+    let mut site = Site::with_tenants(&[1], &["globex"]).await;
+    let acme = site.set("acme", "acme").await;
+    site.run("backup saved", 0, "").await;
+    fs::remove_file(site.place.path(format!("saved/g{acme}.backup"))).unwrap();
+    lose_everything(&mut site).await;
+
+    site.run(
+        "restore saved --yes --journal saved/journal",
+        1,
+        "answer 503",
+    )
+    .await;
+    assert_eq!(fs::read_dir(site.place.path("saved")).unwrap().count(), 2);
+    site.run("status", 1, "saved --yes`").await;
+    site.run("backup next", 1, "a restore is unfinished").await;
+    site.run("restore saved --at latest --yes", 1, "a different restore")
+        .await;
+
+    site.run("restore --cancel", 0, "would stay unrestored")
+        .await;
+    let problem = site.directory().get_or_create("acme").await.unwrap_err();
+    assert_eq!(problem.status(), 503);
+
+    site.run("restore --cancel --yes", 0, "given up: 1 of 1")
+        .await;
+    assert_eq!(site.directory().find("acme").await, Ok(None));
+    assert_eq!(site.state("globex").await, "globex");
+    site.run("wait", 0, "healthy").await;
+}
+
+#[tokio::test]
+async fn a_corrupt_backup_leaves_its_group_serving() {
+    let site = Site::with_tenants(&[1], &[]).await;
+    let acme = site.set("acme", "acme").await;
+    site.run("backup saved", 0, "").await;
+    fs::write(site.place.path(format!("saved/g{acme}.backup")), "?").unwrap();
+
+    site.run("restore saved --yes", 1, "corrupt").await;
+    assert_eq!(site.state("acme").await, "acme");
+    assert_eq!(site.directory().report().await.restores, []);
+}
+
+#[cfg(feature = "s3")]
+#[tokio::test]
+async fn s3_backups_are_listed_and_restored_straight_from_the_bucket() {
+    let mut site = with_schedule(&["acme"]).await;
+    lose_everything(&mut site).await;
+
+    let endpoint = super::bucket::serve(site.place.path("")).await;
+    let config = format!(
+        "[backup.s3]\nbucket = 'bucket'\nprefix = 'saved'\nendpoint = '{endpoint}'\nregion = 'test'\n\
+         access_key_id = 'id'\nsecret_access_key = 'secret'"
+    );
+    fs::write(site.place.path("2.toml"), config).unwrap();
+
+    let mut list = crate::common::raftctl("backups s3://bucket/saved");
+    list.env("AWS_ENDPOINT_URL_S3", &endpoint)
+        .env("AWS_ACCESS_KEY_ID", "id")
+        .env("AWS_SECRET_ACCESS_KEY", "secret");
+    crate::common::says(&crate::common::output_of(list).await, 0, "acme");
+
+    site.run("restore 2.toml --yes", 0, "1 of 1").await;
+    assert_eq!(site.state("acme").await, "old acme");
+}
+
+impl Site {
+    /// Leaves a restore that has created this group, and has not loaded its backup.
+    async fn interrupt_restore(&self, name: &str, id: u64) {
+        use raft_cluster::internal::cluster::{
+            NewRestore, PendingGroup, RestoreStep, RestoreTarget, Subject,
+        };
+
+        let directory = self.directory();
+        directory.ready().await.unwrap();
+        let new = NewRestore {
+            key: name.to_owned(),
+            command: String::new(),
+            is_whole: false,
+        };
+        let restore = directory.restores().begin(new).await.unwrap().id;
+
+        let group = PendingGroup {
+            subject: Subject::of(id, name),
+            backup_time: 0,
+        };
+        for step in [RestoreStep::Reserve(vec![group]), RestoreStep::Seal] {
+            directory.step_restore(restore, step).await.unwrap();
+        }
+
+        let target = RestoreTarget {
+            id,
+            label: name.to_owned(),
+            replicas: None,
+            is_pinned: false,
+        };
+        let prepare = async || directory.restores().prepare(restore, target.clone()).await;
+        until(prepare, Result::is_ok).await.unwrap();
+    }
+}
