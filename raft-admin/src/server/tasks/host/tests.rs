@@ -22,6 +22,7 @@ use tokio::time::{interval, timeout};
 use super::sweep::Sweep;
 use super::*;
 use crate::api::HostReport;
+use crate::autopilot::LOOK_EVERY;
 use crate::autopilot::{Autopilot, HostObservation, Mode};
 use crate::backup::BackupConfig;
 use crate::backup::file::Header;
