@@ -113,6 +113,7 @@ mod config;
 mod database;
 mod deprecated;
 mod error;
+mod gathered;
 mod open;
 mod overlay;
 mod pages;

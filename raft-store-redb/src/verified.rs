@@ -1,12 +1,14 @@
-//! A medium that notices every changed byte while the database is open, and reads consecutive pages together.
+//! A medium that notices every changed byte while the database is open, and reads and writes consecutive pages together.
 
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use raft_core::internal::stores::unreadable_as_invalid;
 use redb::{BackendError, StorageBackend};
+
+use crate::gathered::GatheredWrites;
 
 /// Keeps a checksum of each block that was read or written, and compares it with later reads.
 ///
@@ -18,6 +20,7 @@ use redb::{BackendError, StorageBackend};
 pub(crate) struct Verified<B> {
     medium: B,
     ahead: ReadAhead,
+    gathered: Mutex<GatheredWrites>,
     /// The checksums by block. `None` if the block was never read or written as a whole.
     checksums: RwLock<Vec<Option<u32>>>,
 }
@@ -26,13 +29,24 @@ pub(crate) struct Verified<B> {
 /// in parts, and reads the header only while opening.
 const BLOCK: usize = 4096;
 
-impl<B> Verified<B> {
+impl<B: StorageBackend> Verified<B> {
     pub(crate) fn new(medium: B) -> Self {
         Self {
             medium,
             ahead: ReadAhead::default(),
+            gathered: Mutex::default(),
             checksums: RwLock::default(),
         }
+    }
+
+    /// Forgets the bytes that were read ahead before it unlocks, so a read finds each write either waiting or in the medium.
+    fn flush(&self) -> io::Result<()> {
+        let mut gathered = self.gathered();
+        self.ahead.change(|| gathered.flush(&self.medium))
+    }
+
+    fn gathered(&self) -> MutexGuard<'_, GatheredWrites> {
+        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn read_checksums(&self) -> RwLockReadGuard<'_, Vec<Option<u32>>> {
@@ -104,6 +118,10 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        if self.gathered().overlaps(offset, out.len()) {
+            self.flush()?;
+        }
+
         let read = self.ahead.read(&self.medium, offset, out);
         read.map_err(unreadable_as_invalid)?;
         let Some(first) = whole_blocks(offset, out.len()) else {
@@ -116,19 +134,26 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
+        self.flush()?;
         self.ahead.change(|| self.medium.set_len(length))?;
         self.write_checksums().truncate(block_at(length));
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.flush()?;
         self.medium.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         // redb does not read a page while it writes it, so these steps need not be atomic.
         forget(&mut self.write_checksums(), offset, data.len());
-        self.ahead.change(|| self.medium.write(offset, data))?;
+
+        let mut gathered = self.gathered();
+        self.ahead
+            .change(|| gathered.write(&self.medium, offset, data))?;
+        drop(gathered);
+
         if let Some(first) = whole_blocks(offset, data.len()) {
             learn(&mut self.write_checksums(), first, data);
         }
@@ -136,7 +161,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
     }
 
     fn close(&self) -> io::Result<()> {
-        self.medium.close()
+        self.flush().and(self.medium.close())
     }
 
     fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
