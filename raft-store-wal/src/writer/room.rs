@@ -18,7 +18,8 @@ use crate::writer::synced_file::SyncedFile;
 const SMALL_COMMITS_MIN: u32 = 16;
 /// Zeros begin this far after the end of the log, so that they are on the disk before a commit reaches them.
 const ZEROS_LEAD_BYTES: u64 = 256 << 10;
-const ZEROS_BYTES: u64 = 1 << 20;
+/// A commit can wait in the disk's queue behind the zeros, so they take little longer than a commit.
+const ZEROS_BYTES: u64 = 64 << 10;
 /// Without preallocation, a file grows by writes of zeros within these bounds.
 const GROWTH_BYTES_MIN: u64 = 128 << 10;
 const GROWTH_BYTES_MAX: u64 = 1 << 20;
@@ -116,7 +117,7 @@ mod tests {
     #[test]
     fn zeros_stay_ahead_of_a_run_of_small_commits_and_within_the_file() {
         let zeros_kib = |written_kib: u64, commit_kib: fn(u64) -> u64| {
-            let mut room = Room::new(2_048 << 10, written_kib << 10);
+            let mut room = Room::new(480 << 10, written_kib << 10);
             let mut zeros = Vec::new();
             let mut end = 0;
             for number in 0..480 {
@@ -127,8 +128,8 @@ mod tests {
             }
             zeros
         };
-        assert_eq!(zeros_kib(0, |_| 4), [320..1_344, 1_344..2_048]);
-        assert_eq!(zeros_kib(2_048, |_| 4), []);
+        assert_eq!(zeros_kib(0, |_| 4), [320..384, 384..448, 448..480]);
+        assert_eq!(zeros_kib(480, |_| 4), []);
         let mixed = |number| if number % 16 == 0 { 8 } else { 4 };
         assert_eq!(zeros_kib(0, mixed), []);
     }
