@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use std::sync::Arc;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
-use quinn::{ClientConfig, IdleTimeout, ServerConfig, VarInt};
+use quinn::{ClientConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig, VarInt};
 use raft_transport_stream::TransportConfig;
 use raft_transport_stream::tls::Material;
 use socket2::SockRef;
@@ -14,6 +14,9 @@ use crate::close_frame::UntilClosedFactory;
 
 /// Room for packets that arrive while the program is busy. Without it, a busy receiver loses packets.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
+/// The largest packet that the discovery of a path's MTU tries. Most of the CPU time is spent per packet, and data centres often have
+/// jumbo frames. The stack sends ten packets in one system call, which takes less than 64 KiB.
+pub(crate) const PACKET_BYTES_MAX: u16 = 6_500;
 /// The amount of data on one stream that the receiver may not have read yet. Enough for a fast network.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 /// The number of streams for messages from one dialer. Twice the number of lanes, because the old streams
@@ -72,8 +75,13 @@ fn transport(config: &TransportConfig) -> quinn::TransportConfig {
         .saturating_mul(2);
     let streams = u32::try_from(streams.saturating_add(MESSAGE_STREAMS)).unwrap_or(u32::MAX);
     let idle = IdleTimeout::try_from(config.idle_timeout.0);
+
+    let mut discovery = MtuDiscoveryConfig::default();
+    discovery.upper_bound(PACKET_BYTES_MAX);
+
     let mut transport = quinn::TransportConfig::default();
     transport
+        .mtu_discovery_config(Some(discovery))
         .max_concurrent_bidi_streams(VarInt::from_u32(streams))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)

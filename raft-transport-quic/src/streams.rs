@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use crate::accepting::Accepting;
 use crate::closing::close;
 use crate::connections::Connections;
-use crate::endpoint::{self, Settings};
+use crate::endpoint::{self, PACKET_BYTES_MAX, Settings};
 use crate::reset::endpoint_config;
 use crate::runtime::ListedRuntime;
 
@@ -90,12 +90,18 @@ impl QuicStreams {
         let runtime = Handle::try_current().map_err(io::Error::other)?;
         let drivers = Tasks::new(runtime.clone());
         let server = self.settings.server(&self.credentials.current())?;
+
+        let mut config = endpoint_config(&self.credentials);
+        config
+            .max_udp_payload_size(PACKET_BYTES_MAX)
+            .map_err(io::Error::other)?;
         let endpoint = Endpoint::new(
-            endpoint_config(&self.credentials),
+            config,
             Some(server),
             socket,
             Arc::new(ListedRuntime(drivers.clone())),
         )?;
+
         let accepting = Arc::new(Accepting {
             settings: self.settings.clone(),
             credentials: Arc::clone(&self.credentials),
