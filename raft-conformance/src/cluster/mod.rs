@@ -10,13 +10,19 @@ mod parts;
 mod shared_transport;
 
 use std::io::Cursor;
+use std::pin::pin;
+use std::time::Duration;
 
 use raft_core::id::{GroupId, LogIndex};
+use tokio::time::timeout;
 
 use self::machine::Numbers;
 use self::members::{Cluster, IDS, Store};
 pub use self::parts::Parts;
 use crate::transport::{TransportBackend, Verdict, identity, run, run_with_hosts};
+
+/// Long enough for several election timeouts.
+const DISTURBANCE_MAX: Duration = Duration::from_secs(5);
 
 /// Three lone nodes serve one group.
 pub fn lone_nodes_keep_their_writes_under_faults(parts: &mut Parts) -> Verdict {
@@ -106,11 +112,20 @@ async fn fall_behind_a_snapshot(cluster: &mut Cluster<'_>, group: GroupId) {
     cluster.verify().await;
 }
 
+/// Raft promises progress only on a timely network, so the writes may complete after it is healed.
 async fn disturb_the_network(cluster: &mut Cluster<'_>) {
     cluster.phase = "a disturbed network";
-    if let Some(heal) = cluster.network.disturb(1) {
-        cluster.write(5).await;
+    let Some(heal) = cluster.network.disturb(1) else {
+        return;
+    };
+
+    {
+        let mut writes = pin!(cluster.write(5));
+        let outcome = timeout(DISTURBANCE_MAX, &mut writes).await;
         heal();
+        if outcome.is_err() {
+            writes.await;
+        }
     }
     cluster.verify().await;
 }

@@ -118,7 +118,7 @@ pub fn reading_offline_changes_no_byte(store: &mut RegisteredStore) {
     });
 }
 
-/// The new stores are empty, but do not pass for those of a new node.
+/// The new log is empty, but the stores do not pass for those of a new node. They may keep the intact snapshots.
 pub fn a_rebuild_sets_the_data_aside(store: &mut RegisteredStore) {
     let place = directory();
     drop(filled(store, place.path()));
@@ -139,7 +139,7 @@ pub fn a_rebuild_sets_the_data_aside(store: &mut RegisteredStore) {
     let aside = store
         .provider
         .open_read_only(&place.path().join("damaged-1"));
-    assert_filled(aside.expect("the former data opens"));
+    assert_entries(&mut aside.expect("the former data opens"));
 }
 
 const GROUP: GroupId = GroupId::new(7);
@@ -170,17 +170,22 @@ fn filled_host(store: &RegisteredStore, directory: &Path) -> Box<dyn HostStore> 
 
 #[track_caller]
 fn assert_filled(mut stores: ReadOnlyStores) {
+    assert_entries(&mut stores);
+    assert_eq!(
+        stores.snapshots().expect("list").len(),
+        1,
+        "the number of snapshots"
+    );
+}
+
+#[track_caller]
+fn assert_entries(stores: &mut ReadOnlyStores) {
     assert!(!stores.bounds().is_empty(), "the entries are missing");
     assert_eq!(
         stores
             .read(stores.bounds().range(), usize::MAX)
             .expect("read"),
         entries()
-    );
-    assert_eq!(
-        stores.snapshots().expect("list").len(),
-        1,
-        "the number of snapshots"
     );
 }
 
