@@ -18,7 +18,7 @@ use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
 use crate::execution::{Effect, Executor};
 use crate::options::Options;
-use crate::{connection, records};
+use crate::{connection, records, statements};
 
 /// How long a write waits for a lock, which a reader can hold for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -202,6 +202,11 @@ fn connect(files: &Files, options: &Options, dialect: Dialect) -> Result<Connect
             "this database is not replicated, so the other members lack its content: move it aside, and import it with \
              `raftctl restore --raw`",
         ));
+    }
+
+    if !has_schema && statements::pragma(&sql, "page_count")? == 0 {
+        // The change to a WAL writes one page. A journal for it would take three fsyncs, and have no data to protect.
+        sql.execute_batch("PRAGMA journal_mode = MEMORY")?;
     }
     let mode: String = sql.query_one("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
     if mode != "wal" {
