@@ -70,7 +70,8 @@ struct Entry {
     peak: Leases,
     /// All copies of a database share a permit, because one transfer takes two frozen states before it uses either.
     copy_permit: Weak<Permit>,
-    uses: u64,
+    /// How often the database was opened since it was idle.
+    openings: u64,
     last_use: u64,
     is_closing: bool,
 }
@@ -92,8 +93,8 @@ const FILES_OF_COPY: usize = 4;
 const FILES_PER_READ_PERMIT: usize = 12;
 const FILES_PER_COPY_PERMIT: usize = 32;
 
-/// A database is busy after this many uses without an idle time.
-const BUSY_USES_MIN: u64 = 8;
+/// A database is busy once it was opened this often without an idle time. Uses would not tell: a single request makes several.
+const BUSY_OPENINGS_MIN: u64 = 8;
 /// Only this many others stay open. So a pass over all databases takes little memory, and does not displace the busy ones.
 const OCCASIONAL_MAX: usize = 32;
 
@@ -247,6 +248,10 @@ impl State {
         let key = key_of(member.as_ref());
         let entry = self.entries.entry(key).or_insert_with(|| Entry::of(member));
 
+        if entry.peak == Leases::default() {
+            entry.openings += 1;
+        }
+
         self.files -= entry.peak.files();
         entry.leases = entry.leases.with(purpose);
         entry.peak = entry.peak.max(entry.leases);
@@ -262,13 +267,12 @@ impl State {
 
         let entry = self.entry(key);
         *entry.leases.count(purpose) -= 1;
-        entry.uses += 1;
         entry.last_use = now;
         if !entry.is_unused() {
             return;
         }
 
-        if entry.uses < BUSY_USES_MIN {
+        if entry.openings < BUSY_OPENINGS_MIN {
             self.occasional.insert(now, key);
         } else {
             self.busy.insert(now, key);
@@ -303,7 +307,7 @@ impl Entry {
             leases: Leases::default(),
             peak: Leases::default(),
             copy_permit: Weak::new(),
-            uses: 0,
+            openings: 0,
             last_use: 0,
             is_closing: false,
         }
@@ -387,7 +391,7 @@ mod tests {
             let (note, closed) = channel();
             let fixture = Self {
                 set: OpenSet::new(writers * FILES_OF_WRITER),
-                members: (0..100)
+                members: (0..1_000)
                     .map(|number| Arc::new(Numbered(number, note.clone())))
                     .collect(),
             };
@@ -417,10 +421,20 @@ mod tests {
     #[test]
     fn a_pass_over_all_databases_keeps_few_open_and_spares_the_busy_ones() {
         let (fixture, closed) = Fixture::with_room_for(100);
-        fixture.write((0..BUSY_USES_MIN).map(|_| 0));
+        let mut others = 1..;
+        for _ in 1..BUSY_OPENINGS_MIN {
+            fixture.write([0; 20]);
+            fixture.write(others.by_ref().take(OCCASIONAL_MAX));
+            assert!(closed.try_iter().any(|number| number == 0));
+        }
 
-        fixture.write(1..100);
-        assert!(closed.try_iter().eq(1..100 - OCCASIONAL_MAX));
+        fixture.write([0]);
+        fixture.write(others.take(200));
+        assert!(closed.try_iter().all(|number| number != 0));
+        assert_eq!(
+            fixture.set.lock().files,
+            (1 + OCCASIONAL_MAX) * FILES_OF_WRITER
+        );
     }
 
     #[test]
