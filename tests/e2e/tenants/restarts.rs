@@ -1,35 +1,50 @@
-//! The databases of a single host across its restarts.
+//! The databases of a host across its restarts.
 
 use std::fs;
 use std::process::Command;
+
+use serde_json::Value;
 
 use super::TENANTS;
 use super::clients::Clients;
 use crate::processes::Processes;
 
-fn start(processes: &Processes, store: &str) -> Clients {
-    let raft = processes.raft_address(1);
-    let http = format!("127.0.0.1:{}", processes.http_ports[&1]);
+/// Returns clients that ask only this host.
+fn start(processes: &Processes, id: u64, store: &str) -> Clients {
+    let peers: Vec<String> = processes
+        .http_ports
+        .iter()
+        .map(|(peer, port)| {
+            let raft = processes.raft_address(*peer);
+            format!("peers.{peer} = {{ raft = '{raft}', http = '127.0.0.1:{port}' }}")
+        })
+        .collect();
+    let replicas = peers.len();
+    let peers = peers.join("\n");
+
+    let raft = processes.raft_address(id);
+    let http = format!("127.0.0.1:{}", processes.http_ports[&id]);
     let config = format!(
         "cluster = 'tenants'
-         id = 1
+         id = {id}
          http = '{http}'
-         peers.1 = {{ raft = '{raft}', http = '{http}' }}
-         placement.replicas = 1
+         {peers}
+         placement.replicas = {replicas}
          [raft]
          store = '{store}'
          transport = 'tcp'
          listen = '{raft}'
-         directory = '1'
+         directory = '{id}'
+         tuning.election_timeout = '2s'
          tuning.disk_stall_timeout = '60s'"
     );
 
     let mut command = Command::new(TENANTS);
     command.args(["serve", "--stop-with-parent", "--config"]);
-    processes.spawn(1, command, &config);
+    processes.spawn(id, command, &config);
 
     let clients = Clients::default();
-    clients.urls.borrow_mut().insert(1, processes.url(1));
+    clients.urls.borrow_mut().insert(id, processes.url(id));
     clients
 }
 
@@ -38,7 +53,7 @@ async fn a_database_does_not_outlive_a_log_in_memory() {
     let processes = Processes::unstarted(1);
     for store in ["memory", "memory", "wal"] {
         // New clients expect an empty ledger.
-        let clients = start(&processes, store);
+        let clients = start(&processes, 1, store);
         clients.create(1).await.unwrap();
         clients.verify(1).await.unwrap();
         processes.kill(1);
@@ -47,25 +62,34 @@ async fn a_database_does_not_outlive_a_log_in_memory() {
 
 #[tokio::test]
 async fn an_idle_database_that_disappears_is_made_again() {
-    let processes = Processes::unstarted(1);
-    let clients = start(&processes, "wal");
+    let processes = Processes::unstarted(3);
+    let [clients, ..] = [1, 2, 3].map(|id| start(&processes, id, "wal"));
+    let has_replica =
+        |host: &Value| host["groups"]["leader"] == 1 || host["groups"]["follower"] == 1;
     clients.create(1).await.unwrap();
+    processes.until(1, "/raft/host", has_replica).await;
+    clients.verify(1).await.unwrap();
     processes.stop(1).await;
 
-    start(&processes, "wal");
-    processes
-        .until(1, "/raft/host", |host| host["groups"]["leader"] == 1)
-        .await;
-    fs::remove_dir_all(processes.data_directory(1).join("states")).unwrap();
+    start(&processes, 1, "wal");
+    processes.until(1, "/raft/host", has_replica).await;
+    let mut states = fs::read_dir(processes.data_directory(1).join("states")).unwrap();
+    let directory = states.next().unwrap().unwrap().path();
+    fs::remove_dir_all(&directory).unwrap();
 
     clients.pay(1).await.unwrap();
+    let is_rebuilt = async || match directory.join("sqlite.db").metadata() {
+        Ok(file) if file.len() > 0 => Ok(()),
+        Ok(_) | Err(_) => Err("the database is not rebuilt".to_owned()),
+    };
+    processes.repeat(is_rebuilt).await;
     clients.verify(1).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_host_without_tenants_reports_its_version_of_sqlite() {
     let processes = Processes::unstarted(1);
-    start(&processes, "memory");
+    start(&processes, 1, "memory");
 
     let host = processes
         .repeat(async || processes.send(1, "/raft/host", None).await)
