@@ -25,8 +25,9 @@ pub(super) fn silences(
         let in_zone = Vec::from_iter(silent.extract_if(.., |host| zone.hosts.contains(&host.id)));
         let details = match in_zone.as_slice() {
             [only] => silence(only, placement, has_outage),
+            _ if has_outage => format!("{} do not answer. Start them", named_hosts(&zone.hosts)),
             _ => format!(
-                "{} do not answer: start them, or fix the zone's network",
+                "{} do not answer. Start them, or give them up with `hosts remove`",
                 named_hosts(&zone.hosts)
             ),
         };

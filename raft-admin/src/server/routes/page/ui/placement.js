@@ -9,11 +9,12 @@ import { condition } from "./message.js";
 const MOVES_SHOWN = 10;
 
 /**
- * The first problem without its details, which is the cause of the others, and then the verdict.
+ * The first problem without its details, which is the cause of the others, any further zone that is down, and then the verdict.
  * @param {Hosts["health"]} health
  */
 export function headline(health) {
-  const cause = health.troubles.at(0)?.split(/: | \(|, (?:such as|because|so) /)[0];
+  const [first, ...others] = health.troubles.map((trouble) => trouble.split(/: | \(|, (?:such as|because|so) /)[0]);
+  const cause = [first, ...others.filter((other) => /^zone .* is down$/.test(other))].join(", ");
   return cause ? `${cause} · ${verdict(health)}` : verdict(health);
 }
 
@@ -38,7 +39,7 @@ export function showPlacement({ health, hosts, directory }) {
   fill($("groups-noun"), groups === 1 ? "group" : "groups");
   showCount("unavailable-groups", health.unavailable_groups, "unavailable");
   showCount("under-replicated-groups", health.under_replicated_groups, "degraded");
-  showBackups(reports);
+  showBackups(reports, health.unavailable_groups);
   const zones = directory?.zones ?? [];
   $("zoned").hidden = zones.length === 0;
   fillTable($("zones"), ["Zone", "Hosts", "Answering", "Replicas", "If it is lost"], zones.map((zone) => describeZone(zone, { health, hosts, directory })));
@@ -47,8 +48,9 @@ export function showPlacement({ health, hosts, directory }) {
 /**
  * Each host backs up the groups that it leads, so the oldest round counts.
  * @param {HostReport[]} reports
+ * @param {number} unavailable The number of groups for which no leader may answer.
  */
-function showBackups(reports) {
+function showBackups(reports, unavailable) {
   const isScheduled = reports.some(({ verdict }) => typeof verdict?.without_backup === "number");
   const leading = reports.filter(({ groups }) => groups.leader > 0);
   const ages = leading.flatMap(({ verdict }) => verdict?.backup_age ?? []);
@@ -56,8 +58,8 @@ function showBackups(reports) {
 
   const parts = [];
   if (!isScheduled) parts.push("No backups are scheduled");
-  else if (ages.length === 0 || ages.length < leading.length) parts.push("The age of the backups is not known yet");
-  else parts.push(`Backups are at most ${age(Math.max(...ages))} old`);
+  else if (ages.length === 0 || ages.length < leading.length) parts.push("The age of the backups is not known");
+  else parts.push(`Backups${unavailable ? " of the available groups" : ""} are at most ${age(Math.max(...ages))} old`);
   if (isScheduled && lacking) parts.push(`${counted(lacking, "group")} without a recent one`);
 
   fill($("backups"), parts.join(" · "));
