@@ -38,7 +38,7 @@ pub(super) fn remedy_for_groups(directory: &DirectoryReport) -> String {
             .to_owned();
     }
     format!(
-        "the wrong replicas are on host {}, where `groups --host ID` marks them. Set them aside with `discard-group`",
+        "the wrong replicas are on host {}, where `groups --host ID` marks them. Set them aside with `discard-group --rivals --host ID`",
         listed(&directory.rival_hosts)
     )
 }

@@ -190,6 +190,9 @@ fn of_findings(
             Finding::SlowMachine => format!(
                 "has a slow state machine in {groups}: look for slow commands and CPU contention"
             ),
+            Finding::Conflict if verdict.keeps_directory => format!(
+                "has {groups} whose id a member uses for a different group: use `discard-group --rivals --host ID` for that member"
+            ),
             Finding::Conflict => format!(
                 "has {groups} whose id a member uses for a different group, as on the disk of an earlier cluster: keep \
                  clients away, and use `discard-group` on the wrong replicas"

@@ -17,6 +17,7 @@ pub(super) struct ExtraFlags {
     pub(super) any_kind: bool,
     pub(super) accepts_loss: bool,
     erases: bool,
+    pub(super) selects_rivals: bool,
     pub(super) is_raw: bool,
     /// The index above which a raw snapshot continues, if it was given.
     pub(super) raw_above: Option<u64>,
@@ -34,6 +35,7 @@ const ANY_CLUSTER: &str = "any-cluster";
 const ANY_KIND: &str = "any-kind";
 const ACCEPT_LOSS: &str = "raft-accept-loss";
 const ERASE: &str = "raft-erase";
+pub(super) const RIVALS: &str = "raft-rivals";
 const RAW: &str = "raw";
 const ABOVE: &str = "above";
 const CONCURRENCY: &str = "concurrency";
@@ -70,8 +72,12 @@ impl ExtraFlags {
         ]
     }
 
-    pub(super) fn of_discard() -> [Arg; 2] {
+    pub(super) fn of_discard() -> [Arg; 3] {
         [
+            flag(RIVALS)
+                .long("rivals")
+                .conflicts_with_all(["id", ACCEPT_LOSS, ERASE])
+                .help("In place of GROUP: all replicas of the host that are not of the group which the cluster directory has recorded"),
             flag(ACCEPT_LOSS)
                 .long("accept-loss")
                 .help("Go on although the group may lose its quorum, or its last replica"),
@@ -221,6 +227,7 @@ impl FromArgMatches for ExtraFlags {
             any_kind: is_set(ANY_KIND),
             accepts_loss: is_set(ACCEPT_LOSS),
             erases: is_set(ERASE),
+            selects_rivals: is_set(RIVALS),
             is_raw: is_set(RAW),
             raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),

@@ -30,6 +30,32 @@ async fn a_rival_is_not_taken_for_the_tenant_and_can_be_discarded() {
 }
 
 #[tokio::test]
+async fn one_command_sets_all_rivals_of_a_host_aside() {
+    let names = ["acme", "globex"];
+    let mut site = Site::with_tenants(&[1, 2], &names).await;
+    site.run("pin --groups all", 0, "2 of 2").await;
+    site.start(&[3]).await;
+    for name in names {
+        let id = site.directory().cached_id(name).unwrap();
+        let alone = Membership::of_voters([(3, address(3))]).unwrap();
+        site.host(3).create(id, alone).label(name).await.unwrap();
+    }
+    site.comes_to("discard-group --rivals --host 3 --dry-run", 0, "2 of 2")
+        .await;
+
+    site.run("discard-group --host 3 --yes", 2, "GROUP").await;
+    site.run("discard-group --rivals --host 3", 1, "add --yes")
+        .await;
+    site.run("discard-group --rivals --host 1 --yes", 0, "0 of 0")
+        .await;
+    site.comes_to("discard-group --rivals --host 3 --yes", 0, "set aside")
+        .await;
+
+    assert_eq!(site.host(3).copies(0).await.unwrap().len(), 2);
+    site.run("wait --within 60s", 0, "healthy").await;
+}
+
+#[tokio::test]
 async fn a_tenant_without_a_quorum_is_destroyed_only_if_the_operator_accepts_that() {
     let mut site = Site::with_tenants(&[1, 2], &["acme"]).await;
     let id = site.directory().cached_id("acme").unwrap();

@@ -10,7 +10,7 @@ use super::roster::RosterCommand;
 use super::{leaders, status};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, block_on};
-use crate::cli::online::flags::ExtraFlags;
+use crate::cli::online::flags::{ExtraFlags, RIVALS};
 
 /// Commands for hosts with many groups. `status`, `drain` and `replace` of
 /// [`OnlineCommand`](crate::online::OnlineCommand) apply to whole hosts too, unless `--group` selects one group.
@@ -69,6 +69,7 @@ pub enum HostCommand {
     /// check. The host keeps a copy for a while if it can. Without --yes, only describes the replica.
     #[command(args = ExtraFlags::of_discard())]
     #[command(mut_arg("host", |host| host.required(true)))]
+    #[command(mut_arg("id", |id| id.required(false).required_unless_present(RIVALS)))]
     DiscardGroup(DeleteGroup),
     /// Delete a group with its data on every host, permanently.
     ///

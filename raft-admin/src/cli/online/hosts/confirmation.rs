@@ -13,7 +13,7 @@ pub(super) struct Confirmation {
     #[arg(long)]
     pub(super) yes: bool,
     #[arg(long, conflicts_with = "yes", help = dry_run::HELP)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
 }
 
 impl Confirmation {

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::confirmation::Confirmation;
 use super::fleet::Fleet;
 use crate::api::{Deleted, Extended, GroupList, GroupReport};
-use crate::cli::bulk::some_of;
+use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
@@ -62,8 +62,8 @@ pub struct RestartGroup {
 #[derive(Clone, Debug, Args)]
 pub struct DeleteGroup {
     /// The id or the name of the group.
-    #[arg(value_name = "GROUP")]
-    id: GroupRef,
+    #[arg(value_name = "GROUP", required = true)]
+    id: Option<GroupRef>,
     /// The host of the replica.
     #[arg(long, value_name = "ID")]
     host: Option<u64>,
@@ -189,6 +189,10 @@ impl RestartGroup {
 impl DeleteGroup {
     pub(super) async fn discard(&self) -> Result<(), Failure> {
         let mut session = self.client.open_hosts()?;
+        if session.overrides().selects_rivals {
+            return self.discard_rivals(&session).await;
+        }
+
         let target = self.find(&mut session).await?;
         let replica = format!("the replica on host {} of {}", target.host, target.name);
         if !self.confirmation.yes {
@@ -201,6 +205,39 @@ impl DeleteGroup {
             &done,
             &format_args!("deleted {replica}: {}", fate_of_data(&session, &done)),
         )
+    }
+
+    /// The host confirms each rival with the cluster directory before it sets that aside.
+    async fn discard_rivals(&self, session: &Session<'_>) -> Result<(), Failure> {
+        let host = self
+            .host
+            .ok_or_else(|| Failure::new("name a host with --host"))?;
+        let fleet = survey_of(session, Some(host)).await?;
+        let (_, url) = fleet.host(host)?;
+        let mut rivals = fleet.list(session, "").await?;
+        rivals.retain(|_, listed| listed.report.is_rival);
+
+        let candidates = rivals
+            .iter()
+            .map(|(id, listed)| Candidate::new(*id, &listed.report.label));
+        let tally = Tally::of("replicas set aside", candidates);
+        for id in rivals.keys() {
+            let outcome = if self.confirmation.yes {
+                let path = format!("/groups/{id}/discard");
+                session
+                    .post::<Deleted>(url, &path, &())
+                    .await
+                    .map(|_| Outcome::Done)
+            } else if self.confirmation.dry_run {
+                Ok(Outcome::Planned(format!(
+                    "would be set aside on host {host}"
+                )))
+            } else {
+                Err(Failure::new("nothing was done. To confirm, add --yes"))
+            };
+            tally.record(*id, outcome);
+        }
+        tally.finish().conclude(session.is_for_program())
     }
 
     pub(super) async fn destroy(&self) -> Result<(), Failure> {
@@ -229,7 +266,11 @@ impl DeleteGroup {
     }
 
     async fn find(&self, session: &mut Session<'_>) -> Result<Target, Failure> {
-        let id = session.id_of(&self.id).await?;
+        let group = self
+            .id
+            .as_ref()
+            .ok_or_else(|| Failure::new("name a group"))?;
+        let id = session.id_of(group).await?;
         let fleet = survey_of(session, self.host).await?;
         let mut found = replicas(session, &fleet, id).await?;
         // A replica that runs can tell the other members.
