@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use super::command::Command;
 use super::format::command_versions;
-use super::records::State;
+use super::records::{Phase, State};
 use super::restores::RestoreChange;
 use crate::api::directory::HostState;
 use crate::api::restore::Subject;
@@ -151,14 +151,32 @@ impl State {
             }
             Command::Group(id, change) => {
                 let group = self.revised_group(*id, change)?;
-                self.groups.insert(*id, group);
+                let before = self.groups.insert(*id, group);
                 self.recall_members(*id);
+                if before.is_some_and(|it| it.phase == Phase::Forgotten) {
+                    self.keep_if_returned(*id);
+                }
             }
             Command::Hosts(changes) => self.hosts = self.revised_hosts(changes)?,
             Command::Upgrade => self.is_upgraded = true,
             Command::Restore(change) => self.change_restores(change)?,
         }
         Ok(())
+    }
+
+    /// A forgotten group may return while its name is reserved. It has data, so a cancellation must not destroy it.
+    fn keep_if_returned(&mut self, id: u64) {
+        let Some(entry) = self.groups.get(&id) else {
+            return;
+        };
+
+        let subject = Subject::of(id, &entry.label);
+        if let Some(holder) = self.holder(&subject)
+            && holder.is_live
+            && holder.lineage.id == id
+        {
+            self.restores.set_former(&subject, holder.lineage);
+        }
     }
 
     fn change_restores(&mut self, change: &RestoreChange) -> Result<(), String> {

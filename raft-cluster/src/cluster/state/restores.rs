@@ -354,6 +354,13 @@ impl RestoreTable {
         }
     }
 
+    /// Records that clients have had this group, if its subject is reserved.
+    pub(super) fn set_former(&mut self, subject: &Subject, group: Lineage) {
+        if let Some(reservation) = self.reservations.get_mut(subject) {
+            reservation.former = Some(group);
+        }
+    }
+
     pub(super) fn end_census(&mut self) {
         self.doubted.clear();
     }

@@ -138,6 +138,22 @@ fn a_former_group_serves_again_after_a_rejection_or_a_cancellation() {
 }
 
 #[test]
+fn a_cancellation_keeps_a_forgotten_group_that_has_returned() {
+    let mut state = State::ready();
+    state.tell(led(&[1], 1));
+    state.tell(GroupChange::Forget {
+        label: String::new(),
+    });
+
+    let restore = state.reserve_acme("whole");
+    state.tell(led(&[1], 1));
+    assert!(!state.serves_acme());
+
+    state.change(restore, ReservationChange::Cancel).unwrap();
+    assert!(state.serves_acme());
+}
+
+#[test]
 fn an_unfinished_restore_neither_ends_nor_gives_way_to_a_different_whole_one() {
     let (mut state, restore) = loading();
 
