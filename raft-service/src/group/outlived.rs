@@ -13,20 +13,25 @@ use super::machines::STATES;
 pub(crate) struct Marker(File);
 
 const MARKER: &str = "log-is-in-memory";
-/// The states of the last run are kept, in case that the store was chosen by mistake.
+/// The states of the last run with a log in memory.
 const PREVIOUS: &str = "states.previous";
+/// The states of the last run with a durable log. They are kept apart, because the store may have been changed by mistake.
+const DURABLE: &str = "states.durable";
 
 /// Moves the states aside if their log was in memory, or if the new one is.
 pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Result<(), Failure> {
     let states = data_directory.join(STATES);
-    let previous = data_directory.join(PREVIOUS);
-    if !states.exists() || (is_durable && !states.join(MARKER).exists()) {
+    let was_durable = !states.join(MARKER).exists();
+    if !states.exists() || (is_durable && was_durable) {
         return Ok(());
     }
 
-    // Fails if their node still runs.
-    drop(Marker::create(data_directory)?);
+    if !was_durable {
+        // Fails if their node still runs.
+        drop(Marker::create(data_directory)?);
+    }
 
+    let previous = data_directory.join(if was_durable { DURABLE } else { PREVIOUS });
     let cannot = || format!("cannot move {} to {}", states.display(), previous.display());
     match fs::remove_dir_all(&previous) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -92,7 +97,23 @@ mod tests {
             set_aside_outlived(data, is_durable).unwrap();
             let stays = was_durable && is_durable;
             assert_eq!(data.join("states/7").exists(), stays);
-            assert_eq!(data.join("states.previous/7").exists(), !stays);
+            assert_eq!(data.join("states.previous/7").exists(), !was_durable);
         }
+    }
+
+    #[test]
+    fn the_states_of_a_durable_log_outlast_runs_with_a_log_in_memory() {
+        let place = tempfile::tempdir().unwrap();
+        let data = place.path();
+        fs::create_dir_all(data.join("states/7")).unwrap();
+
+        for _ in 0..2 {
+            set_aside_outlived(data, false).unwrap();
+            drop(Marker::create(data).unwrap());
+        }
+        set_aside_outlived(data, true).unwrap();
+
+        assert!(data.join("states.durable/7").exists());
+        assert!(!data.join(DURABLE).join(MARKER).exists());
     }
 }
