@@ -163,7 +163,11 @@ impl Directory {
         match refreshed.and_then(|it| it.check_complete()) {
             Ok(()) => match cached() {
                 Some(group) => Ok(Some(group)),
-                None => check_sole_cluster(&self.local).map(|()| None),
+                None => {
+                    // A reservation may have arrived since the check.
+                    reserved::check_name(&self.local, name)?;
+                    check_sole_cluster(&self.local).map(|()| None)
+                }
             },
             Err(problem) => self.find_elsewhere(name).await.map(Some).ok_or(problem),
         }

@@ -86,7 +86,7 @@ async fn a_stopped_group_is_restored_from_a_single_file() {
 }
 
 #[tokio::test]
-async fn a_stopped_group_without_a_name_is_restored_under_its_id() {
+async fn a_stopped_group_without_a_name_keeps_its_replicas_because_its_id_cannot_be_used_again() {
     let mut site = Site::new();
     site.panics_at = Some(FATAL);
     site.start(&[1, 2]).await;
@@ -105,7 +105,15 @@ async fn a_stopped_group_without_a_name_is_restored_under_its_id() {
     };
     until(propose, |running| *running < 2).await;
 
-    site.run("restore saved --yes", 0, "1 of 1").await;
-    assert_eq!(site.state("7").await, "before");
-    site.run("wait --within 60s", 0, "healthy").await;
+    site.run("restore saved --yes", 1, "with a new id").await;
+    assert_eq!(site.directory().report().await.restores, []);
+    for id in 1..=2 {
+        assert!(
+            site.host(id)
+                .group(GroupId::new(7))
+                .await
+                .unwrap()
+                .is_some()
+        );
+    }
 }

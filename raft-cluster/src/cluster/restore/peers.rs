@@ -68,7 +68,7 @@ async fn discard(local: &Local, group: Lineage) -> Result<Answer, Problem> {
         return Ok(Answer::Done);
     };
 
-    // The question may come late, and the id may belong to the restored group by then.
+    // The question may come after a cancellation, and the replica may be of a different group with this id.
     let is_meant = view.bootstrap.is_none() || view.bootstrap == group.bootstrap;
     if !is_meant || !current.copy.read().is_group_reserved(group.id) {
         return Ok(Answer::Failed(

@@ -100,6 +100,13 @@ async fn give_up_if_stopped(
         return Ok(());
     }
 
+    if !entry.is_named {
+        return Err(rejected(
+            &"too many of its replicas have stopped or are lost, and a host uses an id only once: use `create-group` with a new id, \
+              and restore the file with --group. If all its disks are lost, `forget-group` frees the id",
+        ));
+    }
+
     let members = Vec::from_iter(entry.members.all());
     let discarded = confirming(local, &members, RestoreQuestion::Discard(group)).await;
     if let Some(host) = without(&stopped, &discarded).first() {
@@ -108,14 +115,10 @@ async fn give_up_if_stopped(
         )));
     }
 
-    // A silent member discards the replica of a destroyed group when it returns. But only a forgotten id can be used again.
-    let change = if entry.is_named {
-        GroupChange::Destroyed {
-            bootstrap: group.bootstrap,
-            at: entry.members.as_of,
-        }
-    } else {
-        GroupChange::Forget { label: entry.label }
+    // A silent member discards its replica when it returns.
+    let change = GroupChange::Destroyed {
+        bootstrap: group.bootstrap,
+        at: entry.members.as_of,
     };
     current.update(vec![Command::Group(group.id, change)]).await
 }

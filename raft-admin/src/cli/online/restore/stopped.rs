@@ -17,7 +17,7 @@ use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Group;
 use crate::cluster::{GroupRecord, NewRestore, PendingGroup, RestoreStep};
 
-/// The record of the session's group, if that has a stopped replica and no leader.
+/// The record of the session's group, if that has a name, a stopped replica and no leader.
 pub(super) async fn find(session: &Session<'_>) -> Option<GroupRecord> {
     let id = session.group?;
     if session
@@ -33,7 +33,8 @@ pub(super) async fn find(session: &Session<'_>) -> Option<GroupRecord> {
     fleet.list(&hosts, "state=stopped").await.ok()?.get(&id)?;
 
     let directory = DirectoryClient::find(&hosts, &fleet, &[]).await?;
-    directory.look(&format!("/groups/{id}")).await.ok()
+    let record: GroupRecord = directory.look(&format!("/groups/{id}")).await.ok()?;
+    record.name.is_some().then_some(record)
 }
 
 /// `body` has the content of `file`.

@@ -143,7 +143,10 @@ impl Work<'_> {
                 (group.clone(), "/restore".to_owned())
             }
             Mode::Reserved(reservations, id) => {
-                let record = reservations.prepare(id, &job.saved.target()).await?;
+                let record = match reservations.prepare(id, &job.saved.target()).await {
+                    Err(miss) if !miss.is_transient() => return Err(self.release(job, miss).await),
+                    answer => answer?,
+                };
                 if !record.is_restoring {
                     return Ok(Outcome::Done);
                 }
