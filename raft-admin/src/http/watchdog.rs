@@ -3,6 +3,7 @@
 //! A change of the membership or a backup may take hours, so no time limit suits them. And the system keeps the
 //! connections of a frozen process alive. So the node gets health checks while the work lasts.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -41,29 +42,44 @@ pub(crate) async fn while_alive<T>(
 /// Becomes ready when a node should no longer be waited for.
 pub(crate) type Silence = BoxFuture<'static, ()>;
 
-/// Waits until Raft's `evidence` makes a node suspect, and its admin API at `url` then fails to answer `within` this time.
+/// Waits until `host` is among the `links_down`, and its admin API at `url` then fails to answer `within` this time.
 ///
 /// A refused connection is no silence: the node may be finishing its last requests, and otherwise they fail by themselves.
-pub(crate) fn silence<T: Send + Sync + 'static>(
+pub(crate) fn silence(
     client: &HttpClient,
     url: &str,
-    mut evidence: watch::Receiver<T>,
-    is_suspect: impl Fn(&T) -> bool + Send + Sync + 'static,
+    mut links_down: watch::Receiver<BTreeSet<u64>>,
+    host: u64,
     within: Duration,
 ) -> Silence {
     let client = client.clone();
     let url = url.to_owned();
 
     Box::pin(async move {
-        while evidence.wait_for(&is_suspect).await.is_ok() {
-            let check = Box::pin(answers(&client, &url));
-            if within.is_zero() || timeout(within, check).await.is_err() {
+        while links_down
+            .wait_for(|down| down.contains(&host))
+            .await
+            .is_ok()
+        {
+            if within.is_zero() {
                 return;
             }
-            sleep(ASK_EVERY).await;
+            tokio::select! {
+                biased;
+                _ = Box::pin(answers(&client, &url)) => sleep(ASK_EVERY).await,
+                () = sleep_in_steps(within) => return,
+            }
         }
         std::future::pending().await
     })
+}
+
+/// A pause of this process ends only one step, and so does not pass for the silence of a different one.
+async fn sleep_in_steps(time: Duration) {
+    const STEPS: u32 = 10;
+    for _ in 0..STEPS {
+        sleep(time / STEPS).await;
+    }
 }
 
 /// Asks until there is an answer.

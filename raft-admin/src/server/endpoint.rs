@@ -13,7 +13,6 @@ use axum::middleware::Next;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::capture_connection;
-use raft_core::consensus::Leadership;
 use raft_core::id::{ClusterId, NodeId};
 use raft_core::store::StoreError;
 use raft_transport_stream::tls::Credentials;
@@ -58,13 +57,6 @@ pub(crate) struct Endpoint {
     _follows_files: JoinSet<()>,
     /// It has the token for requests to other nodes.
     access: Access,
-}
-
-/// The node to which a request is passed on.
-pub(super) enum Recipient {
-    Node(NodeId),
-    /// The leader, with the local replica's view of who leads.
-    Leader(NodeId, watch::Receiver<Leadership>),
 }
 
 /// Learns from the first request which server serves this API.
@@ -168,21 +160,10 @@ impl Endpoint {
     }
 
     /// Passes a request on to the admin API of another node, and waits as long as that node is alive.
-    pub(super) async fn pass_on(
-        &self,
-        to: Recipient,
-        request: Request,
-    ) -> Result<Response, Problem> {
+    pub(super) async fn pass_on(&self, to: NodeId, request: Request) -> Result<Response, Problem> {
         let url = request.uri().to_string();
         let api = url.rsplit_once('/').map_or(url.as_str(), |(api, _)| api);
-
-        let silence = match to {
-            Recipient::Node(node) => self.silence_of_host(node.get(), api, SUSPECT_ANSWERS_WITHIN),
-            Recipient::Leader(leader, view) => {
-                let is_deposed = move |view: &Leadership| view.leader != Some(leader);
-                silence(&self.client, api, view, is_deposed, SUSPECT_ANSWERS_WITHIN)
-            }
-        };
+        let silence = self.silence_of_host(to.get(), api, SUSPECT_ANSWERS_WITHIN);
 
         // Boxed for the same reason as `exchange`.
         let relayed: BoxFuture<'_, _> =
@@ -216,14 +197,7 @@ impl Endpoint {
 
     /// Waits until the link with a host is down, and its admin API at the URL `api` does not answer `within` this time.
     pub(super) fn silence_of_host(&self, host: u64, api: &str, within: Duration) -> Silence {
-        let is_down = move |down: &BTreeSet<u64>| down.contains(&host);
-        silence(
-            &self.client,
-            api,
-            self.links_down.subscribe(),
-            is_down,
-            within,
-        )
+        silence(&self.client, api, self.links_down.subscribe(), host, within)
     }
 
     /// Replaces the credentials of a client with those of this node.

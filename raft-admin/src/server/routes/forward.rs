@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::parameters::value;
 use crate::api::Problem;
 use crate::http::{HOPS, Retry};
-use crate::server::endpoint::{Endpoint, Recipient};
+use crate::server::endpoint::Endpoint;
 use crate::server::replica::Api;
 
 /// How many nodes have passed a request on, in a header.
@@ -83,10 +83,7 @@ pub(super) async fn to_leader(api: Api, request: Request, next: Next) -> Respons
     let hops = Hops::of(request.headers());
     let url = leader.and_then(|leader| hops.url(&api, leader, &route_of(request.uri())));
     match leader.zip(url) {
-        Some((leader, url)) => {
-            let to = Recipient::Leader(leader, api.node.watch());
-            pass_on(&api, request, to, &url).await
-        }
+        Some((node, url)) => pass_on(&api, request, node, leader, &url).await,
         // This node leads, or its answer says what it knows about the leader.
         None => next.run(request).await,
     }
@@ -121,7 +118,7 @@ async fn to_node(
         Err(problem) => return problem.into_response(),
     };
     match url(named).filter(|_| Hops::of(request.headers()).may_pass()) {
-        Some(url) => pass_on(endpoint, request, Recipient::Node(named), &url).await,
+        Some(url) => pass_on(endpoint, request, named, None, &url).await,
         None => {
             let text = "the URL of that node's admin API is not known here";
             Problem::new(StatusCode::NOT_FOUND, "refused", &text).into_response()
@@ -150,16 +147,18 @@ pub(super) fn route_of(uri: &Uri) -> String {
     }
 }
 
-async fn pass_on(api: &Endpoint, mut request: Request, to: Recipient, url: &str) -> Response {
+async fn pass_on(
+    api: &Endpoint,
+    mut request: Request,
+    to: NodeId,
+    leader: Option<NodeId>,
+    url: &str,
+) -> Response {
     let next = Hops::of(request.headers()).next();
     match url.parse() {
         Ok(url) => *request.uri_mut() = url,
         Err(_) => {
             let text = format!("{url} is not the URL of an admin API");
-            let leader = match to {
-                Recipient::Leader(leader, _) => Some(leader),
-                Recipient::Node(_) => None,
-            };
             return Problem::not_leader(leader, &text).into_response();
         }
     }
@@ -215,8 +214,7 @@ impl Hops {
         let request = Request::post(url).header(HOPS, self.next());
         let request = request.header(CONTENT_TYPE, "application/json");
         let body = Body::from(serde_json::to_vec(body).ok()?);
-        let to = Recipient::Leader(node, api.node.watch());
-        Some(api.pass_on(to, request.body(body).ok()?).await)
+        Some(api.pass_on(node, request.body(body).ok()?).await)
     }
 }
 
