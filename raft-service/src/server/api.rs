@@ -25,6 +25,8 @@ use crate::service::Parts;
 pub(super) struct Api {
     credentials: Option<Arc<Credentials>>,
     is_https: bool,
+    /// The file descriptors that one client may need.
+    files_per_client: usize,
     access: CurrentAccess,
     limits: watch::Sender<HttpLimits>,
     /// Known once the application is open.
@@ -39,10 +41,14 @@ impl Api {
         credentials: Option<Arc<Credentials>>,
         limits: watch::Sender<HttpLimits>,
     ) -> Self {
-        limits.send_replace(limits_of(config, None));
+        // A forwarded request has a second connection.
+        let files_per_client = if parts.routing.is_some() { 2 } else { 1 };
+        limits.send_replace(limits_of(config, None, files_per_client));
+
         Self {
             credentials,
             is_https: config.https,
+            files_per_client,
             access: CurrentAccess::new(access_of(parts, config)),
             limits,
             engine: OnceLock::new(),
@@ -51,14 +57,15 @@ impl Api {
 
     pub(super) fn set_engine(&self, engine: &Engine, config: &ServiceConfig) {
         self.engine.get_or_init(|| engine.clone());
-        self.limits.send_replace(limits_of(config, Some(engine)));
+        self.limits
+            .send_replace(limits_of(config, Some(engine), self.files_per_client));
     }
 
     /// Takes the settings that may change while the API is served.
     pub(super) fn reload(&self, parts: &Parts, config: &ServiceConfig) {
         self.access.set(access_of(parts, config));
         self.limits
-            .send_replace(limits_of(config, self.engine.get()));
+            .send_replace(limits_of(config, self.engine.get(), self.files_per_client));
     }
 
     pub(super) fn http_server(&self, listener: TcpListener) -> HttpServer {
@@ -165,10 +172,14 @@ fn access_of(parts: &Parts, config: &ServiceConfig) -> Access {
     }
 }
 
-fn limits_of(config: &ServiceConfig, engine: Option<&Engine>) -> HttpLimits {
+fn limits_of(
+    config: &ServiceConfig,
+    engine: Option<&Engine>,
+    files_per_client: usize,
+) -> HttpLimits {
     let of_states = engine.map_or(0, |engine| (engine.open_files)());
     let mut limits = config.limits.clone();
-    limits.connections_max = connections_max(limits.connections_max, of_states);
+    limits.connections_max = connections_max(limits.connections_max, of_states, files_per_client);
     limits
 }
 

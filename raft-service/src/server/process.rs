@@ -64,12 +64,13 @@ impl Hangups {
 
 /// Raises the limit of this process as far as the system permits. Returns how many clients may be connected, at
 /// most `wanted`, so that the store and the other nodes always have enough files left. The state machines need `of_states` more.
-pub(super) fn connections_max(wanted: usize, of_states: usize) -> usize {
+pub(super) fn connections_max(wanted: usize, of_states: usize, per_client: usize) -> usize {
     let limit = raise_limit().and_then(|files| usize::try_from(files).ok());
-    let Some(files) = limit.filter(|files| for_clients(*files, of_states) < wanted) else {
+    let Some(files) = limit.filter(|files| for_clients(*files, of_states, per_client) < wanted)
+    else {
         return wanted.max(1);
     };
-    let connections = for_clients(files, of_states);
+    let connections = for_clients(files, of_states, per_client);
     tracing::warn!(
         "the limit of {files} open files leaves room for {connections} clients, and limits.connections_max is \
          {wanted}: raise the limit (`ulimit -n`, or LimitNOFILE)"
@@ -77,9 +78,10 @@ pub(super) fn connections_max(wanted: usize, of_states: usize) -> usize {
     connections
 }
 
-fn for_clients(files: usize, of_states: usize) -> usize {
+fn for_clients(files: usize, of_states: usize, per_client: usize) -> usize {
     let files = files.saturating_sub(of_states);
-    (files - KEPT_BACK.min(files / 2)).max(1)
+    let free = files - KEPT_BACK.min(files / 2);
+    (free / per_client).max(1)
 }
 
 /// Raises the limit of open files. Returns the limit that holds afterwards, or `None` if there is no limit.
@@ -113,14 +115,19 @@ mod tests {
     #[test]
     fn clients_get_at_least_half_of_a_low_limit_of_open_files() {
         assert_eq!(
-            [0, 256, 512, 1024].map(|files| for_clients(files, 0)),
+            [0, 256, 512, 1024].map(|files| for_clients(files, 0, 1)),
             [1, 128, 256, 768]
         );
     }
 
     #[test]
     fn clients_leave_the_files_of_the_state_machines() {
-        assert_eq!(for_clients(1024, 256), 512);
+        assert_eq!(for_clients(1024, 256, 1), 512);
+    }
+
+    #[test]
+    fn clients_leave_the_files_of_their_forwarded_requests() {
+        assert_eq!(for_clients(1024, 256, 2), 256);
     }
 
     #[cfg(target_os = "linux")]
