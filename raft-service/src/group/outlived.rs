@@ -15,10 +15,10 @@ pub(crate) struct Marker(File);
 const MARKER: &str = "log-is-in-memory";
 /// The states of the last run with a log in memory.
 const PREVIOUS: &str = "states.previous";
-/// The states of the last run with a durable log. They are kept apart, because the store may have been changed by mistake.
-const DURABLE: &str = "states.durable";
+/// Every durable store has this file.
+const STORE_LOCK: &str = "lock";
 
-/// Moves the states aside if their log was in memory, or if the new one is.
+/// Moves the states aside if their log was in memory, or if the new one is. Fails for the states of a durable store.
 pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Result<(), Failure> {
     let states = data_directory.join(STATES);
     let was_durable = !states.join(MARKER).exists();
@@ -29,9 +29,14 @@ pub(crate) fn set_aside_outlived(data_directory: &Path, is_durable: bool) -> Res
     if !was_durable {
         // Fails if their node still runs.
         drop(Marker::create(data_directory)?);
+    } else if data_directory.join(STORE_LOCK).exists() {
+        return Err(Failure::new(format!(
+            "{} has the states of a durable store, which a log in memory cannot continue: set `store` back, or choose a different data directory",
+            states.display()
+        )));
     }
 
-    let previous = data_directory.join(if was_durable { DURABLE } else { PREVIOUS });
+    let previous = data_directory.join(PREVIOUS);
     let cannot = || format!("cannot move {} to {}", states.display(), previous.display());
     match fs::remove_dir_all(&previous) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -97,23 +102,20 @@ mod tests {
             set_aside_outlived(data, is_durable).unwrap();
             let stays = was_durable && is_durable;
             assert_eq!(data.join("states/7").exists(), stays);
-            assert_eq!(data.join("states.previous/7").exists(), !was_durable);
+            assert_eq!(data.join("states.previous/7").exists(), !stays);
         }
     }
 
     #[test]
-    fn the_states_of_a_durable_log_outlast_runs_with_a_log_in_memory() {
+    fn a_log_in_memory_is_rejected_beside_the_states_of_a_durable_one() {
         let place = tempfile::tempdir().unwrap();
         let data = place.path();
         fs::create_dir_all(data.join("states/7")).unwrap();
 
-        for _ in 0..2 {
-            set_aside_outlived(data, false).unwrap();
-            drop(Marker::create(data).unwrap());
-        }
-        set_aside_outlived(data, true).unwrap();
+        drop(raft_core::store::DirectoryLock::acquire(data).unwrap());
 
-        assert!(data.join("states.durable/7").exists());
-        assert!(!data.join(DURABLE).join(MARKER).exists());
+        let failure = set_aside_outlived(data, false).unwrap_err();
+        assert!(failure.to_string().contains("durable store"), "{failure}");
+        assert!(data.join("states/7").exists());
     }
 }
