@@ -32,9 +32,23 @@ pub(super) fn scripts(folder: &Dir<'_>) -> Result<Vec<Script>, Error> {
         let sql = file
             .contents_utf8()
             .ok_or_else(|| invalid("a migration must be UTF-8"))?;
+        if sql.lines().any(begins_reversal) {
+            return Err(invalid(
+                "its down section would run too, and undo the migration: remove that section",
+            ));
+        }
+
         scripts.push(Script::new(number, &name, sql));
     }
     Ok(scripts)
+}
+
+/// dbmate, goose and sql-migrate name their files as sqlx does, but keep both directions in one.
+fn begins_reversal(line: &str) -> bool {
+    const MARKERS: [&str; 3] = ["--migrate:down", "--+goosedown", "--+migratedown"];
+
+    let compact: String = line.to_ascii_lowercase().split_whitespace().collect();
+    MARKERS.iter().any(|marker| compact.starts_with(marker))
 }
 
 fn number_of(name: &str) -> Option<i64> {

@@ -45,7 +45,8 @@ pub struct Migrations {
 /// Cargo does not notice a new file. Let your `build.rs` print `cargo::rerun-if-changed=migrations`.
 ///
 /// # Errors
-/// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have the same number.
+/// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have the same number. Also if a
+/// script has a down section, such as `-- migrate:down`.
 #[macro_export]
 macro_rules! migrations {
     ($folder:tt) => {{

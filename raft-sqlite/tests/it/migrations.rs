@@ -134,3 +134,14 @@ fn an_invalid_folder_is_rejected_with_the_reason() {
         assert!(error.to_string().contains(reason), "{error}");
     }
 }
+
+#[test]
+fn a_script_that_would_undo_itself_is_rejected() {
+    for marker in ["-- migrate:down", "-- +goose Down", "-- +migrate Down"] {
+        let script = format!("CREATE TABLE t(n);\n{marker}\nDROP TABLE t;");
+        let files = [DirEntry::File(File::new("1_a.sql", script.as_bytes()))];
+
+        let error = Migrations::from_folder(&Dir::new("", &files)).unwrap_err();
+        assert!(error.to_string().contains("down section"), "{error}");
+    }
+}
