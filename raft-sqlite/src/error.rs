@@ -98,6 +98,10 @@ impl From<rusqlite::Error> for Error {
             ErrorCode::DatabaseCorrupt if i32::from(cause.extended_code) == ffi::SQLITE_CORRUPT_VTAB => Self::rejected(format!(
                 "a full-text index does not match its content ({error}): run its 'rebuild' command"
             )),
+            // A write to a full-text index while `fts5vocab` reads it. The extended code may follow a fault of the disk.
+            ErrorCode::OperationAborted if i32::from(cause.extended_code) == ffi::SQLITE_ABORT => Self::rejected(format!(
+                "{error}: a table has changed while it was read, so finish the read first"
+            )),
             ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase => Self::Corrupt(error.into()),
             _ => Self::Failed(error.into()),
         }

@@ -24,6 +24,8 @@ pub(crate) struct Runner {
     guard: Guard,
     /// The actions of the latest attempt.
     observed: Observed,
+    /// Whether any attempt of the latest transaction has defined a table. A failure may have rolled that table back.
+    has_defined_table: bool,
     /// Whether a rejection of the current attempt must end the transaction.
     pub(super) needs_whole_rollback: bool,
     /// The `schema_version` at which the schema was last read from the file, if that is known.
@@ -44,13 +46,15 @@ impl Runner {
             options: options.clone(),
             dialect,
             observed: Observed::default(),
+            has_defined_table: false,
             needs_whole_rollback: false,
             loaded_version: None,
             stored_dates: None,
         })
     }
 
-    pub(crate) fn begin(&self) -> Result<(), Error> {
+    pub(crate) fn begin(&mut self) -> Result<(), Error> {
+        self.has_defined_table = false;
         self.execute("BEGIN IMMEDIATE")
     }
 
@@ -100,6 +104,7 @@ impl Runner {
 
         // A virtual table does not know the savepoints from before its creation.
         self.needs_whole_rollback |= observed.has_created_virtual_table;
+        self.has_defined_table |= observed.has_defined_table;
         self.observed = observed;
 
         if self.observed.has_largest_rowid {
@@ -134,12 +139,14 @@ impl Runner {
             && (self.observed.drops.may_cascade() || tables::has_virtual(&self.sql)?))
     }
 
-    /// Whether an `AUTOINCREMENT` is the only reason besides the disk for the latest attempt to fail with `SQLITE_FULL`.
-    pub(super) fn may_exhaust_sequence(&self) -> Result<bool, Error> {
+    /// Whether an `AUTOINCREMENT` or a full-text index is the only reason besides the disk for the latest attempt to fail with
+    /// `SQLITE_FULL`.
+    pub(super) fn may_exhaust_numbers(&self) -> Result<bool, Error> {
         let has_quota = pragma(&self.sql, "max_page_count")? < i64::from(i32::MAX);
         Ok(!has_quota
-            && (self.observed.has_defined_table
-                || self.sql.table_exists(None, "sqlite_sequence")?))
+            && (self.has_defined_table
+                || self.sql.table_exists(None, "sqlite_sequence")?
+                || tables::has_virtual(&self.sql)?))
     }
 
     pub(super) fn execute(&self, statement: &str) -> Result<(), Error> {

@@ -18,7 +18,8 @@ pub(super) struct Transaction<'a, W> {
 
 const INCONSISTENT: &str = "the statements would make an index or the schema inconsistent: if the schema has a text in double \
     quotes, create that object again with single quotes";
-const EXHAUSTED: &str = "AUTOINCREMENT must stay below the largest rowid";
+const EXHAUSTED: &str =
+    "AUTOINCREMENT must stay below the largest rowid, and a full-text index below 2,000 segments";
 
 impl<'a, T, W: Fn(&mut Runner) -> Result<T, Error>> Transaction<'a, W> {
     pub(super) fn begin(runner: &'a mut Runner) -> Result<Self, Error> {
@@ -76,7 +77,7 @@ impl<'a, T, W: Fn(&mut Runner) -> Result<T, Error>> Transaction<'a, W> {
                 check::integrity(&self.runner.sql)?;
                 INCONSISTENT
             }
-            Some(ErrorCode::DiskFull) if self.runner.may_exhaust_sequence()? => {
+            Some(ErrorCode::DiskFull) if self.runner.may_exhaust_numbers()? => {
                 self.runner.roll_back()?;
                 self.runner.sql.execute_batch("PRAGMA cache_spill = OFF")?;
                 self.avoids_disk = true;

@@ -28,6 +28,13 @@ impl Drops {
                 self.preparing = Some(table_name.to_owned());
                 return;
             }
+            // SQLite removes the table from the schema after it has handled the foreign keys.
+            AuthAction::Delete {
+                table_name: "sqlite_master",
+            } => {
+                self.preparing = None;
+                return;
+            }
             AuthAction::Insert { table_name }
             | AuthAction::Update { table_name, .. }
             | AuthAction::Delete { table_name } => table_name,
@@ -35,8 +42,7 @@ impl Drops {
         };
 
         match &self.preparing {
-            // SQLite removes the table from its own tables after it has handled the foreign keys.
-            Some(_) if written.starts_with("sqlite_") => self.preparing = None,
+            Some(_) if written.starts_with("sqlite_") => {} // As when a trigger connects a virtual table.
             Some(parent) if parent != written => {
                 self.parents.insert(written.to_owned(), parent.clone());
                 self.watched.insert(written.to_owned());

@@ -159,6 +159,12 @@ fn forbidden(context: &AuthContext<'_>) -> Option<&'static str> {
         {
             Some("the table _raft_migrations belongs to the library")
         }
+        AuthAction::Pragma { pragma_name, .. }
+            if context.database_name == Some("temp")
+                && is_among(pragma_name, &["application_id", "user_version"]) =>
+        {
+            Some("the temporary database is lost when a node restarts")
+        }
         AuthAction::CreateVtable { module_name, .. } => {
             (!is_among(module_name, &MODULES)).then_some(OTHER_MODULE)
         }

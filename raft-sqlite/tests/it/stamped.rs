@@ -105,6 +105,7 @@ fn a_rejection_has_a_true_reason_and_spares_the_rest_of_its_batch() {
         ("PRAGMA foreign_keys = OFF", "in a migration"),
         ("PRAGMA data_version", "only one node"),
         ("CREATE TEMP TABLE x(a)", "temporary"),
+        ("PRAGMA TEMP.user_version = 1", "temporary"),
         ("CREATE TABLE _raft_migrations(a)", "belongs to the library"),
         ("CREATE VIRTUAL TABLE x USING dbstat", "other than FTS5"),
         (
@@ -138,6 +139,53 @@ fn a_rejection_has_a_true_reason_and_spares_the_rest_of_its_batch() {
     // A full-text index that lacks a part is the same on every member, and not corruption.
     member.run("INSERT INTO search(rowid, state) VALUES (8, 'a b'), (9, 'c'); INSERT INTO search(search, rowid, state) VALUES ('delete', 8, 'z')");
     member.digest();
+}
+
+#[test]
+fn a_drop_is_rejected_if_a_child_has_a_full_text_index() {
+    let mut member = Member::stamped(
+        "CREATE TABLE users(id PRIMARY KEY);
+         CREATE TABLE mails(sender REFERENCES users ON DELETE CASCADE, receiver REFERENCES users ON DELETE CASCADE);
+         CREATE VIRTUAL TABLE search USING fts5(text);
+         CREATE TRIGGER unlist AFTER DELETE ON mails BEGIN DELETE FROM search WHERE rowid = old.rowid; END;
+         INSERT INTO users VALUES (1); INSERT INTO mails VALUES (1, 1)",
+    );
+
+    let rejection = member.rejection("DROP TABLE users");
+    assert!(rejection.contains("\"mails\""), "{rejection}");
+    assert_eq!(member.number("SELECT count(*) FROM mails"), 1);
+}
+
+#[test]
+fn sql_that_fails_like_a_node_is_rejected_in_the_batch_that_creates_its_table() {
+    for (schema, sql, reason) in [
+        (
+            "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t VALUES (1)",
+            "UPDATE sqlite_sequence SET seq = 0x7fffffffffffffff; INSERT INTO t VALUES (NULL)",
+            "largest rowid",
+        ),
+        (
+            "CREATE VIRTUAL TABLE t USING fts5(text); CREATE VIRTUAL TABLE words USING fts5vocab(t, instance);
+             INSERT INTO t VALUES ('green tea')",
+            "INSERT INTO t(t) SELECT 'optimize' FROM words",
+            "while it was read",
+        ),
+        (
+            "CREATE VIRTUAL TABLE t USING fts5(text); INSERT INTO t VALUES ('tea');
+             INSERT INTO t(t, rank) VALUES ('automerge', 0), ('crisismerge', 1999)",
+            // Each descending rowid begins a segment.
+            "WITH RECURSIVE ids(id) AS (SELECT 6100 UNION ALL SELECT id - 1 FROM ids WHERE id > 2)
+             INSERT INTO t(rowid, text) SELECT id, 'tea' FROM ids",
+            "segments",
+        ),
+    ] {
+        let mut member = Member::stamped("");
+        let responses = member.apply(&[schema, sql]).expect(sql);
+
+        let rejection = responses[1].as_ref().expect_err(sql).to_string();
+        assert!(rejection.contains(reason), "{rejection}");
+        assert_eq!(member.number("SELECT count(*) FROM t"), 1);
+    }
 }
 
 #[test]
