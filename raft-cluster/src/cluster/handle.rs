@@ -413,7 +413,7 @@ impl Directory {
                 match self.commit(&[Command::Hosts(steps)]).await {
                     // Beside a host of 0.1.3, the check above must do.
                     Err(problem) if problem.code == UPGRADE_NEEDED => {
-                        self.commit(&separate).await?
+                        self.commit(&separate).await?;
                     }
                     committed => committed?,
                 }

@@ -146,7 +146,7 @@ impl RegisteredStore {
         let name = "a_torn_sector_of_4_kib_leaves_what_was_acknowledged";
         let test = format!("{module}::{name}");
         explained(name, &mut || {
-            property(&test, directory, &|path| open(self, path), self.runs)
+            property(&test, directory, &|path| open(self, path), self.runs);
         });
         Verdict::Held
     }
