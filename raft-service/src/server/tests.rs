@@ -171,6 +171,9 @@ async fn hosts_serve_their_groups_over_tcp_and_one_that_stops_transfers_its_lead
         cluster.send(2, "POST", "/queues/7").await,
         (200, "2".into())
     );
+
+    // No group is known to be absent before the cluster directory has formed.
+    until(async || cluster.send(1, "POST", "/queues/8").await.0 != 503).await;
     for (method, path, status, words) in [
         ("PUT", "/queues/8", 409, "raise groups_max"),
         ("POST", "/queues/8", 404, "no replica of group 8"),
@@ -267,7 +270,7 @@ async fn a_host_reloads_its_access_rule_and_applies_it_to_the_routes() {
         _ => Access::Loopback,
     };
     let _server = cluster.start_with(1, |service| service.access(rule)).await;
-    assert_eq!(cluster.send(1, "POST", "/queues/7").await.0, 404);
+    until(async || cluster.send(1, "POST", "/queues/7").await.0 == 404).await;
     let file = fs::read_to_string(cluster.file(1)).unwrap();
     fs::write(cluster.file(1), file + "limits.connections_max = 7").unwrap();
     kill_process(getpid(), Signal::HUP).unwrap();
