@@ -448,7 +448,7 @@ impl Directory {
     /// follow, and fill it from their catalogs and copies. It is ready when every host has done so, or was [removed as lost](Self::remove_lost_host).
     ///
     /// # Errors
-    /// Status 409 if any host that answers knows a leader of the directory, or if only retired hosts answer.
+    /// Status 409 if any host that answers knows a leader of the directory, or if each is retired or still waits to join.
     pub async fn rebuild(&self) -> Result<(), Problem> {
         tasks::rebuild(&self.local).await
     }

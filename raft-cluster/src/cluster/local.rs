@@ -303,6 +303,7 @@ impl Local {
             is_retired: disk.is_retired() && view.directory.is_none(),
             only_joins: self.options.only_joins,
             bootstrap: view.directory.as_ref().and_then(|it| it.bootstrap),
+            is_established: disk.is_in_use && view.directory.is_none(),
             outranked_at: self.outranked().and_then(|it| it.url),
             ..Ties::default()
         };

@@ -150,7 +150,7 @@ pub(super) struct Ties {
     pub(super) bootstrap: Option<FoundingId>,
     /// Whether the census of its directory is over.
     pub(super) is_complete: bool,
-    /// Whether that directory also has groups, and further hosts.
+    /// Whether that directory also has groups, and further hosts. Without a directory: whether the host runs groups.
     pub(super) is_established: bool,
     /// The URL of a host whose directory outranks its own. The other hosts of its directory may know no such host.
     pub(super) outranked_at: Option<String>,
@@ -201,6 +201,11 @@ impl Hello {
     /// The directory that the host's disk records, whether or not it still has a replica.
     pub(super) fn recorded_directory(&self) -> Option<GroupId> {
         self.directory.or(self.ties.former)
+    }
+
+    /// Whether the host is retired, or still waits to join its cluster.
+    pub(super) fn is_outsider(&self) -> bool {
+        self.ties.is_retired || (self.ties.only_joins && self.recorded_directory().is_none())
     }
 
     /// Whether the two hosts are in different clusters, and neither gives its own up for that of the other.

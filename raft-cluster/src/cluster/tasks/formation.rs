@@ -323,9 +323,12 @@ pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
             witness.id
         )));
     }
-    if hellos.iter().all(|it| it.ties.is_retired) {
+
+    // The census would not know which hosts to wait for, so this would bootstrap a second cluster.
+    if hellos.iter().all(Hello::is_outsider) {
         return Err(rejected(&format!(
-            "host {} was removed from the cluster, and reaches none of its hosts: rebuild the directory at one of those",
+            "host {} was removed from its cluster or has never joined it, and reaches none of its hosts: rebuild the directory \
+             at one of those. For a new cluster, list the first hosts as `[peers]`, and give them empty data directories",
             local.id
         )));
     }

@@ -7,6 +7,7 @@ use tokio::time::sleep;
 use super::setting::hosts_in;
 use crate::api::directory::{DirectoryState, HostState, NewHost};
 use crate::cluster::HostChanges;
+use crate::simulation::cluster::troubles::lose_directory;
 use crate::simulation::cluster::world::{SECOND, World, simulate};
 
 const FIRST: [u64; 3] = [1, 2, 3];
@@ -102,6 +103,7 @@ fn hosts_that_join_themselves_or_each_other_bootstrap_nothing() {
         sleep(20 * SECOND).await;
         for host in world.ids() {
             assert_outside(world, host, "check that `join`").await;
+            assert_eq!(world.at(host).rebuild().await.unwrap_err().status(), 409);
         }
     });
 }
@@ -140,6 +142,28 @@ fn an_established_cluster_reports_an_older_one_and_does_not_join_it() {
         world.wipe(1);
         world.calm().await;
         world.at(2).get_or_create("new").await.unwrap();
+    });
+}
+
+#[test]
+fn hosts_that_have_lost_their_directory_do_not_join_that_of_a_different_cluster() {
+    simulate(0, async |world| {
+        world.grow(3).await;
+        world.tenants(1).await;
+        // Otherwise the leader would replace the first replica that is erased.
+        world.isolate(&[1]);
+        world.isolate(&[2]);
+        lose_directory(world, &FIRST).await;
+        world.heal();
+        sleep(20 * SECOND).await;
+
+        world.restart(world.add_server(), |it| it.listed = Some(Vec::new()));
+        world.at(4).ready().await.unwrap();
+        sleep(5 * SECOND).await;
+        world.restart(4, |it| it.join = Some("host-1".into()));
+        sleep(20 * SECOND).await;
+
+        assert_eq!(world.at(1).report().await.state, DirectoryState::Absent);
     });
 }
 
