@@ -82,7 +82,7 @@ impl Proposer {
             Effect::Changed if state.failure.is_some() => state.reset(None),
             Effect::Migrated => state.reset(None),
             Effect::MigrationFailed { script, reason } => {
-                state.reset(Some((script.checksum, reason)))
+                state.reset(Some((script.checksum, reason)));
             }
             Effect::Changed | Effect::Unchanged => {} // Commands cannot change the history.
         }

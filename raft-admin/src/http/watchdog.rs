@@ -70,7 +70,7 @@ pub(crate) fn silence(
                 () = sleep_in_steps(within) => return,
             }
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     })
 }
 

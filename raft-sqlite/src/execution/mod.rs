@@ -169,7 +169,7 @@ fn apply_command<C: Command>(
     let mut former_schema = None;
     match requirement {
         Requirement::Nothing => {
-            former_schema = runner.options.migrations.former_schema(&runner.sql)?
+            former_schema = runner.options.migrations.former_schema(&runner.sql)?;
         }
         _ if !command.needs_migrations() => {} // It may correct the rows on which a migration fails.
         Requirement::Migration(number) => history::require(&runner.sql, *number)?,

@@ -215,14 +215,14 @@ fn a_start_takes_the_position_from_files_that_differ_from_the_cache() {
 
     let entry_lost = applied_after(|place, databases| {
         undoing(&[place.join("sqlite.cache")], || {
-            Tenant::open(databases, 1).run(INCREMENT).unwrap()
+            Tenant::open(databases, 1).run(INCREMENT).unwrap();
         });
     });
     assert_eq!(entry_lost, 2);
 
     let older_file = applied_after(|place, databases| {
         undoing(&[file(place, 1, "")], || {
-            Tenant::open(databases, 1).run(INCREMENT).unwrap()
+            Tenant::open(databases, 1).run(INCREMENT).unwrap();
         });
     });
     assert_eq!(older_file, 1);

@@ -56,7 +56,7 @@ impl Manifests {
             match Manifest::read(&*store.root, name).await {
                 Ok(manifest) => found.push((name, manifest)),
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
-                    all.unreadable.push(format!("{name}: {error}"))
+                    all.unreadable.push(format!("{name}: {error}"));
                 }
                 Err(error) => return Err(io::Error::new(error.kind(), format!("{name}: {error}"))),
             }

@@ -36,7 +36,12 @@ async fn save(site: &Site, name: &str, state: &str) -> String {
     let time = newest["time"].as_str().unwrap();
 
     let end = humantime::parse_rfc3339(time).unwrap() + Duration::from_secs(1);
-    until(async || SystemTime::now(), |now| *now >= end).await;
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "backups have the date of the system"
+    )]
+    let date = async || SystemTime::now();
+    until(date, |now| *now >= end).await;
     time.to_owned()
 }
 

@@ -79,7 +79,7 @@ pub(super) async fn cause(world: &World) {
                 repair(world);
             }
             20 if world.ids().len() < HOSTS_MAX && chance.one_in(2) => {
-                mistakes::join_wrongly(world)
+                mistakes::join_wrongly(world);
             }
             21 => mistakes::restart_retired(world).await,
             22 => mistakes::destroy_without_quorum(world).await,

@@ -118,7 +118,7 @@ impl<'a> Reservations<'a> {
         loop {
             match attempt().await {
                 Err(miss) if miss.is_transient() && began.elapsed() < self.session.wait_max() => {
-                    sleep(PAUSE).await
+                    sleep(PAUSE).await;
                 }
                 answer => return answer.map_err(Miss::failure),
             }
