@@ -130,12 +130,7 @@ impl SavedGroup {
 
     #[cfg(feature = "client")]
     pub(crate) fn target(&self) -> RestoreTarget {
-        RestoreTarget {
-            id: self.id,
-            label: self.label.clone(),
-            replicas: self.replicas,
-            is_pinned: self.is_pinned,
-        }
+        RestoreTarget::new(self.id, self.label.clone(), self.replicas, self.is_pinned)
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
-use crate::group_name::is_name_of;
+use crate::group_name::{ids_of, is_name_of};
 
 /// The largest number of groups in one [`RestoreStep`], and in one page of reservations.
 pub const RESERVATIONS_PER_REQUEST_MAX: usize = 2_000;
@@ -50,6 +50,7 @@ pub struct LastRestore {
 /// The key of a reservation. The order of the variants is part of the cluster directory's stored format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Subject {
     /// Whichever group has this name, now or later.
     Name(String),
@@ -60,6 +61,7 @@ pub enum Subject {
 /// Begins a restore, or continues the one with the same key. The fields are those of [`RestoreReport`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct NewRestore {
     /// At most 4,096 bytes.
     pub key: String,
@@ -71,6 +73,7 @@ pub struct NewRestore {
 
 /// A group that a restore has yet to restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct PendingGroup {
     /// The group.
     pub subject: Subject,
@@ -81,6 +84,7 @@ pub struct PendingGroup {
 /// A step of a restore. Each may be repeated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum RestoreStep {
     /// Makes these groups answer 503, whether they exist or not.
     Reserve(Vec<PendingGroup>),
@@ -97,6 +101,7 @@ pub enum RestoreStep {
 /// The group that is to get a backup, as that backup describes it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct RestoreTarget {
     /// A name gets a new id if the cluster has used this one.
     pub id: u64,
@@ -108,7 +113,48 @@ pub struct RestoreTarget {
     pub is_pinned: bool,
 }
 
+impl NewRestore {
+    /// The request that begins or continues the restore with this key.
+    pub fn new(key: String, command: String, is_whole: bool) -> Self {
+        Self {
+            key,
+            command,
+            is_whole,
+        }
+    }
+}
+
+impl PendingGroup {
+    /// The group, with the time of its backup in seconds since 1970.
+    pub fn new(subject: Subject, backup_time: u64) -> Self {
+        Self {
+            subject,
+            backup_time,
+        }
+    }
+}
+
+impl RestoreTarget {
+    /// A target with the values that the backup records.
+    pub fn new(id: u64, label: String, replicas: Option<u8>, is_pinned: bool) -> Self {
+        Self {
+            id,
+            label,
+            replicas,
+            is_pinned,
+        }
+    }
+}
+
 impl Subject {
+    /// An id and a label that this subject covers.
+    pub fn sample(&self) -> (u64, &str) {
+        match self {
+            Self::Name(name) => (*ids_of(name).start(), name),
+            Self::Id(id) => (*id, ""),
+        }
+    }
+
     /// The subject that covers the group with this id and label.
     pub fn of(id: u64, label: &str) -> Self {
         if is_name_of(GroupId::new(id), label) {

@@ -52,6 +52,7 @@ pub type NextPreparation<'a> =
 
 /// The stamps of a batch. A batch never mixes these forms.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub enum Stamps {
     /// No entry has a stamp.
     #[default]
@@ -73,6 +74,7 @@ pub(crate) struct Stamping {
 
 /// The outermost layer of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Envelope<'a> {
     /// A payload without a stamp.
     Bare(&'a [u8]),

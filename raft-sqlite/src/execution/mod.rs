@@ -57,14 +57,16 @@ impl Executor {
         let dialect = match stamps {
             Stamps::Absent if batch.is_empty() || self.0.options.simulate_stamps => self.0.dialect,
             Stamps::Absent => Dialect::Unstamped,
-            Stamps::OfEntries(_) | Stamps::Preparation(_) => Dialect::Stamped,
+            _ => Dialect::Stamped,
         };
         self.switch_to(dialect, connect)?;
 
+        if let Stamps::Preparation(bytes) = &stamps {
+            return self.migrate(stamp::decode(bytes)?, batch);
+        }
         let stamps = match stamps {
-            Stamps::Absent => None,
             Stamps::OfEntries(stamps) => Some(stamps),
-            Stamps::Preparation(bytes) => return self.migrate(stamp::decode(&bytes)?, batch),
+            _ => None,
         };
 
         let mut transaction = Transaction::begin(&mut self.0)?;

@@ -253,27 +253,15 @@ impl Site {
 
         let directory = self.directory();
         directory.ready().await.unwrap();
-        let new = NewRestore {
-            key: name.to_owned(),
-            command: String::new(),
-            is_whole: false,
-        };
+        let new = NewRestore::new(name.to_owned(), String::new(), false);
         let restore = directory.restores().begin(new).await.unwrap().id;
 
-        let group = PendingGroup {
-            subject: Subject::of(id, name),
-            backup_time: 0,
-        };
+        let group = PendingGroup::new(Subject::of(id, name), 0);
         for step in [RestoreStep::Reserve(vec![group]), RestoreStep::Seal] {
             directory.step_restore(restore, step).await.unwrap();
         }
 
-        let target = RestoreTarget {
-            id,
-            label: name.to_owned(),
-            replicas: None,
-            is_pinned: false,
-        };
+        let target = RestoreTarget::new(id, name.to_owned(), None, false);
         let prepare = async || directory.restores().prepare(restore, target.clone()).await;
         until(prepare, Result::is_ok).await.unwrap();
     }

@@ -6,7 +6,6 @@ use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::Session;
 use crate::cli::online::restore::reservations::Reservations;
 use crate::cluster::{RESERVATIONS_PER_REQUEST_MAX, RestoreStep, Subject};
-use crate::group_name::ids_of;
 
 const STAYS_RESERVED: &str = "the restore has created it, and it is empty, so it stays reserved: restore it, or use `destroy-group`, \
                               after which its id cannot be used again";
@@ -78,8 +77,6 @@ async fn pending(reservations: &Reservations<'_>, restore: u64) -> Result<Vec<Su
 
 /// A name may have no group yet, so its first possible id stands for it.
 fn candidate(subject: &Subject) -> Candidate<'_> {
-    match subject {
-        Subject::Name(name) => Candidate::new(*ids_of(name).start(), name),
-        Subject::Id(id) => Candidate::new(*id, ""),
-    }
+    let (id, label) = subject.sample();
+    Candidate::new(id, label)
 }

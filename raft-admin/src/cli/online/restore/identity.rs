@@ -27,11 +27,11 @@ pub(super) fn of_folder(source: &Path, manifests: &Manifests, flags: &ExtraFlags
     ];
     let key = Crc::<u64>::new(&CRC_64_XZ).checksum(identity.join("\n").as_bytes());
 
-    NewRestore {
-        key: format!("{key:016x}"),
-        command: command(source, options, flags),
-        is_whole: flags.selection.is_all(),
-    }
+    NewRestore::new(
+        format!("{key:016x}"),
+        command(source, options, flags),
+        flags.selection.is_all(),
+    )
 }
 
 /// The command line that continues a restore.

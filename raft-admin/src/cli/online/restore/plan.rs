@@ -237,10 +237,7 @@ impl Job<'_> {
     pub(super) fn as_pending(&self) -> PendingGroup {
         // The time of an unreadable file is only a guess.
         let backup = self.backup.as_ref().filter(|it| it.bytes.is_some());
-        PendingGroup {
-            subject: self.saved.subject(),
-            backup_time: backup.map_or(0, |it| it.time),
-        }
+        PendingGroup::new(self.saved.subject(), backup.map_or(0, |it| it.time))
     }
 }
 

@@ -53,15 +53,12 @@ pub(super) async fn replace(
         "--group {}",
         Candidate::new(group.id, &group.label).reference()
     );
-    let new = NewRestore {
-        key: format!("group {} at {}", group.id, now()),
-        command: identity::command(file, vec![option], session.overrides()),
-        is_whole: false,
-    };
-    let pending = PendingGroup {
-        subject: saved.subject(),
-        backup_time: 0,
-    };
+    let new = NewRestore::new(
+        format!("group {} at {}", group.id, now()),
+        identity::command(file, vec![option], session.overrides()),
+        false,
+    );
+    let pending = PendingGroup::new(saved.subject(), 0);
     let id = reservations.reserve(&new, &[pending]).await?;
 
     let find_leader = async || {
