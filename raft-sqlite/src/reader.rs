@@ -30,7 +30,8 @@ impl Reader {
     /// The rules for [commands](crate::Command::apply) apply, except that all functions are allowed.
     ///
     /// # Errors
-    /// Those of `read`. [`Error::Failed`] if the replica has stopped, or if the read has outlasted [`Options::read_grace`].
+    /// Those of `read`. [`Error::Failed`] if the replica has stopped, or if the read has outlasted
+    /// [`read_grace`](crate::Options::read_grace).
     pub async fn read<T, F>(&self, read: F) -> Result<T, Error>
     where
         T: Send + 'static,
