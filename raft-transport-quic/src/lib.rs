@@ -31,7 +31,7 @@
 //! **Floods.** While many handshakes are in progress, a dialer has to prove first that it is reached at its
 //! address (Retry). The numbers of handshakes, connections and streams are limited.
 //!
-//! **Costs.** QUIC takes two to three times the processor time of TLS over TCP, for each byte and for each
+//! **Costs.** Without jumbo frames, QUIC takes two to three times the processor time of TLS over TCP, for each byte and for each
 //! message, and a round trip on a fast network takes half as long again. The reason is that the program
 //! makes the packets, and not the kernel or the network card. Choose QUIC for networks that lose packets,
 //! or where addresses change or are translated. Within a data centre TCP is faster. Large socket buffers
