@@ -180,7 +180,7 @@ async fn harm_directory(world: &World, id: u64) {
     match world.chance.below(3) {
         0 => return recover_directory(world, id).await,
         1 => hosts.retain(|it| *it != id),
-        _ => {}
+        _ => {} // Every host loses its replica.
     }
     lose_directory(world, &hosts).await;
 }

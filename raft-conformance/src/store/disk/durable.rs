@@ -62,6 +62,7 @@ pub fn each_call_is_durable_by_itself<D: AsRef<Path>>(
         }),
         ("an append to the empty log", append),
     ];
+
     Plan {
         open,
         steps,
@@ -100,6 +101,7 @@ pub fn a_finished_snapshot_is_durable<D: AsRef<Path>>(
             }
         }),
     ];
+
     Plan {
         open,
         steps,
@@ -145,6 +147,7 @@ pub fn each_call_of_a_host_is_durable_by_itself<D: AsRef<Path>>(
             host.store.commit()
         }),
     ];
+
     let open = &|directory: &Path| {
         let store = open(directory)?;
         let catalog = store.catalog()?;
