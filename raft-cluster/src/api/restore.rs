@@ -92,7 +92,7 @@ pub enum RestoreStep {
     Seal,
     /// Lets a group whose backup was rejected serve again, if it has existed before the restore.
     Release(Subject),
-    /// Gives these groups up, and destroys the named ones that the restore has created.
+    /// Gives these groups up, and sets aside the named ones that the restore has created.
     Cancel(Vec<Subject>),
     /// Forgets the restore, which must have no groups left.
     End,

@@ -520,7 +520,7 @@ impl Directory {
         restore: u64,
         step: RestoreStep,
     ) -> BoxFuture<'_, Result<(), Problem>> {
-        Box::pin(self.restores().step(restore, step, |id| self.destroy(id)))
+        Box::pin(self.restores().step(restore, step))
     }
 
     /// The id of the directory's own group, if the directory is ready.

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::backups::{await_file, delete, scheduled};
 use super::site::Site;
 use crate::common::until;
+use crate::host_directories::write;
 
 /// One host with a schedule, which has saved these tenants. The state of each is `old NAME`.
 async fn with_schedule(names: &[&str]) -> Site {
@@ -207,6 +208,33 @@ async fn a_name_without_its_backup_stays_reserved_until_the_restore_is_cancelled
     assert_eq!(site.directory().find("acme").await, Ok(None));
     assert_eq!(site.state("globex").await, "globex");
     site.run("wait", 0, "healthy").await;
+}
+
+#[tokio::test]
+async fn a_cancellation_sets_the_replicas_of_a_new_group_aside() {
+    let mut site = Site::with_tenants(&[1], &[]).await;
+    let id = site.set("acme", "acme").await;
+    site.stop(&[1]).await;
+    site.start(&[2, 3, 4]).await;
+
+    site.interrupt_restore("acme", id).await;
+    let voters = site.record(id).await.voters;
+    for voter in &voters {
+        write(site.host(*voter), id, "the only copy".into()).await;
+    }
+
+    site.run("restore --cancel --yes", 0, "given up: 1 of 1")
+        .await;
+    until(
+        async || site.directory().find("acme").await,
+        |it| *it == Ok(None),
+    )
+    .await
+    .unwrap();
+    for voter in voters {
+        let copies = async || site.host(voter).copies(0).await.unwrap();
+        until(copies, |all| all.iter().any(|it| it.group.get() == id)).await;
+    }
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ mod commit;
 mod load;
 mod peers;
 mod prepare;
+mod set_aside;
 
 use futures_util::future::{BoxFuture, join_all};
 use raft_core::Node;
@@ -18,10 +19,13 @@ use raft_core::id::{GroupId, LogId};
 
 use self::commit::{commit, ready};
 pub(super) use self::peers::answer;
+use self::set_aside::set_aside;
 use super::creation::check_label;
 use super::local::{Local, invalid, rejected};
 use super::reserved;
-use super::state::{Command, ReservationChange, RestoreChange, RestoreEntry, Stage, State};
+use super::state::{
+    Command, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,
+};
 use crate::api::Problem;
 use crate::api::directory::GroupRecord;
 use crate::api::restore::{
@@ -165,12 +169,7 @@ impl<'a> Restores<'a> {
         Box::pin(load::load(self.local, restore, node, work))
     }
 
-    pub(super) async fn step<F: Future<Output = Result<(), Problem>>>(
-        self,
-        restore: u64,
-        step: RestoreStep,
-        destroy: impl Fn(GroupId) -> F,
-    ) -> Result<(), Problem> {
+    pub(super) async fn step(self, restore: u64, step: RestoreStep) -> Result<(), Problem> {
         let of_group = |subject, change| RestoreChange::Group {
             restore,
             subject,
@@ -208,13 +207,16 @@ impl<'a> Restores<'a> {
         check_subjects(&subjects)?;
         commit(self.local, changes.clone()).await?;
 
-        // The empty group of a cancelled restore must be gone before its name is free, or is reserved again.
-        let doomed = doomed(&self.local.current()?.copy.read(), &subjects);
+        // A group that a cancelled restore has created must be gone before its name is free, or is reserved again.
+        let current = self.local.current()?;
+        let doomed = doomed(&current.copy.read(), &subjects);
         if doomed.is_empty() {
             return Ok(());
         }
-        for destroyed in join_all(doomed.into_iter().map(destroy)).await {
-            destroyed?;
+
+        let end = |group| set_aside(self.local, &current, group);
+        for ended in join_all(doomed.into_iter().map(end)).await {
+            ended?;
         }
         commit(self.local, changes).await
     }
@@ -236,8 +238,8 @@ pub(super) fn inheritance(former: &State) -> Vec<Command> {
         .collect()
 }
 
-/// The empty groups that a cancellation destroys. One without a name stays, because its id could never be restored again.
-fn doomed(state: &State, subjects: &[Subject]) -> Vec<GroupId> {
+/// The groups that a cancellation sets aside. One without a name stays, because its id could never be restored again.
+fn doomed(state: &State, subjects: &[Subject]) -> Vec<Lineage> {
     let is_cancelled = |subject| {
         let reservation = state.restores.reservations.get(subject);
         reservation.is_some_and(|it| it.stage == Stage::Cancelled)
@@ -247,7 +249,7 @@ fn doomed(state: &State, subjects: &[Subject]) -> Vec<GroupId> {
         .iter()
         .filter(|it| matches!(it, Subject::Name(_)) && is_cancelled(*it))
         .filter_map(|it| state.holder(it))
-        .map(|it| GroupId::new(it.lineage.id))
+        .map(|it| it.lineage)
         .collect()
 }
 

@@ -2,6 +2,7 @@
 
 use super::commit::ready;
 use super::peers::confirming;
+use super::set_aside::set_aside;
 use crate::api::Problem;
 use crate::api::directory::{GroupRecord, NewPlacedGroup};
 use crate::api::restore::{RestoreTarget, Subject};
@@ -107,18 +108,5 @@ async fn give_up_if_stopped(
         ));
     }
 
-    let members = Vec::from_iter(entry.members.all());
-    let discarded = confirming(local, &members, RestoreQuestion::Discard(group)).await;
-    if let Some(host) = without(&stopped, &discarded).first() {
-        return Err(Problem::unavailable(&format!(
-            "host {host} has not set its stopped replica aside: try again, and see that host's log"
-        )));
-    }
-
-    // A silent member discards its replica when it returns.
-    let change = GroupChange::Destroyed {
-        bootstrap: group.bootstrap,
-        at: entry.members.as_of,
-    };
-    current.update(vec![Command::Group(group.id, change)]).await
+    set_aside(local, current, group).await
 }

@@ -267,7 +267,7 @@ fn a_rebuilt_directory_keeps_the_reservations_and_the_progress() {
 }
 
 #[test]
-fn a_cancellation_ends_the_upload_and_destroys_only_the_empty_groups() {
+fn a_cancellation_ends_the_upload_and_removes_only_the_new_groups() {
     simulate(0, async |world: &World| {
         let directory = start_hosts(world).await;
         let former = directory.get_or_create(NAMES[0]).await.unwrap().id;
@@ -293,6 +293,31 @@ fn a_cancellation_ends_the_upload_and_destroys_only_the_empty_groups() {
         assert_eq!(world.state().violation, None);
         assert_eq!(directory.find(NAMES[0]).await.unwrap().unwrap().id, former);
         assert_eq!(directory.find(NAMES[1]).await, Ok(None));
+    });
+}
+
+#[test]
+fn a_cancellation_frees_a_name_only_when_its_group_cannot_return() {
+    simulate(0, async |world: &World| {
+        let directory = start_hosts(world).await;
+        let restore = reserve(&directory).await;
+        let group = prepare(&directory, restore, NAMES[0]).await.unwrap();
+        let cancel = RestoreStep::Cancel(vec![Subject::Name(NAMES[0].to_owned())]);
+
+        world.network.state().request_delay = 1_000 * SECOND;
+        directory
+            .step_restore(restore, cancel.clone())
+            .await
+            .unwrap_err();
+        assert!(directory.restores().has_name(NAMES[0]));
+
+        world.network.state().request_delay = Duration::ZERO;
+        sleep(30 * SECOND).await;
+        directory.step_restore(restore, cancel).await.unwrap();
+
+        sleep(30 * SECOND).await;
+        assert_eq!(directory.find(NAMES[0]).await, Ok(None));
+        assert_eq!(replicas(world, group).count(), 0);
     });
 }
 
