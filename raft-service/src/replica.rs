@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use raft_admin::cluster::Directory;
 use raft_admin::http::Retry;
 use raft_admin::server::{Fence, Problem};
 use raft_core::TypedStateMachine;
@@ -51,8 +52,21 @@ impl Replica {
     }
 
     pub(crate) fn with_limits(node: Node, limits: SessionLimits) -> Self {
+        Self::with_directory(node, limits, None)
+    }
+
+    pub(crate) fn with_directory(
+        node: Node,
+        limits: SessionLimits,
+        directory: Option<Directory>,
+    ) -> Self {
+        let proposer = Local {
+            node,
+            term: None,
+            directory,
+        };
         Self {
-            session: Arc::new(LazySession::with_limits(Local { node, term: None }, limits)),
+            session: Arc::new(LazySession::with_limits(proposer, limits)),
             timeout: Retry::TIMEOUT,
             fence: Fence::default(),
             log_version: Arc::default(),
@@ -66,8 +80,8 @@ impl Replica {
     /// The same node with a session of its own, whose commands enter the log only while the node leads `term`.
     pub(crate) fn leading(&self, term: Term) -> Self {
         let proposer = Local {
-            node: self.node().clone(),
             term: Some(term),
+            ..self.session.proposer().clone()
         };
         Self {
             session: Arc::new(self.session.for_proposer(proposer)),
@@ -317,6 +331,17 @@ struct Local {
     node: Node,
     /// The term of a leader task. Without one, a follower forwards the commands.
     term: Option<Term>,
+    /// `None` on a lone node.
+    directory: Option<Directory>,
+}
+
+impl Local {
+    fn is_being_restored(&self) -> bool {
+        let group = self.node.identity().group;
+        self.directory
+            .as_ref()
+            .is_some_and(|it| it.restores().check(group).is_err())
+    }
 }
 
 tokio::task_local! {
@@ -337,12 +362,30 @@ impl Proposer for Local {
             Some(term) => options.expected_term(term),
             None => options.forward(),
         };
+
+        let directory = self.directory.as_ref();
+        let revision = directory.map_or(0, |it| it.restores().revision());
         let proposed = self.node.propose_with(command, options).await;
         if let Err(ProposeError::TooNew { .. } | ProposeError::NewVariant { .. }) = proposed {
             // Fails outside of `unless_too_new`.
             let _ = IS_TOO_NEW.try_with(|is| is.set(true));
         }
-        proposed
+        let applied = proposed?;
+
+        if let Some(directory) = directory {
+            let group = self.node.identity().group;
+            if !directory
+                .restores()
+                .may_acknowledge(group, applied.id, revision)
+                .await
+            {
+                // The outcome is unknown, because the write stays if the restore is cancelled.
+                return Err(ProposeError::TimedOut {
+                    appended: Some(applied.id),
+                });
+            }
+        }
+        Ok(applied)
     }
 
     fn is_gone(&self) -> bool {
@@ -355,6 +398,7 @@ impl Proposer for Local {
         self.node.is_gone()
             || is_deposed
             || is_unwanted
+            || self.is_being_restored()
             || IS_TOO_NEW.try_with(Cell::get).unwrap_or(false)
     }
 }

@@ -162,7 +162,8 @@ impl Replicas {
         if let Some(replica) = used.get(&group).filter(|it| !it.node().is_gone()) {
             return Some(replica.clone());
         }
-        let replica = Replica::with_limits(node, self.0.sessions);
+        let directory = self.admin().directory().cloned();
+        let replica = Replica::with_directory(node, self.0.sessions, directory);
         used.insert(group, replica.clone());
         Some(replica)
     }

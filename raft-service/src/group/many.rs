@@ -181,7 +181,7 @@ impl<S> Groups<S> {
         Arc::clone(&self.link)
     }
 
-    async fn replicas(&self) -> Result<Replicas, Problem> {
+    pub(crate) async fn replicas(&self) -> Result<Replicas, Problem> {
         self.link
             .replicas(Retry::within(self.timeout))
             .await

@@ -12,6 +12,7 @@ mod load;
 mod peers;
 mod prepare;
 mod set_aside;
+mod writes;
 
 use futures_util::future::{BoxFuture, join_all};
 use raft_core::Node;
@@ -22,6 +23,7 @@ pub(super) use self::peers::answer;
 use self::set_aside::set_aside;
 use super::creation::check_label;
 use super::local::{Local, invalid, rejected};
+use super::messages::CommittedWrite;
 use super::reserved;
 use super::state::{
     Command, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,
@@ -80,6 +82,17 @@ impl<'a> Restores<'a> {
         self.local
             .copy()
             .map_or(0, |it| it.read().restores.revision)
+    }
+
+    /// Whether a client may be told that its write has succeeded, which the group has committed as `entry`. `false` if a restore
+    /// may discard it. `revision` is the [revision](Self::revision) before the proposal. This rarely needs I/O.
+    pub async fn may_acknowledge(self, group: GroupId, entry: LogId, revision: u64) -> bool {
+        let write = CommittedWrite {
+            group: group.get(),
+            index: entry.index.get(),
+            revision,
+        };
+        writes::may_acknowledge(self.local, write).await
     }
 
     /// All restores that have not ended.

@@ -4,15 +4,18 @@ use futures_util::future::join_all;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::Holding;
+use tokio::time::sleep;
 
 use super::commit::ready;
+use super::writes::{LEASE, is_discarded};
 use crate::api::Problem;
 use crate::api::directory::HostState;
 use crate::cluster::local::{ANSWER_WITHIN, Local};
 use crate::cluster::messages::{Answer, Question, RestoreQuestion};
 use crate::cluster::state::Lineage;
 
-/// A host serves from its own copy, and after a restart from that copy's snapshot. A host that fails here catches up by itself.
+/// A host serves from its own copy, and after a restart from that copy's snapshot. A host that fails here learns of the
+/// reservations when it renews its lease.
 pub(super) async fn persist_everywhere(local: &Local) {
     let hosts: Vec<u64> = local
         .roster()
@@ -20,7 +23,12 @@ pub(super) async fn persist_everywhere(local: &Local) {
         .filter(|it| it.state != HostState::Retired)
         .map(|it| it.id)
         .collect();
-    confirming(local, &hosts, RestoreQuestion::Persist).await;
+
+    let confirmed = confirming(local, &hosts, RestoreQuestion::Persist).await;
+    if confirmed.len() < hosts.len() {
+        // The margin is for a clock that runs slower than this one.
+        sleep(LEASE + LEASE / 10).await;
+    }
 }
 
 /// Asks those of the hosts that are heard, and returns the ones that answer [`Answer::Done`].
@@ -59,6 +67,10 @@ pub(in crate::cluster) async fn answer(
             _ => Ok(Answer::Failed("no replica has stopped here".to_owned())),
         },
         RestoreQuestion::Discard(group) => discard(local, group).await,
+        RestoreQuestion::KeepsWrite(write) if is_discarded(local, write) => {
+            Ok(Answer::Rejected("a restore discards the write".to_owned()))
+        }
+        RestoreQuestion::KeepsWrite(_) => Ok(Answer::Done),
     }
 }
 
