@@ -3,7 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use axum::extract::Request;
+use axum::http::{Method, StatusCode};
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
 use raft_admin::cluster::{NewPlacedGroup, RecordState};
+use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use tokio::net::TcpSocket;
@@ -81,6 +86,36 @@ async fn one_command_restores_a_cluster_onto_a_different_number_of_new_hosts() {
     has_all_groups(&site).await;
     let pinned = site.record(0).await;
     assert_eq!((pinned.replicas, pinned.voters.len()), (None, 2));
+}
+
+/// Answers as a host does whose cluster has a member of 0.1.3.
+async fn reject_reservations(request: Request, next: Next) -> Result<Response, Problem> {
+    if request.method() == Method::POST && request.uri().path().contains("/directory/restores") {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "upgrade_needed",
+            &"upgrade host 5",
+        ));
+    }
+    Ok(next.run(request).await)
+}
+
+#[tokio::test]
+async fn empty_hosts_that_cannot_reserve_groups_are_restored_with_a_warning() {
+    let mut site = backed_up().await;
+    site.stop(&[1, 2, 3]).await;
+    site.wrap_api = |api| api.layer(from_fn(reject_reservations));
+    site.start(&[4, 5, 6]).await;
+
+    site.run("restore saved --yes", 0, "Keep clients away")
+        .await;
+    has_all_groups(&site).await;
+    assert_eq!(site.record(0).await.replicas, None);
+
+    delete(&site, "acme").await;
+    site.run("restore saved --groups acme --yes", 0, "1 of 1")
+        .await;
+    assert_eq!(site.state("acme").await, "acme");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Output;
 
+use axum::Router;
 use futures_util::future::join_all;
 use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::{Directory, DirectoryOptions, GroupRecord, PlacementConfig};
@@ -29,6 +30,8 @@ pub(super) struct Site {
     pub(super) state_bytes: u64,
     /// The command at which the state machines panic.
     pub(super) panics_at: Option<&'static str>,
+    /// Changes the admin API before it is served.
+    pub(super) wrap_api: fn(Router) -> Router,
     network: Network,
     running: BTreeMap<u64, Running>,
 }
@@ -49,6 +52,7 @@ impl Site {
             config: unhurried(),
             state_bytes: 0,
             panics_at: None,
+            wrap_api: |api| api,
             network: Network::new(),
             running: BTreeMap::new(),
         }
@@ -99,7 +103,7 @@ impl Site {
                 options.directory(directory).backups(self.backups.clone()),
             );
 
-            let _server = serve(listener, admin.router());
+            let _server = serve(listener, (self.wrap_api)(admin.router()));
             self.running.insert(
                 id,
                 Running {

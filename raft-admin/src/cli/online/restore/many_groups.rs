@@ -1,22 +1,29 @@
 //! Restores the backup of a cluster. The directory places the groups that do not exist, so the hosts may be any.
 
 use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 
 use super::cancel::give_up;
 use super::identity;
 use super::plan::{Job, Plan, candidate};
 use super::reservations::Reservations;
+use super::unreserved;
 use super::work::{Mode, Work};
 use crate::backup::catalog::Catalog;
 use crate::backup::name::time_span;
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::online::client::Session;
+use crate::cli::online::client::{PAUSE, Session};
 use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Inventory;
 use crate::cli::terminal::{complain, say_text};
 use crate::cluster::{NewRestore, RestoreStep, UPGRADE_NEEDED};
+
+/// A host that has just joined passes for one of an earlier release until it has told its version.
+const VERSIONS_KNOWN_WITHIN: Duration = Duration::from_secs(3);
 
 pub(crate) async fn restore(
     session: &Session<'_>,
@@ -59,6 +66,10 @@ pub(crate) async fn restore(
     } else {
         Mode::DryRun
     };
+    if reservations.is_none() || matches!(mode, Mode::Unreserved) {
+        complain(format_args!("warning: {}", unreserved::WARNING));
+    }
+
     let times = time_span(
         plan.jobs
             .iter()
@@ -150,21 +161,23 @@ async fn reserve<'a>(
     new: &NewRestore,
     plan: &Plan<'_>,
 ) -> Result<Mode<'a>, Failure> {
-    if let Some(reservations) = reservations {
-        let groups = Vec::from_iter(plan.jobs.iter().map(Job::as_pending));
+    let Some(reservations) = reservations else {
+        return Ok(Mode::Unreserved);
+    };
+    let groups = Vec::from_iter(plan.jobs.iter().map(Job::as_pending));
+
+    let began = Instant::now();
+    loop {
         let reserved = reservations.reserve(new, &groups).await;
         let problem = reserved.as_ref().err().and_then(Failure::problem);
-        let all_exist = plan.jobs.iter().all(|job| job.existing.is_some());
-        if !all_exist || problem.is_none_or(|it| it.code != UPGRADE_NEEDED) {
+        if problem.is_none_or(|it| it.code != UPGRADE_NEEDED) {
             return Ok(Mode::Reserved(reservations, reserved?));
         }
+        if began.elapsed() >= VERSIONS_KNOWN_WITHIN {
+            return Ok(Mode::Unreserved);
+        }
+        sleep(PAUSE).await;
     }
-
-    complain(format_args!(
-        "warning: these hosts cannot reserve groups, because they have no cluster directory of version 0.1.4 or later. Keep \
-         clients away until this command succeeds"
-    ));
-    Ok(Mode::Unreserved)
 }
 
 fn announce(plan: &Plan<'_>, times: &str) {

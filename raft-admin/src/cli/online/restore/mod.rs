@@ -7,6 +7,7 @@ pub(super) mod many_groups;
 mod plan;
 mod reservations;
 mod stopped;
+mod unreserved;
 mod work;
 
 use std::io::{self, BufReader};

@@ -10,6 +10,7 @@ use tokio::sync::OnceCell;
 
 use super::plan::Job;
 use super::reservations::Reservations;
+use super::unreserved;
 use crate::api::Changed;
 use crate::backup::catalog::{Backup, Catalog, NO_BACKUP};
 use crate::backup::file::Header;
@@ -18,12 +19,13 @@ use crate::backup::name::rfc3339;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Miss;
+use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::each::{Attempt, for_each};
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cluster::{RecordState, RestoreStep};
 
-const CANNOT_CREATE: &str = "it does not exist, and the hosts have no directory that can reserve it: upgrade and start all hosts, or use \
+const CANNOT_CREATE: &str = "it does not exist, and the hosts have no directory: start all hosts, or use \
                              `create-group` with its id and label";
 
 pub(super) struct Work<'a> {
@@ -37,7 +39,7 @@ pub(super) enum Mode<'a> {
     DryRun,
     /// With the number of the restore.
     Reserved(&'a Reservations<'a>, u64),
-    /// The hosts cannot reserve groups, so only existing ones are restored.
+    /// The hosts cannot reserve groups, so clients can use them during the restore.
     Unreserved,
 }
 
@@ -96,11 +98,7 @@ impl Work<'_> {
             ));
         }
 
-        let directory = self
-            .inventory
-            .directory
-            .as_ref()
-            .ok_or_else(|| rejected(CANNOT_CREATE))?;
+        let directory = self.directory()?;
         if matches!(self.mode, Mode::DryRun) {
             return Ok(Outcome::Planned("would be recorded as destroyed".into()));
         }
@@ -139,8 +137,14 @@ impl Work<'_> {
         let (group, route) = match self.mode {
             Mode::DryRun => return self.describe(job, backup),
             Mode::Unreserved => {
-                let group = job.existing.ok_or_else(|| rejected(CANNOT_CREATE))?;
-                (group.clone(), "/restore".to_owned())
+                let group = match job.existing {
+                    Some(group) => group.clone(),
+                    None => {
+                        unreserved::create(self.directory()?, &self.inventory.records, &job.saved)
+                            .await?
+                    }
+                };
+                (group, "/restore".to_owned())
             }
             Mode::Reserved(reservations, id) => {
                 let record = match reservations.prepare(id, &job.saved.target()).await {
@@ -195,6 +199,13 @@ impl Work<'_> {
                 .await;
         }
         reason
+    }
+
+    fn directory(&self) -> Result<&DirectoryClient<'_>, Miss> {
+        self.inventory
+            .directory
+            .as_ref()
+            .ok_or_else(|| rejected(CANNOT_CREATE))
     }
 
     fn describe(&self, job: &Job<'_>, backup: &Backup) -> Attempt {
