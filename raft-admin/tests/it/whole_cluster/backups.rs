@@ -361,3 +361,19 @@ async fn a_name_is_restored_into_a_group_whose_id_the_backup_has_as_destroyed() 
     site.run("restore saved --yes", 0, "").await;
     assert_eq!(site.state("acme").await, "second");
 }
+
+#[tokio::test]
+async fn the_totals_of_a_restore_leave_out_the_deleted_predecessors_of_a_name() {
+    let mut site = Site::with_tenants(&[1], &[]).await;
+    let predecessor = site.set("acme", "first").await;
+    delete(&site, "acme").await;
+    site.set("acme", "second").await;
+    site.run("backup saved", 0, "1 of 1").await;
+
+    site.stop(&[1]).await;
+    site.start(&[2]).await;
+    site.run("restore saved", 0, "1 of 1 groups have work")
+        .await;
+    site.run("restore saved --yes", 0, "restored: 1 of 1").await;
+    assert_eq!(site.record(predecessor).await.state, RecordState::Destroyed);
+}

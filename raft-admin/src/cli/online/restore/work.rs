@@ -1,6 +1,6 @@
 //! The work of a cluster's restore on each of its groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use axum::body::Body;
@@ -48,12 +48,7 @@ impl Work<'_> {
         let Inventory { session, fleet, .. } = self.inventory;
 
         if session.overrides().selection.is_all() {
-            let destroyed = self.destroyed(jobs);
-            tally.expect_more(destroyed.len());
-            for_each(session, fleet, tally, destroyed, async |_, group| {
-                self.record_destruction(group).await
-            })
-            .await;
+            self.record_destructions(jobs, tally).await;
         }
 
         // A retry need not verify the file again.
@@ -64,6 +59,40 @@ impl Work<'_> {
             self.restore_group(fleet, job, header).await
         })
         .await;
+    }
+
+    /// A name counts once in the tally, so its deleted predecessors appear there only if they fail.
+    async fn record_destructions(&self, jobs: &[Job<'_>], tally: &Tally) {
+        let Inventory { session, fleet, .. } = self.inventory;
+
+        let live = self
+            .catalog
+            .manifests
+            .all()
+            .filter(|it| !it.is_destroyed)
+            .map(|it| &it.group);
+        let mut counted: BTreeSet<_> = jobs
+            .iter()
+            .map(|job| &job.saved)
+            .chain(live)
+            .map(SavedGroup::subject)
+            .collect();
+        let (latest, predecessors): (Vec<_>, Vec<_>) = self
+            .destroyed(jobs)
+            .into_iter()
+            .rev()
+            .partition(|(_, group)| counted.insert(group.subject()));
+        let record = async |_: &Fleet, group: &&SavedGroup| self.record_destruction(group).await;
+
+        let uncounted = Tally::new("deleted groups recorded", predecessors.len());
+        for_each(session, fleet, &uncounted, predecessors, &record).await;
+        for (id, reason) in uncounted.finish().failed {
+            tally.expect_more(1);
+            tally.record(id, Err(Failure::new(reason)));
+        }
+
+        tally.expect_more(latest.len());
+        for_each(session, fleet, tally, latest, &record).await;
     }
 
     /// The groups that the backup has as destroyed, except those that are restored.
