@@ -47,7 +47,7 @@ pub(super) fn date_of(id: GroupId) -> Option<u64> {
     (!is_rebuilt(id)).then(|| u64::from(u32::MAX) - age)
 }
 
-fn is_rebuilt(id: GroupId) -> bool {
+pub(super) fn is_rebuilt(id: GroupId) -> bool {
     id.get() >= FIRST_ID + GENERATION
 }
 

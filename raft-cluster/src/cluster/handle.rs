@@ -30,6 +30,7 @@ use super::report::{self, Sums, is_reachable};
 use super::reserved;
 use super::restore::Restores;
 use super::search::{Shortfall, select};
+use super::startup::await_formation;
 use super::state::{Command, GroupChange, lock};
 use super::{tasks, verdict};
 use crate::api::directory::{
@@ -42,6 +43,9 @@ use crate::autopilot::Autopilot;
 
 /// The directory of a cluster's hosts and groups, from `raft_admin::server::HostAdmin::directory`. A clone is
 /// a handle to the same directory.
+///
+/// While the directory forms or takes its census, changes, lists and look-ups by id wait for it: for up to 10 s, or up to 1 s if
+/// a host that it needs does not answer.
 ///
 /// Every call works at any host, and may be repeated. A change is durable on a quorum when its call returns. The errors are:
 ///
@@ -196,6 +200,7 @@ impl Directory {
     /// Status 503 if this host does not know the id, and the directory is not ready.
     pub async fn group(&self, id: GroupId) -> Result<Option<GroupRecord>, Problem> {
         if self.cached(id).is_none() {
+            await_formation(&self.local).await;
             self.local.refreshed().await?.check_complete()?;
             check_sole_cluster(&self.local)?;
         }
@@ -222,6 +227,7 @@ impl Directory {
     /// # Errors
     /// Status 503 without a quorum.
     pub async fn refresh(&self) -> Result<(), Problem> {
+        await_formation(&self.local).await;
         self.local.refreshed().await.map(drop)
     }
 
@@ -245,6 +251,7 @@ impl Directory {
         after: Option<GroupId>,
         limit: usize,
     ) -> Result<RecordList, Problem> {
+        await_formation(&self.local).await;
         let current = self.local.current()?;
         let is_led = self.local.view().leader().is_some();
         let is_current =
@@ -268,6 +275,7 @@ impl Directory {
     /// Status 404 for an unknown id, and 409 if a different group with the same id would take over the name. Status 503 if the
     /// group has no quorum: it is then either intact, or its destruction completes by itself.
     pub async fn destroy(&self, id: GroupId) -> Result<(), Problem> {
+        await_formation(&self.local).await;
         self.refreshed().await?.check_complete()?;
         let bootstrap = recorded_bootstrap(&self.local, id);
 
@@ -298,6 +306,7 @@ impl Directory {
     /// Status 409 if a quorum of the group's voters is heard.
     pub async fn forget(&self, id: GroupId, label: &str) -> Result<(), Problem> {
         check_label(label)?;
+        await_formation(&self.local).await;
         self.refreshed().await?;
         let group = self.cached(id).filter(|it| it.state == RecordState::Live);
         if group.is_some_and(|it| is_reachable(&self.hosts(), &it)) {
@@ -328,6 +337,7 @@ impl Directory {
                 groups.len()
             )));
         }
+        await_formation(&self.local).await;
         self.refreshed().await?.check_complete()?;
         let mut commands = Vec::new();
         for id in groups {
@@ -401,6 +411,7 @@ impl Directory {
         changes: HostChanges,
     ) -> BoxFuture<'_, Result<Vec<HostRecord>, Problem>> {
         Box::pin(async move {
+            await_formation(&self.local).await;
             let current = self.refreshed().await?;
             changes.check(&self.local, &current).await?;
 
@@ -436,6 +447,7 @@ impl Directory {
     /// # Errors
     /// Status 503 if this host has no copy.
     pub async fn moves(&self, after: Option<GroupId>, limit: usize) -> Result<MoveList, Problem> {
+        await_formation(&self.local).await;
         report::moves(
             &self.local,
             after.map(GroupId::get),
@@ -490,7 +502,7 @@ impl Directory {
     pub async fn check_unused(&self, id: GroupId) -> Result<(), Problem> {
         if self.local.view().leader().is_some() {
             // Such a creation needs no directory, so the local copy must do otherwise.
-            let _ = self.refresh().await;
+            let _ = self.local.refreshed().await;
         }
         let group = self
             .cached(id)

@@ -22,6 +22,7 @@ mod report;
 mod reserved;
 mod restore;
 mod search;
+mod startup;
 mod state;
 mod step;
 mod tasks;

@@ -102,6 +102,9 @@ async fn over_tls_a_host_without_a_replica_checks_the_permission_and_forwards_th
             && drawn.headers.contains_key("raft-role")
     })
     .await;
+
+    // A request waits only a limited time for the cluster directory, which alone can call a group absent.
+    until(async || ask("POST", "/queues/8", "write", "").await.status != 503).await;
     let unknown = ask("POST", "/queues/8", "write", "").await;
     assert!(
         unknown.text.contains("no replica of group 8"),

@@ -88,6 +88,57 @@ fn the_directory_forms_within_a_second_and_its_group_is_hidden() {
 }
 
 #[test]
+fn calls_at_hosts_that_have_just_started_wait_for_the_directory() {
+    for seed in 0..10 {
+        simulate(seed, async |world| {
+            world.network.state().delay_millis_max = 40;
+            for _ in 0..3 + seed % 2 {
+                world.add_server();
+            }
+            world.start_all();
+            sleep(world.chance.millis_below(500)).await;
+
+            let directory = world.any_directory().unwrap();
+            let unknown = [GroupId::new(8)];
+            let (group, list, moves, destroyed, placed, refreshed) = tokio::join!(
+                directory.group(unknown[0]),
+                directory.groups(None, 1),
+                directory.moves(None, 1),
+                directory.destroy(unknown[0]),
+                directory.set_replicas(&unknown, None),
+                directory.refresh(),
+            );
+
+            assert_eq!(group, Ok(None));
+            assert!(list.unwrap().is_current);
+            assert!(moves.unwrap().moves.is_empty());
+            assert_eq!(destroyed.unwrap_err().status(), 404);
+            assert_eq!(placed.unwrap_err().status(), 404);
+            assert_eq!(refreshed, Ok(()));
+        });
+    }
+}
+
+#[test]
+fn a_call_fails_promptly_while_the_directory_waits_for_a_host_that_is_down() {
+    simulate(0, async |world| {
+        world.add_server();
+        world.add_server();
+        world.start(1);
+        let directory = world.at(1);
+        let reason = async || {
+            sleep(10 * SECOND).await;
+            let outcome = timeout(2 * SECOND, directory.group(GroupId::new(8))).await;
+            outcome.unwrap().unwrap_err().message
+        };
+
+        assert!(reason().await.contains("answer: host 2"));
+        directory.rebuild().await.unwrap();
+        assert!(reason().await.contains("their groups: 2."));
+    });
+}
+
+#[test]
 fn the_directory_waits_for_the_last_upgrade_and_pins_the_groups_that_it_finds() {
     simulate(0, async |world| {
         for is_old in [false, false, true] {
@@ -186,6 +237,9 @@ fn a_new_directory_creates_nothing_until_every_host_has_told_its_groups() {
         assert_eq!(mistaken.unwrap_err().status(), 409);
         let problem = world.at(2).get_or_create(&name).await.unwrap_err();
         assert!(problem.message.contains("their groups: 4."), "{problem}");
+        let unknown = timeout(SECOND / 2, world.at(2).group(GroupId::new(8))).await;
+        assert_eq!(unknown, Ok(Err(problem)));
+
         world.start(4);
         world.calm().await;
     });

@@ -1,0 +1,72 @@
+//! Lets a call wait for a directory that is forming or taking its census, so that hosts which have just started do not fail it.
+
+use std::time::Duration;
+
+use raft_core::host::GroupState;
+use tokio::time::{Instant, sleep};
+
+use super::directory_id::is_rebuilt;
+use super::local::Local;
+use super::messages::Hello;
+use super::state::lock;
+
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// A host that has just started counts as missing until the next greetings.
+const MISSING_HOST_WAIT_MAX: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// Returns when the directory has formed, when it cannot do so by itself, or after [`WAIT_MAX`]. The caller's next step reports
+/// a directory that is still not ready.
+pub(super) async fn await_formation(local: &Local) {
+    let began = Instant::now();
+    let mut all_present_at = began;
+
+    while is_forming(local) && began.elapsed() < WAIT_MAX {
+        if !lacks_host(local) {
+            all_present_at = Instant::now();
+        } else if follows_loss(local) || all_present_at.elapsed() >= MISSING_HOST_WAIT_MAX {
+            return;
+        }
+
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Whether the directory is yet to begin, to reach this host, or to end its census.
+fn is_forming(local: &Local) -> bool {
+    if let Some(replica) = &local.view().directory {
+        let is_complete = local.current().is_ok_and(|it| it.check_complete().is_ok());
+        return !is_complete && replica.state != GroupState::Stopped && local.outranked().is_none();
+    }
+
+    let own = local.hello();
+    let contacts = lock(&local.contacts);
+    let all = || contacts.hellos.values().chain([&own]);
+
+    let can_join = all().any(|it| it.is_led);
+    let is_new_cluster = all().all(|it| it.ties.former.is_none() && !it.ties.is_complete);
+    contacts.exclusion.is_none() && (can_join || is_new_cluster)
+}
+
+/// Whether the last greetings have not found a host that the formation needs.
+fn lacks_host(local: &Local) -> bool {
+    let own = local.hello();
+    let contacts = lock(&local.contacts);
+    let Some(unanswered) = &contacts.unanswered else {
+        return false;
+    };
+    let all = || contacts.hellos.values().chain([&own]);
+
+    !unanswered.is_empty()
+        || all().any(|it| it.directory.is_none() && !it.reaches_all)
+        || all().all(Hello::is_outsider)
+}
+
+/// Whether the directory was rebuilt or recovered. A missing host is then probably lost, and the caller needs the remedy at once.
+fn follows_loss(local: &Local) -> bool {
+    local
+        .view()
+        .directory
+        .as_ref()
+        .is_some_and(|it| is_rebuilt(it.info.id) || it.epoch.get() > 0)
+}
