@@ -1,6 +1,6 @@
 //! A host's knowledge of the other hosts from their greetings, and of its own past from its disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::id::GroupId;
 
@@ -17,6 +17,8 @@ pub(super) struct Contacts {
     pub(super) foreign: BTreeMap<String, Hello>,
     /// The known hosts that have not answered, for people. `None` before the first greetings.
     pub(super) unanswered: Option<Vec<String>>,
+    /// This host, and those that have answered at the URLs in its configuration.
+    pub(super) listed: BTreeSet<u64>,
     pub(super) exclusion: Option<Exclusion>,
     /// `None` until the catalog was read.
     pub(super) disk: Option<DiskRecord>,

@@ -319,6 +319,10 @@ impl Local {
             ..Ties::default()
         };
 
+        if self.options.only_joins && view.directory.is_none() {
+            ties.listed.clone_from(&lock(&self.contacts).listed);
+        }
+
         if let Some(copy) = self.copy() {
             let state = copy.read();
             ties.is_complete = state.is_complete;

@@ -155,8 +155,10 @@ pub(super) struct Ties {
     pub(super) former: Option<GroupId>,
     /// Whether that directory has removed it, and it has no later one.
     pub(super) is_retired: bool,
-    /// Whether its configuration forbids it to bootstrap a cluster.
+    /// Whether its configuration tells it to join a cluster.
     pub(super) only_joins: bool,
+    /// While it waits to join: itself, and the hosts that have answered at the URLs in its configuration.
+    pub(super) listed: BTreeSet<u64>,
     /// The bootstrap id of its directory.
     pub(super) bootstrap: Option<FoundingId>,
     /// Whether the census of its directory is over.

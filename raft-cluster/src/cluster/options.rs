@@ -71,8 +71,11 @@ impl DirectoryOptions {
         self
     }
 
-    /// With `true`, the host never bootstraps a cluster, and waits until it finds one. Set it on every host but the first ones,
-    /// so that a wrong address cannot cause a split brain. Default `false`.
+    /// With `true`, the host waits until it finds its cluster. Set it on every host but the first ones, so that a wrong address
+    /// cannot cause a split brain. Default `false`.
+    ///
+    /// If all hosts have it and none has had a directory, they form one only if three or more list exactly each other, or once
+    /// the host with the lowest id shares a group with others.
     #[must_use]
     pub fn only_joins(mut self, only_joins: bool) -> Self {
         self.only_joins = only_joins;

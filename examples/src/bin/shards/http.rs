@@ -64,7 +64,7 @@ pub(crate) async fn serve(path: &Path, stop_with_parent: bool) -> Result<(), Fai
         }))
     });
 
-    // Any of these hosts may be among the first ones, so they are not given as `join`, which never bootstraps a cluster.
+    // Any of these hosts may be among the first ones, so they are not given as `join`, which is for later hosts.
     let others: Vec<_> = read_config(path)?
         .other_http_ports
         .into_iter()

@@ -26,6 +26,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A host that knows no other may have lost its disk. It gives its cluster this long to reach it.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
+/// Two new hosts may list each other by mistake, for instance through a load balancer.
+const MUTUAL_HOSTS_MIN: usize = 3;
 
 pub(super) struct Formation {
     started: Instant,
@@ -70,7 +72,7 @@ impl Task for Formation {
                 }
             }
             _ => {
-                if may_bootstrap(&own, &hellos) {
+                if may_bootstrap(local, &own, &hellos) {
                     if hellos.is_empty() && self.started.elapsed() < ALONE_AFTER {
                         return Ok(Some(PAUSE_MIN));
                     }
@@ -138,6 +140,12 @@ impl Formation {
             }
         }
 
+        contacts.listed = configured
+            .iter()
+            .filter_map(|url| self.answered.get(url).copied())
+            .chain([local.id])
+            .collect();
+
         let silent = known.iter().filter(|id| !contacts.hellos.contains_key(id));
         let silent = Vec::from_iter(silent.map(|id| format!("host {id}")));
         let unanswered = if silent.is_empty() {
@@ -173,11 +181,35 @@ async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
 }
 
 /// Of the hosts that may bootstrap a cluster, the one with the lowest id does so, once no host can know of an existing one.
-fn may_bootstrap(own: &Hello, others: &[Hello]) -> bool {
+fn may_bootstrap(local: &Local, own: &Hello, others: &[Hello]) -> bool {
     let all = || others.iter().chain([own]);
     let are_new = all().all(|it| it.recorded_directory().is_none() && it.reaches_all);
-    let first = all().filter(|it| !it.ties.only_joins).map(|it| it.id).min();
+
+    let mut first = all().filter(|it| !it.ties.only_joins).map(|it| it.id).min();
+    if first.is_none() && (list_each_other(own, others) || share_groups(local, others)) {
+        // These hosts have no cluster to wait for: they are the cluster.
+        first = all().map(|it| it.id).min();
+    }
+
     are_new && first == Some(own.id)
+}
+
+/// Whether each host that this one is to join lists the same hosts, as the `[peers]` of a cluster's first hosts do.
+fn list_each_other(own: &Hello, others: &[Hello]) -> bool {
+    let listed = &own.ties.listed;
+    let agreeing = others.iter().filter(|it| it.ties.listed == *listed).count() + 1;
+    agreeing == listed.len() && agreeing >= MUTUAL_HOSTS_MIN
+}
+
+/// Whether a program has bootstrapped groups on this host and some of `others`, and on no further host.
+fn share_groups(local: &Local, others: &[Hello]) -> bool {
+    let is_in_use = lock(&local.contacts).disk.is_some_and(|it| it.is_in_use);
+    let view = local.view();
+    let known = local.known_hosts();
+
+    is_in_use
+        && known.iter().any(|id| view.hears(*id))
+        && known.iter().all(|id| others.iter().any(|it| it.id == *id))
 }
 
 /// Asks to be taken into the directory of `guide`.

@@ -17,7 +17,7 @@ pub(super) fn join_wrongly(world: &World) {
         .pick(["nowhere".to_owned(), world.address(new), world.address(any)]);
 
     world.note("wrong join addresses", (new, &address));
-    world.restart(new, |it| it.join = address);
+    world.restart(new, |it| it.join = Vec::from_iter(address));
 }
 
 /// Restarts retired hosts as if they had been the first ones, whose files list only each other.

@@ -241,7 +241,10 @@ fn repair(world: &World) {
         {
             world.crash(id);
         }
-        if world.server(id, |it| it.join.take()).is_some() {
+        if !world
+            .server(id, |it| std::mem::take(&mut it.join))
+            .is_empty()
+        {
             world.crash(id);
         }
     }

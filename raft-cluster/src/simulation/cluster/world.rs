@@ -65,8 +65,8 @@ pub(super) struct Server {
     pub(super) placement: PlacementConfig,
     /// The hosts in its configuration. With `None`, all that exist at its start.
     pub(super) listed: Option<Vec<u64>>,
-    /// The address in its key `join`, which takes the place of those hosts.
-    pub(super) join: Option<String>,
+    /// The addresses in its key `join`, which take the place of those hosts.
+    pub(super) join: Vec<String>,
     /// Whether its program keeps no directory.
     pub(super) is_old: bool,
     process: Option<(Host, AbortHandle)>,
@@ -209,7 +209,7 @@ impl World {
             .server(id, |it| it.listed.clone())
             .unwrap_or_else(|| self.ids());
         let join = self.server(id, |it| it.join.clone());
-        listed.retain(|it| *it != id && join.is_none());
+        listed.retain(|it| *it != id && join.is_empty());
         let port = Port {
             network: Arc::clone(&self.network),
             id,
@@ -227,7 +227,7 @@ impl World {
         self.server(id, |server| {
             let options = DirectoryOptions::new(&port.address)
                 .peers(listed.into_iter().zip(&port.configured))
-                .only_joins(server.join.is_some())
+                .only_joins(!server.join.is_empty())
                 .placement(server.placement.clone());
             let builder = Host::builder(
                 id,

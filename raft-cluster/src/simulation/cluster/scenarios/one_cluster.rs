@@ -7,6 +7,7 @@ use tokio::time::sleep;
 use super::setting::hosts_in;
 use crate::api::directory::{DirectoryState, HostState, NewHost};
 use crate::cluster::HostChanges;
+use crate::simulation::cluster::clients::create_pinned;
 use crate::simulation::cluster::troubles::lose_directory;
 use crate::simulation::cluster::world::{SECOND, World, simulate};
 
@@ -28,12 +29,20 @@ async fn replace_first_hosts(world: &World) {
     world.tenants(1).await;
 
     for _ in 0..3 {
-        let join = Some(world.address(1));
+        let join = vec![world.address(1)];
         world.server(world.add_server(), |it| it.join = join);
     }
     world.grow(0).await;
     world.at(4).change_hosts(removal_of(&FIRST)).await.unwrap();
     world.calm().await;
+}
+
+/// Starts a new host for each list of hosts to join.
+fn start_joining(world: &World, lists: &[&[u64]]) {
+    for list in lists {
+        let join = list.iter().map(|id| format!("host-{id}")).collect();
+        world.restart(world.add_server(), |it| it.join = join);
+    }
 }
 
 /// The host neither denies nor creates a name, and gives this reason for not being ready.
@@ -98,7 +107,7 @@ fn retired_hosts_on_new_disks_stop_serving_when_their_cluster_reaches_one() {
 fn hosts_that_join_themselves_or_each_other_bootstrap_nothing() {
     simulate(0, async |world| {
         for address in ["host-1", "host-3", "host-2"] {
-            world.restart(world.add_server(), |it| it.join = Some(address.into()));
+            world.restart(world.add_server(), |it| it.join = vec![address.into()]);
         }
         sleep(20 * SECOND).await;
         for host in world.ids() {
@@ -109,9 +118,52 @@ fn hosts_that_join_themselves_or_each_other_bootstrap_nothing() {
 }
 
 #[test]
+fn three_hosts_that_list_exactly_each_other_in_join_are_first_hosts() {
+    let clusters: [&[&[u64]]; 2] = [&[&[2, 3], &[1, 3], &[1, 2]], &[FIRST.as_slice(); 4]];
+    for lists in clusters {
+        simulate(0, async |world| {
+            start_joining(world, lists);
+
+            assert_eq!(world.at(3).group(GroupId::new(8)).await, Ok(None));
+            world.tenants(1).await;
+            world.calm().await;
+        });
+    }
+}
+
+#[test]
+fn joining_hosts_bootstrap_nothing_if_their_lists_differ_or_name_a_silent_host() {
+    let mistakes: [&[&[u64]]; 3] = [
+        &[&[2], &[3], &[1]],
+        &[&[2, 3], &[1], &[1]],
+        &[&[2, 3], &[1, 3], &[1, 2, 9]],
+    ];
+    for lists in mistakes {
+        simulate(0, async |world| {
+            start_joining(world, lists);
+
+            assert_eq!(world.report_after(30).await.state, DirectoryState::Absent);
+        });
+    }
+}
+
+#[test]
+fn joining_hosts_form_a_directory_once_their_program_gives_them_a_shared_group() {
+    simulate(0, async |world| {
+        start_joining(world, &[&[2], &[1]]);
+        create_pinned(world, 7, &[1]).await;
+        assert_eq!(world.report_after(20).await.state, DirectoryState::Absent);
+
+        create_pinned(world, 8, &[1, 2]).await;
+        world.calm().await;
+        assert_eq!(world.report_after(0).await.pinned, 2);
+    });
+}
+
+#[test]
 fn a_first_host_does_not_wait_for_a_joining_one_with_a_lower_id() {
     simulate(0, async |world| {
-        world.server(world.add_server(), |it| it.join = Some("host-2".into()));
+        world.server(world.add_server(), |it| it.join = vec!["host-2".into()]);
         world.server(world.add_server(), |it| it.listed = Some(Vec::new()));
         world.grow(0).await;
         assert_eq!(world.at(1).outsider_reason(), None);
@@ -130,7 +182,7 @@ fn an_established_cluster_reports_an_older_one_and_does_not_join_it() {
         world.start_all();
         let acme = world.at(2).get_or_create("acme").await.unwrap();
 
-        world.restart(1, |it| it.join = Some("host-2".into()));
+        world.restart(1, |it| it.join = vec!["host-2".into()]);
         sleep(30 * SECOND).await;
         for host in [1, 2] {
             assert!(world.at(host).second_cluster().is_some());
@@ -160,7 +212,7 @@ fn hosts_that_have_lost_their_directory_do_not_join_that_of_a_different_cluster(
         world.restart(world.add_server(), |it| it.listed = Some(Vec::new()));
         world.at(4).ready().await.unwrap();
         sleep(5 * SECOND).await;
-        world.restart(4, |it| it.join = Some("host-1".into()));
+        world.restart(4, |it| it.join = vec!["host-1".into()]);
         sleep(20 * SECOND).await;
 
         assert_eq!(world.at(1).report().await.state, DirectoryState::Absent);
@@ -176,7 +228,7 @@ fn a_rival_neither_serves_nor_inherits_the_name() {
         world.restart(world.add_server(), |it| it.listed = Some(Vec::new()));
         world.at(4).get_or_create("tenant-0").await.unwrap();
 
-        world.restart(4, |it| it.join = Some("host-1".into()));
+        world.restart(4, |it| it.join = vec!["host-1".into()]);
         sleep(SECOND / 2).await;
         for _ in 0..200 {
             assert!(world.host(4).unwrap().node(id).is_none());
