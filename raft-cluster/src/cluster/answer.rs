@@ -74,10 +74,19 @@ async fn admit(local: &Local, host: u64, profile: Profile) -> Result<Answer, Pro
 
 /// A different cluster has the same node ids, so the id alone does not show that the directory means this host.
 async fn admit_if_listed(local: &Local, host: u64, profile: Profile) -> Result<Answer, Problem> {
-    let is_listed = local.roster().iter().any(|it| {
-        it.id == host && (it.address == profile.address || it.state == HostState::Joining)
-    });
-    if !is_listed {
+    let record = local.roster().into_iter().find(|it| it.id == host);
+    let has_address = record
+        .as_ref()
+        .is_some_and(|it| it.address == profile.address);
+
+    // Only an operator makes a complete directory expect a host. A census expects every id that any host has heard of.
+    let is_expected = if local.current()?.check_complete().is_ok() {
+        record.is_some_and(|it| it.state == HostState::Joining)
+    } else {
+        local.options.peers.get(&host) == Some(&profile.address)
+    };
+
+    if !has_address && !is_expected {
         return Ok(Answer::Failed(format!(
             "host {host} is of a different cluster"
         )));

@@ -34,13 +34,15 @@ pub(super) struct Exclusion {
     pub(super) reason: String,
 }
 
-/// The part of a host's catalog that counts while it has no replica of a directory.
+/// The part of a host's catalog that counts while it has no copy of a directory.
 #[derive(Clone, Copy, Default)]
 pub(super) struct DiskRecord {
     /// The newest directory of which the host has deleted a replica.
     pub(super) former: Option<GroupId>,
     /// Whether that directory has removed the host.
     pub(super) was_removed: bool,
+    /// Whether the host has a replica of any group but the directory.
+    pub(super) has_groups: bool,
     /// Whether the host has a replica that knows a leader.
     pub(super) is_in_use: bool,
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use raft_core::host::{Host, LinkState};
+use raft_core::host::{GroupState, Host, LinkState};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{Holding, HostLayer, ReplicaView};
 use raft_core::node::{Node, ProposeError, ProposeOptions, ReadMode};
@@ -310,11 +310,16 @@ impl Local {
     fn ties(&self, view: &View) -> Ties {
         let disk = lock(&self.contacts).disk.unwrap_or_default();
         let mut ties = Ties {
+            knows_rejoin: true,
             former: disk.former,
             is_retired: disk.is_retired() && view.directory.is_none(),
             only_joins: self.options.only_joins,
             bootstrap: view.directory.as_ref().and_then(|it| it.bootstrap),
-            is_established: disk.is_in_use && view.directory.is_none(),
+            // After a restart, the copy is empty for a moment. The host must not change its cluster meanwhile.
+            is_established: match &view.directory {
+                Some(replica) => disk.has_groups || replica.state == GroupState::Starting,
+                None => disk.is_in_use,
+            },
             outranked_at: self.outranked().and_then(|it| it.url),
             ..Ties::default()
         };
@@ -323,11 +328,12 @@ impl Local {
             ties.listed.clone_from(&lock(&self.contacts).listed);
         }
 
-        if let Some(copy) = self.copy() {
+        if let Some(copy) = self.copy().filter(|it| it.read().census_epoch.is_some()) {
             let state = copy.read();
+            // The upgrade follows the first census, and outlasts a rebuild or a recovery.
+            let was_complete = state.is_complete || state.is_upgraded;
             ties.is_complete = state.is_complete;
-            ties.is_established =
-                state.is_complete && state.hosts.len() > 1 && !state.groups.is_empty();
+            ties.is_established = was_complete && state.hosts.len() > 1 && !state.groups.is_empty();
         }
         ties
     }

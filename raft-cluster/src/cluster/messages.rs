@@ -151,6 +151,8 @@ pub struct Hello {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Ties {
+    /// Whether it answers [`Question::Rejoin`], which 0.1.3 does not.
+    pub(super) knows_rejoin: bool,
     /// The newest directory of which it has deleted a replica.
     pub(super) former: Option<GroupId>,
     /// Whether that directory has removed it, and it has no later one.
@@ -163,7 +165,7 @@ pub(super) struct Ties {
     pub(super) bootstrap: Option<FoundingId>,
     /// Whether the census of its directory is over.
     pub(super) is_complete: bool,
-    /// Whether that directory also has groups, and further hosts. Without a directory: whether the host runs groups.
+    /// Whether its cluster has ever ended a census, and has groups and further hosts. Without a directory: whether the host runs groups.
     pub(super) is_established: bool,
     /// The URL of a host whose directory outranks its own. The other hosts of its directory may know no such host.
     pub(super) outranked_at: Option<String>,
@@ -231,10 +233,10 @@ impl Hello {
             return bootstraps.is_some_and(|(own, theirs)| own != theirs);
         }
 
-        // A census takes over the records of the hosts that follow, so only a complete directory would lose them.
+        // A rebuild by 0.1.3 seems unrelated, and a host of 0.1.3 cannot be asked whether it means the follower.
         let resists = |follower: &Self, guide: &Self| {
             let is_bound = follower.ties.is_established || follower.ties.is_retired;
-            is_bound && guide.ties.is_complete && guide.directory > follower.directory
+            is_bound && guide.ties.knows_rejoin && guide.directory > follower.directory
         };
         !are_related(own, theirs) && (resists(self, other) || resists(other, self))
     }

@@ -174,6 +174,7 @@ async fn read_disk(local: &Local) -> Result<DiskRecord, Problem> {
     let disk = DiskRecord {
         former: newest.map(|it| it.group),
         was_removed: newest.is_some_and(|it| it.was_removed),
+        has_groups: groups.total() > 0,
         is_in_use: groups.leader + groups.follower > 0,
     };
     lock(&local.contacts).disk = Some(disk);

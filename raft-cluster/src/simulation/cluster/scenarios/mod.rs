@@ -7,3 +7,4 @@ mod formation;
 mod moves;
 mod one_cluster;
 mod setting;
+mod two_clusters;
