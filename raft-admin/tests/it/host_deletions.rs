@@ -5,6 +5,7 @@ use raft_admin::server::Access;
 use raft_core::host::HostLimits;
 use raft_core::id::GroupId;
 use raft_core::node::{ProposeOptions, ReadMode};
+use raft_core::{Membership, MembershipChange};
 use raft_test_support::cluster_test;
 use serde_json::{Value, json};
 
@@ -261,7 +262,7 @@ async fn an_operator_is_told_of_a_destruction_without_a_quorum_and_how_to_undo_i
         0,
         "have no replica: 2, 3",
     );
-    comes_to(hosts, 1, "status", 1, "use `bring-back`").await;
+    comes_to(hosts, 1, "status", 1, "use `bring-back --leaderless").await;
     let second = says(&run("bring-back 7 --host 2").await, 0, "brought back");
     assert!(!second.contains("no quorum"), "{second}");
     comes_to(hosts, 1, "status", 0, "healthy").await;
@@ -289,6 +290,34 @@ async fn a_destroyed_group_is_reported_as_destroyed() {
             "group 7 was destroyed, and",
         );
     }
+}
+
+#[cluster_test(host = "only a host deletes replicas")]
+async fn one_command_discards_the_conflicting_replicas_of_a_host_without_a_cluster_directory() {
+    let hosts = &Hosts::start(3).await;
+    hosts.create([7, 8], 1).await;
+    let alone = Membership::of_voters([(3, "c:1")]).unwrap();
+    hosts.create_on(3, [7, 8, 9], &alone).await;
+    for group in [7, 8] {
+        let node = hosts.host(1).node(GroupId::new(group)).unwrap();
+        let change = MembershipChange::new().add_learner(3, "c:1");
+        let add = async || node.ensure_membership(change.clone()).await.is_ok();
+        until(add, |is_added| *is_added).await;
+    }
+    comes_to(hosts, 1, "status", 1, "discard-group --conflicts").await;
+
+    let discard = "discard-group --conflicts --host 3";
+    comes_to(hosts, 1, &format!("{discard} --dry-run"), 0, "2 of 2").await;
+    comes_to(hosts, 1, &format!("{discard} --yes"), 1, "--accept-loss").await;
+
+    // An election hides a conflict for a moment.
+    let set_aside = async || {
+        run(hosts, 1, &format!("{discard} --yes --accept-loss")).await;
+        let copies = hosts.host(3).copies(0).await.unwrap();
+        [7, 8, 9].map(|id| copies.iter().any(|it| it.group.get() == id))
+    };
+    until(set_aside, |it| *it == [true, true, false]).await;
+    comes_to(hosts, 1, "status", 0, "healthy").await;
 }
 
 async fn post(group: &Group, id: usize, path: &str, body: &str) -> (u16, Value) {

@@ -26,7 +26,7 @@ async fn an_outage_names_the_copies_of_its_group() {
 
     let status = async || said(&run(hosts, 2, "status").await);
     until(status, |it| {
-        it.contains("groups (7)") && it.contains("bring-back ID --host 1")
+        it.contains("groups (7)") && it.contains("bring-back --leaderless --host 1")
     })
     .await;
     assert_eq!(hosts.get(1, "/host").await.1["verdict"]["copies"], 1);

@@ -33,8 +33,8 @@ pub fn second_cluster(hosts: &[HostView]) -> Option<String> {
 /// The remedy for the groups that the directory reports as conflicts.
 pub(super) fn remedy_for_groups(directory: &DirectoryReport) -> String {
     if directory.rival_hosts.is_empty() {
-        return "these have lost their name to the other group. Back them up if you need their data, and use `destroy-group` \
-                with their ids"
+        return "these have lost their name to the other group. `destroy-group --superseded --dry-run` lists their ids. Save \
+                any data that you need with `backup FOLDER --groups IDS`, and use `destroy-group --superseded`"
             .to_owned();
     }
     format!(

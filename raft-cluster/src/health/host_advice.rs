@@ -122,7 +122,7 @@ pub(super) fn last_copies(host: &HostReport) -> Option<String> {
     (!groups.is_empty()).then(|| {
         format!(
             "host {id} has set aside replicas that may have the last data of their groups ({}): before you recover, restore or \
-             forget one, see `copies`, and use `bring-back ID --host {id}`",
+             forget one, see `copies`, and use `bring-back --leaderless --host {id}`",
             groups.join(", ")
         )
     })
@@ -157,7 +157,7 @@ fn missing(id: u64, verdict: &HostVerdict, all: &[&HostReport]) -> Option<String
     }
     if all.iter().any(|host| without_leader(host, all) > 0) {
         sentences.push(format!(
-            "A repair needs a quorum: if `copies --host {id}` lists a group that has no leader, use `bring-back`"
+            "A repair needs a quorum: if `copies --host {id}` lists groups that have no leader, use `bring-back --leaderless --host {id}`"
         ));
     }
     Some(sentences.join(". "))
@@ -195,7 +195,7 @@ fn of_findings(
             ),
             Finding::Conflict => format!(
                 "has {groups} whose id a member uses for a different group, as on the disk of an earlier cluster: keep \
-                 clients away, and use `discard-group` on the wrong replicas"
+                 clients away, and use `discard-group --conflicts --host ID` for the host with the wrong replicas"
             ),
             Finding::UnloadableSnapshot => format!(
                 "cannot load its own snapshots in {groups}, so logs grow and backups fail: fix the state's serialization"

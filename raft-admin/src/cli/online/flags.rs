@@ -18,6 +18,9 @@ pub(super) struct ExtraFlags {
     pub(super) accepts_loss: bool,
     erases: bool,
     pub(super) selects_rivals: bool,
+    pub(super) selects_conflicts: bool,
+    pub(super) selects_superseded: bool,
+    pub(super) selects_leaderless: bool,
     pub(super) is_raw: bool,
     /// The index above which a raw snapshot continues, if it was given.
     pub(super) raw_above: Option<u64>,
@@ -36,6 +39,9 @@ const ANY_KIND: &str = "any-kind";
 const ACCEPT_LOSS: &str = "raft-accept-loss";
 const ERASE: &str = "raft-erase";
 pub(super) const RIVALS: &str = "raft-rivals";
+pub(super) const CONFLICTS: &str = "raft-conflicts";
+pub(super) const SUPERSEDED: &str = "raft-superseded";
+pub(super) const LEADERLESS: &str = "raft-leaderless";
 const RAW: &str = "raw";
 const ABOVE: &str = "above";
 const CONCURRENCY: &str = "concurrency";
@@ -72,12 +78,16 @@ impl ExtraFlags {
         ]
     }
 
-    pub(super) fn of_discard() -> [Arg; 3] {
+    pub(super) fn of_discard() -> [Arg; 4] {
         [
             flag(RIVALS)
                 .long("rivals")
                 .conflicts_with_all(["id", ACCEPT_LOSS, ERASE])
                 .help("In place of GROUP: all replicas of the host that are not of the group which the cluster directory has recorded"),
+            flag(CONFLICTS)
+                .long("conflicts")
+                .conflicts_with_all(["id", RIVALS, ERASE])
+                .help("In place of GROUP: the host's replicas of all groups that `groups --finding conflict` lists. With a cluster directory, use --rivals"),
             flag(ACCEPT_LOSS)
                 .long("accept-loss")
                 .help("Go on although the group may lose its quorum, or its last replica"),
@@ -87,10 +97,28 @@ impl ExtraFlags {
         ]
     }
 
-    pub(super) fn of_destruction() -> Arg {
-        flag(ACCEPT_LOSS).long("accept-loss").help(
-            "Let one host act alone also for a group with a name. The other members may serve the group until they hear of it",
-        )
+    pub(super) fn of_destruction() -> [Arg; 2] {
+        [
+            flag(SUPERSEDED)
+                .long("superseded")
+                .conflicts_with_all(["id", "host", ACCEPT_LOSS])
+                .help("In place of GROUP: all groups that have lost their name to a different group"),
+            flag(ACCEPT_LOSS).long("accept-loss").help(
+                "Let one host act alone also for a group with a name. The other members may serve the group until they hear of it",
+            ),
+        ]
+    }
+
+    pub(super) fn of_bring_back() -> [Arg; 2] {
+        [
+            flag(LEADERLESS)
+                .long("leaderless")
+                .conflicts_with_all(["id", "copy"])
+                .help("In place of GROUP: the host's newest copy of each group that exists and has no leader"),
+            Self::of_dry_run()
+                .conflicts_with("id")
+                .help("With --leaderless: list the groups, and change nothing"),
+        ]
     }
 
     pub(super) fn of_removal() -> Arg {
@@ -228,6 +256,9 @@ impl FromArgMatches for ExtraFlags {
             accepts_loss: is_set(ACCEPT_LOSS),
             erases: is_set(ERASE),
             selects_rivals: is_set(RIVALS),
+            selects_conflicts: is_set(CONFLICTS),
+            selects_superseded: is_set(SUPERSEDED),
+            selects_leaderless: is_set(LEADERLESS),
             is_raw: is_set(RAW),
             raw_above: matches.try_get_one(ABOVE).ok().flatten().copied(),
             watch: is_set(WATCH),

@@ -56,6 +56,61 @@ async fn one_command_sets_all_rivals_of_a_host_aside() {
 }
 
 #[tokio::test]
+async fn one_command_destroys_all_groups_that_have_lost_their_name() {
+    let names = ["acme", "globex"];
+    let site = Site::with_tenants(&[1], &names).await;
+    let alone = Membership::of_voters([(1, address(1))]).unwrap();
+    let host = site.host(1);
+    let never_named = GroupId::new(7);
+    host.create(never_named, alone.clone())
+        .label("acme")
+        .await
+        .unwrap();
+    site.record(7).await;
+    for name in names {
+        let next_id = GroupId::new(site.directory().cached_id(name).unwrap().get() + 1);
+        host.create(next_id, alone.clone())
+            .label(name)
+            .await
+            .unwrap();
+    }
+    site.comes_to("status", 1, "destroy-group --superseded")
+        .await;
+    site.comes_to("destroy-group --superseded --dry-run", 0, "2 of 2")
+        .await;
+
+    site.run("destroy-group --yes", 2, "GROUP").await;
+    site.run("destroy-group --superseded", 1, "add --yes").await;
+    site.run("destroy-group --superseded --yes", 0, "2 of 2")
+        .await;
+
+    site.run("wait --within 60s", 0, "lead 3 groups").await;
+    assert_eq!(site.state("acme").await, "acme");
+}
+
+#[tokio::test]
+async fn one_command_brings_back_the_copies_of_all_groups_that_exist_without_a_leader() {
+    let names = ["acme", "globex", "forgotten"];
+    let site = Site::with_tenants(&[1], &names).await;
+    for name in names {
+        let id = site.directory().cached_id(name).unwrap();
+        site.host(1).discard(id).await.unwrap();
+    }
+    site.comes_to("forget-group forgotten --yes", 0, "forgotten: 1 of 1")
+        .await;
+
+    let remedy = "bring-back --leaderless --host 1";
+    site.comes_to("status", 1, remedy).await;
+    site.run("bring-back acme --host 1 --dry-run", 2, "--dry-run")
+        .await;
+    site.run(&format!("{remedy} --dry-run"), 0, "2 of 2").await;
+    site.run(remedy, 0, "2 of 2").await;
+
+    site.run("wait --within 60s", 0, "lead 2 groups").await;
+    assert_eq!(site.state("acme").await, "acme");
+}
+
+#[tokio::test]
 async fn a_tenant_without_a_quorum_is_destroyed_only_if_the_operator_accepts_that() {
     let mut site = Site::with_tenants(&[1, 2], &["acme"]).await;
     let id = site.directory().cached_id("acme").unwrap();

@@ -10,7 +10,7 @@ use super::roster::RosterCommand;
 use super::{leaders, status};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{AdminClient, block_on};
-use crate::cli::online::flags::{ExtraFlags, RIVALS};
+use crate::cli::online::flags::{CONFLICTS, ExtraFlags, LEADERLESS, RIVALS, SUPERSEDED};
 
 /// Commands for hosts with many groups. `status`, `drain` and `replace` of
 /// [`OnlineCommand`](crate::online::OnlineCommand) apply to whole hosts too, unless `--group` selects one group.
@@ -69,13 +69,14 @@ pub enum HostCommand {
     /// check. The host keeps a copy for a while if it can. Without --yes, only describes the replica.
     #[command(args = ExtraFlags::of_discard())]
     #[command(mut_arg("host", |host| host.required(true)))]
-    #[command(mut_arg("id", |id| id.required(false).required_unless_present(RIVALS)))]
+    #[command(mut_arg("id", |id| id.required(false).required_unless_present_any([RIVALS, CONFLICTS])))]
     DiscardGroup(DeleteGroup),
     /// Delete a group with its data on every host, permanently.
     ///
     /// A group with a name needs its quorum. For any other group without one, one host acts alone, and the hosts set the data
     /// aside. Without --yes, only describes the group.
-    #[command(arg = ExtraFlags::of_destruction())]
+    #[command(args = ExtraFlags::of_destruction())]
+    #[command(mut_arg("id", |id| id.required(false).required_unless_present(SUPERSEDED)))]
     DestroyGroup(DeleteGroup),
     /// List the copies that hosts keep of deleted replicas.
     Copies(ListCopies),
@@ -83,6 +84,8 @@ pub enum HostCommand {
     ///
     /// The host must have no replica of the group with data. A destroyed group elects a leader only when the copies of a
     /// quorum are back.
+    #[command(args = ExtraFlags::of_bring_back())]
+    #[command(mut_arg("id", |id| id.required(false).required_unless_present(LEADERLESS)))]
     BringBack(NamedCopy),
     /// Erase the copy of a deleted replica before it expires.
     ///

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
+use crate::cli::bulk::Outcome;
 use crate::cli::dry_run;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
@@ -35,5 +36,13 @@ impl Confirmation {
             &json!({ "planned": { group.to_string(): effect } }),
             &format_args!("dry run, so nothing was changed: with --yes, {effect}"),
         )
+    }
+
+    /// As [`Self::preview`], for one of many groups. `work` follows the group's name.
+    pub(super) fn plan(&self, work: String) -> Result<Outcome, Failure> {
+        if !self.dry_run {
+            return Err(Failure::new(format!("{work}. To confirm, add --yes")));
+        }
+        Ok(Outcome::Planned(work))
     }
 }

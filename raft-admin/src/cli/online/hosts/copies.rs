@@ -1,5 +1,6 @@
 //! Lists, brings back and drops the replicas that hosts have set aside.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -7,10 +8,12 @@ use raft_core::units::HumanDuration;
 use serde_json::Value;
 
 use super::confirmation::Confirmation;
+use super::each::once_each;
 use super::fleet::Fleet;
 use super::groups::{replicas, survey_of};
+use super::inventory::Inventory;
 use crate::api::{CopyList, CopyReport, GroupReport};
-use crate::cli::bulk::some_of;
+use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
@@ -33,8 +36,8 @@ pub struct ListCopies {
 #[derive(Clone, Debug, Args)]
 pub struct NamedCopy {
     /// The id or the name of the group.
-    #[arg(value_name = "GROUP")]
-    id: GroupRef,
+    #[arg(value_name = "GROUP", required = true)]
+    id: Option<GroupRef>,
     /// The host of the copy.
     #[arg(long, value_name = "ID")]
     host: u64,
@@ -127,22 +130,55 @@ fn table(copies: &[CopyReport]) -> Table {
 impl NamedCopy {
     pub(super) async fn bring_back(&self) -> Result<(), Failure> {
         let session = self.client.open_hosts()?;
-        let (url, copy) = self.find(&session).await?;
-        let path = format!("/groups/{}/bring-back?copy={}", copy.group, copy.copy);
-        let replica: GroupReport = session.post(&url, &path, &()).await?;
-        if let Some(problem) = &copy.problem {
-            complain(format_args!(
-                "warning: the copy is incomplete, so the replica has no vote until a leader has repaired it: {problem}"
-            ));
+        if session.overrides().selects_leaderless {
+            return self.bring_back_leaderless(&session).await;
         }
+
+        let (url, copy) = self.find(&session).await?;
+        let replica = bring_back_at(&session, &url, &copy).await?;
         let mut lines = vec![format!("brought back {}", described(&copy))];
         lines.extend(missing_quorum(&session, &replica).await);
         session.tell(&replica, &lines.join("\n"))
     }
 
+    /// Leaves out the copies of destroyed and forgotten groups, which an operator has given up.
+    async fn bring_back_leaderless(&self, session: &Session<'_>) -> Result<(), Failure> {
+        let inventory = Inventory::whole(session).await?;
+        let (_, url) = inventory.fleet.host(self.host)?;
+        let has_leader = |group: u64| {
+            let listed = inventory.listed.get(&group);
+            listed.is_some_and(|it| it.report.leader.is_some() && !it.report.is_rival)
+        };
+
+        // The host lists its oldest copy first.
+        let mut newest = BTreeMap::new();
+        for copy in copies_at(session, url).await? {
+            if inventory.groups.contains_key(&copy.group) && !has_leader(copy.group) {
+                newest.insert(copy.group, copy);
+            }
+        }
+
+        let candidates = newest
+            .values()
+            .map(|copy| Candidate::new(copy.group, &copy.label));
+        let tally = Tally::of("replicas brought back", candidates);
+        let bring_back = async |copy: CopyReport| {
+            if session.overrides().is_dry_run {
+                let work = format!("would be brought back on host {}", copy.host);
+                return Ok(Outcome::Planned(work));
+            }
+
+            bring_back_at(session, url, &copy).await?;
+            Ok(Outcome::Done)
+        };
+        once_each(session, tally, newest, bring_back).await
+    }
+
     /// The URL of the host, and the copy.
     async fn find(&self, session: &Session<'_>) -> Result<(String, CopyReport), Failure> {
         let Self { id, host, .. } = self;
+        let id = id.as_ref().ok_or_else(|| Failure::new("name a group"))?;
+
         let fleet = Fleet::survey(session).await?;
         let (_, url) = fleet.host(*host)?;
         let mut copies = copies_at(session, url).await?;
@@ -178,6 +214,23 @@ impl DropCopy {
         let done: Value = session.post(&url, &path, &()).await?;
         session.tell(&done, &format_args!("erased {lost}"))
     }
+}
+
+async fn bring_back_at(
+    session: &Session<'_>,
+    url: &str,
+    copy: &CopyReport,
+) -> Result<GroupReport, Failure> {
+    let path = format!("/groups/{}/bring-back?copy={}", copy.group, copy.copy);
+    let replica = session.post(url, &path, &()).await?;
+
+    if let Some(problem) = &copy.problem {
+        complain(format_args!(
+            "warning: {} is incomplete, so the replica has no vote until a leader has repaired it: {problem}",
+            described(copy)
+        ));
+    }
+    Ok(replica)
 }
 
 /// The next step, if too few voters are known to have a replica of this group.

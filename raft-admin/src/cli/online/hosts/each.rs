@@ -1,5 +1,6 @@
 //! Runs a step for each of many groups: a few at a time, with retries, and with an account of the outcomes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -8,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::fleet::Fleet;
 use super::inventory::{Group, Inventory, Leader};
 use crate::cli::bulk::{Outcome, Summary, Tally};
+use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, PAUSE, Session};
 
 /// A [transient](Miss::is_transient) error makes the group wait for the next round. Any other one is final.
@@ -59,6 +61,21 @@ pub(crate) async fn for_each<T>(
         pause = PAUSE_MAX.min(2 * pause);
         newer_fleet = Fleet::survey(session).await.ok().or(newer_fleet);
     }
+}
+
+/// Runs a `step` that is not safe to repeat, once for each group, and prints the summary.
+pub(super) async fn once_each<T>(
+    session: &Session<'_>,
+    tally: Tally,
+    groups: BTreeMap<u64, T>,
+    step: impl AsyncFn(T) -> Result<Outcome, Failure>,
+) -> Result<(), Failure> {
+    stream::iter(groups)
+        .for_each_concurrent(session.overrides().concurrency(), async |(id, item)| {
+            tally.record(id, Box::pin(step(item)).await);
+        })
+        .await;
+    tally.finish().conclude(session.is_for_program())
 }
 
 /// Runs `step` at the leader of each group. A dry run finds the leaders, and reports `work` for each.
@@ -114,7 +131,6 @@ impl<T> Pending<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::failure::Failure;
     use crate::cli::online::client::{AdminClient, ClientProof};
 
     #[tokio::test(start_paused = true)]

@@ -8,6 +8,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::confirmation::Confirmation;
+use super::directory::DirectoryClient;
+use super::each::once_each;
 use super::fleet::Fleet;
 use crate::api::{Deleted, Extended, GroupList, GroupReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
@@ -15,6 +17,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session};
 use crate::cli::terminal::{Table, complain};
+use crate::cluster::{GroupRecord, RecordState};
 use crate::health::Listed;
 
 /// The options of `groups`.
@@ -189,8 +192,8 @@ impl RestartGroup {
 impl DeleteGroup {
     pub(super) async fn discard(&self) -> Result<(), Failure> {
         let mut session = self.client.open_hosts()?;
-        if session.overrides().selects_rivals {
-            return self.discard_rivals(&session).await;
+        if session.overrides().selects_rivals || session.overrides().selects_conflicts {
+            return self.discard_many(&session).await;
         }
 
         let target = self.find(&mut session).await?;
@@ -207,41 +210,49 @@ impl DeleteGroup {
         )
     }
 
-    /// The host confirms each rival with the cluster directory before it sets that aside.
-    async fn discard_rivals(&self, session: &Session<'_>) -> Result<(), Failure> {
+    /// The host checks each replica as for a single discard.
+    async fn discard_many(&self, session: &Session<'_>) -> Result<(), Failure> {
         let host = self
             .host
             .ok_or_else(|| Failure::new("name a host with --host"))?;
         let fleet = survey_of(session, Some(host)).await?;
         let (_, url) = fleet.host(host)?;
-        let mut rivals = fleet.list(session, "").await?;
-        rivals.retain(|_, listed| listed.report.is_rival);
 
-        let candidates = rivals
+        let mut chosen = fleet.list(session, "").await?;
+        if session.overrides().selects_rivals {
+            chosen.retain(|_, listed| listed.report.is_rival);
+        } else {
+            // The wrong replica may not know of the conflict itself.
+            let all_hosts = Fleet::survey(session).await?;
+            let conflicts = all_hosts.list(session, "finding=conflict").await?;
+            chosen.retain(|id, _| conflicts.contains_key(id));
+        }
+
+        let candidates = chosen
             .iter()
             .map(|(id, listed)| Candidate::new(*id, &listed.report.label));
         let tally = Tally::of("replicas set aside", candidates);
-        for id in rivals.keys() {
-            let outcome = if self.confirmation.yes {
-                let path = format!("/groups/{id}/discard");
-                session
-                    .post::<Deleted>(url, &path, &())
-                    .await
-                    .map(|_| Outcome::Done)
-            } else if self.confirmation.dry_run {
-                Ok(Outcome::Planned(format!(
-                    "would be set aside on host {host}"
-                )))
-            } else {
-                Err(Failure::new("nothing was done. To confirm, add --yes"))
-            };
-            tally.record(*id, outcome);
-        }
-        tally.finish().conclude(session.is_for_program())
+        let discard = async |listed: Listed| {
+            if !self.confirmation.yes {
+                return self
+                    .confirmation
+                    .plan(format!("would be set aside on host {host}"));
+            }
+
+            let query = session.overrides().query();
+            let path = format!("/groups/{}/discard{query}", listed.report.id);
+            session.post::<Deleted>(url, &path, &()).await?;
+            Ok(Outcome::Done)
+        };
+        once_each(session, tally, chosen, discard).await
     }
 
     pub(super) async fn destroy(&self) -> Result<(), Failure> {
         let mut session = self.client.open_hosts()?;
+        if session.overrides().selects_superseded {
+            return self.destroy_superseded(&session).await;
+        }
+
         let target = self.find(&mut session).await?;
         let Target { host, name, .. } = &target;
         if !self.confirmation.yes {
@@ -265,6 +276,37 @@ impl DeleteGroup {
         session.tell(&done, &text)
     }
 
+    async fn destroy_superseded(&self, session: &Session<'_>) -> Result<(), Failure> {
+        let directory = DirectoryClient::require(session, &[]).await?;
+        let records = directory.records().await?;
+        if !records.is_current {
+            return Err(Failure::new(
+                "nothing was done: the cluster directory cannot confirm which groups have lost their name. See `status`",
+            ));
+        }
+
+        let mut superseded = records.groups;
+        superseded.retain(|_, group| is_superseded(group));
+        let fleet = Fleet::survey(session).await?;
+
+        // The summary shows ids, because each name now means a different group.
+        let tally = Tally::new("groups destroyed", superseded.len());
+        let destroy = async |group: GroupRecord| {
+            if !self.confirmation.yes {
+                let work = format!(
+                    "has lost the name {:?}, and would be destroyed",
+                    group.label
+                );
+                return self.confirmation.plan(work);
+            }
+
+            let target = self.locate(session, &fleet, group.id).await?;
+            self.send(session, &target, "destroy").await?;
+            Ok(Outcome::Done)
+        };
+        once_each(session, tally, superseded, destroy).await
+    }
+
     async fn find(&self, session: &mut Session<'_>) -> Result<Target, Failure> {
         let group = self
             .id
@@ -272,12 +314,21 @@ impl DeleteGroup {
             .ok_or_else(|| Failure::new("name a group"))?;
         let id = session.id_of(group).await?;
         let fleet = survey_of(session, self.host).await?;
-        let mut found = replicas(session, &fleet, id).await?;
+        self.locate(session, &fleet, id).await
+    }
+
+    async fn locate(
+        &self,
+        session: &Session<'_>,
+        fleet: &Fleet,
+        id: u64,
+    ) -> Result<Target, Failure> {
+        let mut found = replicas(session, fleet, id).await?;
         // A replica that runs can tell the other members.
         found.sort_by_key(|(_, replica)| replica.members.is_empty());
         found.retain(|(_, replica)| self.host.is_some() || !replica.is_rival);
         let Some((host, GroupReport { label, .. })) = found.first() else {
-            return Err(not_found(session, &fleet, id).await);
+            return Err(not_found(session, fleet, id).await);
         };
         Ok(Target {
             group: id,
@@ -300,6 +351,12 @@ impl DeleteGroup {
         );
         session.post(&target.url, &path, &()).await
     }
+}
+
+/// Whether the group was created with a name, and has lost that to a different group.
+fn is_superseded(group: &GroupRecord) -> bool {
+    let had_name = Candidate::new(group.id, &group.label).name().is_some();
+    group.state == RecordState::Live && had_name && group.name.is_none()
 }
 
 fn fate_of_data(session: &Session<'_>, done: &Deleted) -> String {
