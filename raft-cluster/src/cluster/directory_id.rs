@@ -41,10 +41,10 @@ pub(super) fn are_related(one: GroupId, other: GroupId) -> bool {
     one == other || (is_rebuilt(one.max(other)) && one.get() & AGE_MASK == other.get() & AGE_MASK)
 }
 
-/// The time at which a directory was begun, in seconds since 1970. `None` for a rebuilt one, whose id does not tell that.
-pub(super) fn date_of(id: GroupId) -> Option<u64> {
+/// The time of the cluster's bootstrap, or of its last rebuild by 0.1.3, in seconds since 1970.
+pub(super) fn date_of(id: GroupId) -> u64 {
     let age = (id.get() & AGE_MASK) >> HOST_BITS;
-    (!is_rebuilt(id)).then(|| u64::from(u32::MAX) - age)
+    u64::from(u32::MAX) - age
 }
 
 pub(super) fn is_rebuilt(id: GroupId) -> bool {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -43,6 +44,8 @@ pub(super) struct Local {
     pub(super) forgotten: Mutex<BTreeSet<u64>>,
     /// Whether this process has told a directory all its groups, because it has joined or because of a census.
     pub(super) has_told_groups: AtomicBool,
+    /// The file whose existence shows that the host has done so since its store lost unknown groups. `None` without such a loss.
+    pub(super) loss_marker: Option<PathBuf>,
     pub(super) inboxes: Inboxes,
 }
 
@@ -103,6 +106,9 @@ impl Local {
         Self {
             id: host.id().get(),
             layer: HostLayer::new(host.clone()),
+            loss_marker: host
+                .unnamed_loss()
+                .map(|record| record.with_extension("unverifiable")),
             host,
             options,
             environment,

@@ -1,9 +1,13 @@
 //! Judges this host against the directory's records.
 
+use std::fs::File;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use raft_core::host::HostStatus;
 use raft_core::internal::cluster::Holding;
+use raft_core::store::{StoreError, publish};
+use tokio::task::spawn_blocking;
 
 use super::directory_id;
 use super::local::{Local, SLICE};
@@ -32,11 +36,9 @@ pub(super) async fn is_loss_repaired(local: &Local, lost_at: u64) -> Result<bool
     current.check_complete()?;
 
     // A directory that has learned the host's groups after the loss does not know the lost ones.
-    let has_earlier_records = directory_id::date_of(current.node.identity().group)
-        .is_some_and(|date| date <= lost_at)
-        && current.epoch() == 0
-        && current.copy.read().is_active(local.id)
-        && !local.has_told_groups.load(Ordering::Relaxed);
+    let has_earlier_records = directory_id::date_of(current.node.identity().group) <= lost_at
+        && !has_reported_since_loss(local).await
+        && current.copy.read().is_active(local.id);
     if !has_earlier_records {
         return Ok(false);
     }
@@ -56,6 +58,40 @@ pub(super) async fn is_loss_repaired(local: &Local, lost_at: u64) -> Result<bool
         }
     }
     Ok(true)
+}
+
+/// Call this before the host tells a directory all its groups. That list lacks any groups that its store has lost, so from then on
+/// the records cannot show that the loss is repaired, not even after a restart.
+pub(super) async fn note_report(local: &Local) {
+    local.has_told_groups.store(true, Ordering::Relaxed);
+
+    let Some(marker) = local.loss_marker.clone() else {
+        return;
+    };
+    if let Ok(Err(error)) = spawn_blocking(move || create_marker(&marker)).await {
+        // The whole cluster waits for the report, so it goes ahead.
+        tracing::warn!(node = local.id, %error, "failed to mark a loss as unverifiable: check that no group is missing");
+    }
+}
+
+fn create_marker(marker: &Path) -> Result<(), StoreError> {
+    let unfinished = marker.with_extension("tmp");
+    File::create(&unfinished)
+        .map_err(StoreError::io(unfinished.display().to_string(), "create"))?;
+    publish(&unfinished, marker)
+}
+
+/// Also true if the marker cannot be read.
+async fn has_reported_since_loss(local: &Local) -> bool {
+    if local.has_told_groups.load(Ordering::Relaxed) {
+        return true;
+    }
+
+    let Some(marker) = local.loss_marker.clone() else {
+        return false;
+    };
+    let exists = spawn_blocking(move || marker.try_exists()).await;
+    !matches!(exists, Ok(Ok(false)))
 }
 
 fn has_data_and_leader(holding: &Holding) -> bool {

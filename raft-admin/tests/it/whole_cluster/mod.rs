@@ -7,6 +7,7 @@ mod backups;
 mod bucket;
 mod dry_runs;
 mod full_disks;
+mod losses;
 mod names;
 mod offline;
 mod one_cluster;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -25,6 +24,7 @@ use crate::cluster::state::{
     Backlog, Command, GroupChange, GroupEntry, HostChange, HostEntry, Members, Note, Phase, State,
     lock,
 };
+use crate::cluster::verdict::note_report;
 
 /// A difference that usually ends by itself counts after this time.
 const GRACE: Duration = Duration::from_secs(5);
@@ -69,7 +69,7 @@ impl Task for Records {
 
         let reports = must_report();
         if reports {
-            local.has_told_groups.store(true, Ordering::Relaxed);
+            note_report(local).await;
             tell_former_knowledge(local, &current).await?;
         }
         if reports || self.backlog.has_all {
