@@ -13,6 +13,7 @@ pub(crate) mod hosts;
 pub(crate) mod listed;
 mod placement;
 mod restores;
+mod spelling;
 pub(crate) mod verdict;
 pub(crate) mod zones;
 
