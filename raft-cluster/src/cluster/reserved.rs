@@ -1,11 +1,12 @@
 //! Tells from this host's copy of the directory which groups a restore has reserved.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
-use super::local::{Local, rejected};
+use super::local::{Local, SLICE, rejected};
 use super::state::{Stage, State};
 use crate::api::Problem;
-use crate::api::directory::NewPlacedGroup;
+use crate::api::directory::{GroupRecord, NewPlacedGroup};
 use crate::api::restore::{RestoreReport, Subject};
 
 /// Fails with the status 503 while the name is reserved.
@@ -73,6 +74,45 @@ pub(super) fn reports(local: &Local) -> Vec<RestoreReport> {
             ..counts.get(id).cloned().unwrap_or_default()
         })
         .collect()
+}
+
+/// The next few reserved groups. A name that has no group yet comes with its next free id.
+pub(super) fn page(local: &Local, after: Option<&Subject>) -> Vec<(Subject, GroupRecord)> {
+    let Some(copy) = local.copy() else {
+        return Vec::new();
+    };
+    let state = copy.read();
+
+    let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+    state
+        .restores
+        .reservations
+        .range::<Subject, _>((from, Bound::Unbounded))
+        .filter(|(_, reservation)| reservation.stage != Stage::Released)
+        .take(SLICE)
+        .map(|(subject, _)| (subject.clone(), record_of(&state, subject)))
+        .collect()
+}
+
+fn record_of(state: &State, subject: &Subject) -> GroupRecord {
+    if let Some(record) = state
+        .holder(subject)
+        .and_then(|it| state.record(it.lineage.id))
+    {
+        return record;
+    }
+
+    let (first_id, label) = subject.sample();
+    let id = match subject {
+        Subject::Name(name) => state.next_id(name).unwrap_or(first_id),
+        Subject::Id(id) => *id,
+    };
+    GroupRecord {
+        id,
+        label: label.to_owned(),
+        is_restoring: true,
+        ..GroupRecord::default()
+    }
 }
 
 /// The copies of former directories count until the current one has inherited their reservations.

@@ -10,12 +10,13 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_core::host::GroupQuery;
 use raft_core::id::GroupId;
 use serde::Serialize;
+use tokio::task::yield_now;
 
 use super::groups::{page, query};
 use super::order::{Order, Position};
 use super::parameters::{check_query, invalid, pairs, value};
 use crate::api::{GroupList, GroupReport, MemberReport, Problem};
-use crate::cluster::{GroupRecord, Shortfall};
+use crate::cluster::{Directory, GroupRecord, Shortfall};
 use crate::server::host_state::{HostApi, HostShared};
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
@@ -23,6 +24,8 @@ use crate::server::urls::Location;
 /// Each host sends a page of this size.
 const LIMIT_MAX: usize = 1_000;
 const LIMIT_DEFAULT: usize = 100;
+/// The state of a reserved group that no replica reports.
+const RESTORING: &str = "restoring";
 /// The filters that only a replica can answer.
 const OF_REPLICAS: [&str; 5] = ["state", "finding", "behind", "member", "leader"];
 
@@ -41,6 +44,8 @@ struct FoundGroup {
     report: GroupReport,
     /// The host of the matching replica that knows most. `None` if the group is from the directory.
     host: Option<u64>,
+    /// Whether a restore has reserved the group, so that it answers 503.
+    is_restoring: bool,
 }
 
 struct Search {
@@ -93,7 +98,15 @@ pub(super) async fn search(
         }
     }
 
-    merged.add(&search.order, None, search.in_directory(&api).await);
+    if let Some(directory) = &api.directory {
+        if !search.filters_replicas && search.host.is_none() {
+            merged.add(&search.order, None, search.reserved(directory).await);
+            merged.add(&search.order, None, search.in_directory(directory).await);
+        }
+        for (id, group) in &mut merged.groups {
+            group.is_restoring |= directory.restores().check(GroupId::new(*id)).is_err();
+        }
+    }
     Ok(Json(merged.into_result(&search, silent)))
 }
 
@@ -166,14 +179,33 @@ impl Search {
         }
     }
 
-    async fn in_directory(&self, api: &HostShared) -> GroupList {
-        let Some(directory) = api
-            .directory
-            .as_ref()
-            .filter(|_| !self.filters_replicas && self.host.is_none())
-        else {
-            return GroupList::default();
-        };
+    /// The groups that a restore has reserved. They are unavailable, and may have no replica yet.
+    async fn reserved(&self, directory: &Directory) -> GroupList {
+        let mut page = GroupList::default();
+        if matches!(self.problem, Some(Shortfall::UnderReplicated)) {
+            return page;
+        }
+
+        let label = self.query.label.as_deref().unwrap_or_default();
+        let mut after = None;
+        loop {
+            let reserved = directory.restores().reserved_after(after.as_ref());
+            let Some((last, _)) = reserved.last() else {
+                return page;
+            };
+            after = Some(last.clone());
+
+            let groups = reserved
+                .into_iter()
+                .filter(|(_, record)| record.label.contains(label))
+                .map(|(_, record)| describe(record, RESTORING))
+                .collect();
+            self.order.extend(&mut page, groups, self.query.limit);
+            yield_now().await;
+        }
+    }
+
+    async fn in_directory(&self, directory: &Directory) -> GroupList {
         let wanted = self.problem.unwrap_or(Shortfall::Unreachable);
         let label = self.query.label.as_deref().unwrap_or_default();
         let limit = self.query.limit;
@@ -187,7 +219,9 @@ impl Search {
         loop {
             let records = directory.select(after, LIMIT_MAX, label, wanted).await;
             after = records.get(LIMIT_MAX - 1).map(|last| last.id);
-            let groups = records.into_iter().map(|record| describe(record, wanted));
+            let groups = records
+                .into_iter()
+                .map(|record| describe(record, wanted.as_str()));
             self.order.extend(&mut page, groups.collect(), limit);
 
             // The directory lists by id, so any of its records may have the first label.
@@ -199,7 +233,7 @@ impl Search {
     }
 }
 
-fn describe(record: GroupRecord, shortfall: Shortfall) -> GroupReport {
+fn describe(record: GroupRecord, state: &str) -> GroupReport {
     let members = record
         .voters
         .iter()
@@ -212,7 +246,7 @@ fn describe(record: GroupRecord, shortfall: Shortfall) -> GroupReport {
 
     let mut report = GroupReport::default();
     report.id = record.id;
-    report.state = shortfall.as_str().to_owned();
+    report.state = state.to_owned();
     report.members = members.collect();
     report.label = record.label;
     report
@@ -224,7 +258,12 @@ impl Merged {
         for report in page.groups {
             let known = self.groups.get(&report.id);
             if known.is_none_or(|known| report.authority() > known.report.authority()) {
-                self.groups.insert(report.id, FoundGroup { report, host });
+                let found = FoundGroup {
+                    is_restoring: report.state == RESTORING,
+                    report,
+                    host,
+                };
+                self.groups.insert(found.report.id, found);
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raft_cluster::internal::cluster::{NewRestore, PendingGroup, RestoreStep, Subject};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::membership::Membership;
 use raft_core::node::ProposeOptions;
@@ -100,6 +101,49 @@ pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
 
     runtime.block_on(hosts.stop(1));
     browser.sees("#others", &format!("host 2 at {}", hosts.urls[1]));
+}
+
+pub(super) fn restoring_names_are_marked(browser: &Browser) {
+    let hosts = Handle::current().block_on(async {
+        let hosts = Hosts::in_zones(&[""]).await;
+        let directory = hosts.admin(1).directory().unwrap();
+        for name in ["acme", "globex"] {
+            directory.get_or_create(name).await.unwrap();
+        }
+
+        let new = NewRestore::new(
+            "monday".into(),
+            "raftctl restore monday --yes".into(),
+            false,
+        );
+        let begin = async || directory.restores().begin(new.clone()).await;
+        let restore = until(begin, Result::is_ok).await.unwrap();
+
+        // The second name has no group yet.
+        let names =
+            ["acme", "initech"].map(|name| PendingGroup::new(Subject::Name(name.into()), 0));
+        let step = RestoreStep::Reserve(names.into());
+        let reserve = async || {
+            directory
+                .step_restore(restore.id, step.clone())
+                .await
+                .is_ok()
+        };
+        until(reserve, |it| *it).await;
+        hosts
+    });
+
+    browser.open(&hosts.urls[0]);
+    browser.sees(
+        "#health",
+        "a restore is unfinished · PARTLY UNAVAILABLE: 2 groups",
+    );
+    browser.sees("#groups tbody tr.down:nth-child(1)", "acmerestoring");
+    browser.sees("#groups tbody tr:nth-child(2)", "globexavailable");
+    browser.sees("#groups tbody tr.down:nth-child(3)", "initechrestoring");
+
+    browser.click("#unavailable-groups.unavailable");
+    browser.sees("#groups tbody tr:nth-child(2)", "initechrestoring");
 }
 
 /// Needs the page of a host, which has loaded the module.

@@ -43,6 +43,7 @@ fn an_operator_watches_a_group_and_changes_it() {
     a_dead_server_points_to_the_other_nodes(browser, &mut group);
     drop(group);
     hosts::zones_moves_and_lost_groups_are_shown(browser);
+    hosts::restoring_names_are_marked(browser);
     hosts::charts_add_up_the_hosts(browser);
 }
 

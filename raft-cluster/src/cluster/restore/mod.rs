@@ -61,6 +61,11 @@ impl<'a> Restores<'a> {
         state.record(id).filter(|it| it.is_restoring)
     }
 
+    /// A page of the reserved groups in this host's copy, including those that do not exist yet. Empty after the last one.
+    pub fn reserved_after(self, after: Option<&Subject>) -> Vec<(Subject, GroupRecord)> {
+        reserved::page(self.local, after)
+    }
+
     /// Checks that a group may serve clients. This needs no I/O.
     ///
     /// # Errors

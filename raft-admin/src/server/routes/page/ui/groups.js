@@ -138,19 +138,21 @@ function describe(group) {
   const isFaulty = lacksReplicas || findings.includes("degraded") || findings.includes("unready");
   const isLed = group.leader !== null;
   const commits = lacksReplicas || (isLed && !findings.includes("unavailable"));
+  const shownState = host.value || group.state !== "leader" ? group.state.replace("_", "-") : stateOfLed(findings);
+  const exists = group.state !== "restoring" || group.members.length > 0;
   return {
-    className: commits ? (isFaulty ? "faulty" : "up") : "down",
+    className: commits && !group.is_restoring ? (isFaulty ? "faulty" : "up") : "down",
     cells: [
       // A label must not change the direction of its neighbors.
       make("bdi", {}, link),
-      condition(host.value || group.state !== "leader" ? group.state.replace("_", "-") : stateOfLed(findings), note),
+      group.is_restoring ? condition("restoring", group.problem ?? "answers 503 until its backup is loaded") : condition(shownState, note),
       isLed ? String(group.leader) : "",
       members(true),
       members(false),
       group.behind.join(", "),
       group.host === null ? "" : String(group.term),
       group.host === null ? "" : group.committed.toLocaleString(),
-      String(group.id),
+      exists ? String(group.id) : "",
     ],
   };
 }

@@ -13,7 +13,7 @@ const MOVES_SHOWN = 10;
  * @param {Hosts["health"]} health
  */
 export function headline(health) {
-  const [first, ...others] = health.troubles.map((trouble) => trouble.split(/: | \(|, (?:such as|because|so) /)[0]);
+  const [first, ...others] = health.troubles.map((trouble) => trouble.split(/: | \(|, (?:such as|because|so|with) /)[0]);
   const cause = [first, ...others.filter((other) => /^zone .* is down$/.test(other))].join(", ");
   return cause ? `${cause} · ${verdict(health)}` : verdict(health);
 }

@@ -119,6 +119,7 @@
  * @property {number} committed
  * @property {{id: number, voter: boolean}[]} members
  * @property {number[]} behind
+ * @property {boolean} is_restoring
  * @property {{findings: string[]} | null} [verdict]
  */
 
