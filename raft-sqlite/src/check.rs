@@ -7,7 +7,7 @@ use rusqlite::{Connection, OptionalExtension, ffi};
 use crate::error::Error;
 use crate::guard::rules::{MODULES, OTHER_MODULE, is_among};
 use crate::options::Options;
-use crate::schema::{calls, tables};
+use crate::schema::{features, tables};
 use crate::statements::cached;
 
 pub(crate) const LARGEST_ROWID: &str =
@@ -88,12 +88,7 @@ pub(crate) fn replicable(sql: &Connection, options: &Options) -> Result<(), Erro
         "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND ifnull(rootpage, 0) = 0";
     for table in sql.prepare(VIRTUAL)?.query_map([], |row| row.try_into())? {
         let (name, definition): (String, String) = table?;
-        let module = calls::tokens(&definition)
-            .map(|(_, token)| token)
-            .skip_while(|token| !token.eq_ignore_ascii_case("using"))
-            .nth(1)
-            .unwrap_or_default();
-        if !is_among(module.trim_matches(['"', '\'', '`', '[', ']']), &MODULES) {
+        if !is_among(features::module_of(&definition), &MODULES) {
             return Err(Error::rejected(format!(
                 "table {name:?}: {OTHER_MODULE}: drop it"
             )));
@@ -152,20 +147,24 @@ pub(crate) fn sequences(sql: &Connection) -> Result<(), Error> {
     )
 }
 
+/// A rule of release 0.1.3, for the commands without a stamp.
+pub(crate) fn no_deferred_keys(sql: &Connection) -> Result<(), Error> {
+    const DEFERRED: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%DEFERRABLE%INITIALLY%DEFERRED%'";
+    reject_table(
+        sql,
+        DEFERRED,
+        "deferred foreign keys are not supported: remove INITIALLY DEFERRED",
+    )
+}
+
 /// Rejects the foreign keys that could fail a whole batch instead of one command.
 pub(crate) fn foreign_keys(sql: &Connection, options: &Options) -> Result<(), Error> {
-    const DEFERRED: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%DEFERRABLE%INITIALLY%DEFERRED%'";
     const ON_RECORDS: &str =
         "SELECT name FROM sqlite_schema, pragma_foreign_key_list(name) AS parent
         WHERE type = 'table' AND lower(parent.\"table\") = '_raft'";
     if !options.foreign_keys {
         return Ok(());
     }
-    reject_table(
-        sql,
-        DEFERRED,
-        "deferred foreign keys are not supported: remove INITIALLY DEFERRED",
-    )?;
     reject_table(sql, ON_RECORDS, "a foreign key must not refer to _raft")
 }
 

@@ -15,8 +15,7 @@ use crate::migrations::Migrations;
 pub struct Options {
     /// The [kind](raft_core::StateMachine::backup_kind) of the backups. A database of a different kind rejects them.
     pub kind: String,
-    /// Whether foreign keys are enforced. If so, `DEFERRABLE INITIALLY DEFERRED` is rejected, because commands share a
-    /// transaction. Default `true`.
+    /// Whether foreign keys are enforced. Deferred ones are checked at the end of each command. Default `true`.
     pub foreign_keys: bool,
     /// The scripts that create and change the schema. Default none.
     pub migrations: Migrations,

@@ -1,5 +1,6 @@
 //! Applies batches of commands, and migrations.
 
+mod deferred_keys;
 pub(crate) mod migration;
 pub(crate) mod runner;
 mod transaction;

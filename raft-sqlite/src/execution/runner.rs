@@ -2,12 +2,14 @@
 
 use rusqlite::Connection;
 
+use super::deferred_keys;
 use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
 use crate::functions::moment::{self, Moment};
 use crate::guard::rules::Origin;
 use crate::guard::{Guard, Observed};
 use crate::options::Options;
+use crate::schema::features::Features;
 use crate::schema::stored_dates::StoredDates;
 use crate::schema::tables;
 use crate::statements::{cached, pragma};
@@ -32,6 +34,8 @@ pub(crate) struct Runner {
     loaded_version: Option<i64>,
     /// Read when it is first needed.
     stored_dates: Option<StoredDates>,
+    /// Read when it is first needed.
+    features: Option<Features>,
 }
 
 impl Runner {
@@ -50,6 +54,7 @@ impl Runner {
             needs_whole_rollback: false,
             loaded_version: None,
             stored_dates: None,
+            features: None,
         })
     }
 
@@ -97,8 +102,11 @@ impl Runner {
             records::clear_changes(&self.sql)?;
         }
 
+        let features = self.features()?;
         let entered = moment.map(Moment::enter);
-        let (result, observed) = self.guard.run_as(origin, || user(&mut self.sql));
+        let (result, observed) = self
+            .guard
+            .run_as(origin, features.full_text, || user(&mut self.sql));
         let has_replaced_now = moment::has_replaced_now();
         drop(entered);
 
@@ -107,6 +115,9 @@ impl Runner {
         self.has_defined_table |= observed.has_defined_table;
         self.observed = observed;
 
+        if self.observed.full_text.forbids_caching() {
+            self.sql.flush_prepared_statement_cache();
+        }
         if self.observed.has_largest_rowid {
             // Whatever the command has done since then depends on chance.
             return Err(Error::rejected(check::LARGEST_ROWID));
@@ -117,6 +128,12 @@ impl Runner {
         if has_replaced_now {
             self.check_stored_dates()?;
         }
+
+        let enforces_keys = self.options.foreign_keys && origin != Origin::Migration;
+        let may_have_new_keys = origin == Origin::Command && self.observed.has_defined_table;
+        if enforces_keys && (features.may_defer_keys || may_have_new_keys) {
+            deferred_keys::check(&self.sql)?;
+        }
         Ok(response)
     }
 
@@ -125,6 +142,7 @@ impl Runner {
         self.sql.flush_prepared_statement_cache();
         self.loaded_version = None;
         self.stored_dates = None;
+        self.features = None;
 
         // The query loads the schema again, which must not happen under a command's limits.
         Ok(self
@@ -154,6 +172,14 @@ impl Runner {
         Ok(())
     }
 
+    fn features(&mut self) -> Result<Features, Error> {
+        let features = match &mut self.features {
+            Some(features) => features,
+            unread @ None => unread.insert(Features::read(&self.sql)?),
+        };
+        Ok(features.clone())
+    }
+
     fn check_effects(&mut self) -> Result<(), Error> {
         if self.dialect == Dialect::Stamped {
             // FTS5 writes its pending changes at each savepoint. Otherwise its segments would depend on the batch.
@@ -170,6 +196,9 @@ impl Runner {
             check::altered_indexes(&self.sql, &self.observed.altered_tables)?;
         }
         if self.observed.has_defined_table {
+            if self.dialect == Dialect::Unstamped && self.options.foreign_keys {
+                check::no_deferred_keys(&self.sql)?;
+            }
             check::foreign_keys(&self.sql, &self.options)?;
         }
         check::sequences(&self.sql)

@@ -1,6 +1,7 @@
 //! Keeps the user's SQL from everything that would make the replicas differ.
 
 mod drops;
+mod full_text;
 pub(crate) mod rules;
 
 use std::collections::BTreeSet;
@@ -11,10 +12,12 @@ use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
 use self::drops::Drops;
+use self::full_text::{FullText, HIDDEN_COLUMN};
 use self::rules::{Origin, Rules, Verdict};
 use crate::error::Error;
 use crate::functions::moment;
 use crate::options::Options;
+use crate::schema::features::FullTextTables;
 use crate::schema::stored_dates::ChangedRows;
 
 /// The hooks of one connection. They stay installed, because a new authorizer would expire all prepared statements.
@@ -34,6 +37,7 @@ pub(crate) struct Observed {
     /// The names that these tables had at the time.
     pub(crate) altered_tables: BTreeSet<String>,
     pub(crate) drops: Drops,
+    pub(crate) full_text: FullText,
     /// The rows that it has written since it has first used `'now'`.
     pub(crate) dated_rows: ChangedRows,
     pub(crate) has_largest_rowid: bool,
@@ -73,17 +77,19 @@ impl Guard {
         &self,
         read: impl FnOnce() -> Result<T, Error>,
     ) -> (Result<T, Error>, Observed) {
-        self.run_as(Origin::Read, read)
+        self.run_as(Origin::Read, FullTextTables::default(), read)
     }
 
-    /// Runs the user's SQL under the rules for its origin.
+    /// Runs the user's SQL under the rules for its origin. It cannot read the hidden columns of `full_text`.
     pub(crate) fn run_as<T>(
         &self,
         origin: Origin,
+        full_text: FullTextTables,
         user: impl FnOnce() -> Result<T, Error>,
     ) -> (Result<T, Error>, Observed) {
         *self.lock() = Some(Observed {
             origin,
+            full_text: FullText::new(full_text),
             ..Observed::default()
         });
         let result = user();
@@ -111,6 +117,11 @@ impl Observed {
                 self.denial = Some(reason);
                 return Authorization::Deny;
             }
+        }
+
+        if !self.full_text.allows(&context.action) {
+            self.denial = Some(HIDDEN_COLUMN);
+            return Authorization::Deny;
         }
 
         // Page numbers differ between nodes, so they read as NULL. But with `auto_vacuum`, SQLite's own `DROP` needs them.

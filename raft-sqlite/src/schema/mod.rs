@@ -1,5 +1,6 @@
 //! Facts about the user's schema.
 
 pub(crate) mod calls;
+pub(crate) mod features;
 pub(crate) mod stored_dates;
 pub(crate) mod tables;

@@ -98,3 +98,49 @@ fn a_cached_query_has_the_current_columns() {
         assert_eq!(columns.unwrap(), added + 1);
     }
 }
+
+const SEARCH: &str = "CREATE VIRTUAL TABLE Search USING fts5(text); CREATE VIRTUAL TABLE words USING fts5vocab(search, row);
+    CREATE TABLE tag(tag); INSERT INTO search VALUES ('green tea'); INSERT INTO tag VALUES ('tea')";
+
+#[test]
+fn a_command_cannot_read_the_counters_of_fts5() {
+    let mut member = Member::stamped(SEARCH);
+
+    for script in [
+        "INSERT INTO tag SELECT search FROM search",
+        "SELECT s.SEARCH % 2 FROM search('tea') AS s",
+        "SELECT search FROM search WHERE search MATCH '*id'",
+        "SELECT search FROM search('*reads')",
+        "SELECT bm25(search), search FROM search('tea')",
+        "SELECT search FROM search, words",
+        "DELETE FROM search WHERE text MATCH 'tea' AND search > 5",
+        "UPDATE search SET text = search",
+        "CREATE VIEW ids AS SELECT search AS id FROM search; SELECT id FROM ids",
+        "CREATE TRIGGER copy AFTER DELETE ON tag BEGIN SELECT search FROM search; END; DELETE FROM tag",
+        "CREATE VIRTUAL TABLE second USING fts5(text); SELECT second FROM second",
+        "ALTER TABLE search RENAME TO moved; SELECT moved FROM moved",
+    ] {
+        let rejection = member.rejection(script);
+        assert!(rejection.contains("hidden column"), "{script}: {rejection}");
+    }
+    assert_eq!(
+        member.number("SELECT count(*) FROM search WHERE search = 'tea'"),
+        1
+    );
+}
+
+#[test]
+fn a_command_can_search() {
+    let statements = [
+        SEARCH,
+        "SELECT tag FROM tag",
+        "SELECT * FROM search WHERE search MATCH lower('TEA') ORDER BY rank",
+        "SELECT snippet(search, 0, '<', '>', '', 3) FROM search, tag WHERE search MATCH tag ORDER BY bm25(search, 2)",
+        "UPDATE search SET text = 'black tea' WHERE search MATCH (SELECT tag FROM tag)",
+        "UPDATE search SET text = tag FROM tag WHERE tag.rowid = search.rowid",
+        "cached INSERT INTO tag SELECT count(*) FROM WORDS",
+        "cached INSERT INTO tag SELECT count(*) FROM WORDS",
+        "INSERT INTO search(search) VALUES ('optimize')",
+    ];
+    assert_eq!(accepted(stamping(), &statements), [true; 9]);
+}

@@ -103,8 +103,8 @@ fn an_unusable_file_is_rejected_with_the_reason_and_changes_nothing() {
             "largest rowid",
         ),
         (
-            foreign_file("CREATE TABLE x(a REFERENCES x DEFERRABLE INITIALLY DEFERRED)"),
-            "deferred",
+            foreign_file("CREATE TABLE x(a REFERENCES _raft)"),
+            "must not refer",
         ),
     ];
 

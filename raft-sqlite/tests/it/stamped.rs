@@ -302,3 +302,58 @@ fn deleted_rows_leave_the_snapshots_of_new_imported_and_released_databases() {
     });
     assert_eq!(digests, [digests[0]; 3]);
 }
+
+const DEFERRED: &str = "CREATE TABLE t(n INTEGER PRIMARY KEY); CREATE TABLE child(n REFERENCES t DEFERRABLE INITIALLY DEFERRED)";
+
+#[test]
+fn a_deferred_foreign_key_is_checked_at_the_end_of_each_command() {
+    let commands = [
+        ("INSERT INTO child VALUES (1)", false),
+        ("INSERT INTO t VALUES (1)", true),
+        (
+            "INSERT INTO child VALUES (2); INSERT INTO t VALUES (2)",
+            true,
+        ),
+        ("INSERT OR ROLLBACK INTO t VALUES (2)", false),
+        ("DELETE FROM t", false),
+        ("DROP TABLE t", false),
+        (
+            "UPDATE t SET n = 5 WHERE n = 2; UPDATE child SET n = 5",
+            true,
+        ),
+    ];
+    let scripts = commands.map(|(script, _)| script);
+
+    for (options, batch_size, encoding) in [
+        (stamping(), 1, "UTF-8"),
+        (stamping(), 7, "UTF-16"),
+        (options(), 3, "UTF-8"),
+    ] {
+        let mut member = Member::open(raft_conformance::directory(), options);
+        member.restore(&foreign_file(&format!(
+            "PRAGMA encoding = '{encoding}'; {DEFERRED}"
+        )));
+
+        let accepted: Vec<bool> = scripts
+            .chunks(batch_size)
+            .flat_map(|batch| member.apply(batch).unwrap())
+            .map(|response| response.is_ok())
+            .collect();
+        assert_eq!(accepted, commands.map(|(_, is_accepted)| is_accepted));
+
+        let snapshot = written(member.machine.snapshot().unwrap()).unwrap();
+        member.restore(&snapshot);
+        assert_eq!(member.number(SUM), 6);
+    }
+}
+
+#[test]
+fn a_deferred_foreign_key_is_checked_in_the_command_that_creates_it() {
+    let mut member = Member::stamped("");
+
+    let rejection = member.rejection(&format!("{DEFERRED}; INSERT INTO child VALUES (1)"));
+    assert_eq!(rejection, "FOREIGN KEY constraint failed");
+
+    member.run(DEFERRED);
+    assert_eq!(member.rejection("INSERT INTO child VALUES (1)"), rejection);
+}
