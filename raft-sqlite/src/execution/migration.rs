@@ -4,6 +4,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::fallible_iterator::FallibleIterator as _;
 use rusqlite::{Batch, Connection, OptionalExtension as _};
 
+use super::diesel::ManageUpdatedAt;
 use super::runner::Runner;
 use crate::error::Error;
 use crate::functions::moment::Moment;
@@ -47,11 +48,13 @@ fn run_without_foreign_keys(
         .sql
         .set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
 
+    let diesel = ManageUpdatedAt::register(&runner.sql)?;
     let result = runner.guarded(Origin::Migration, Some(moment), |sql| {
-        run_script(sql, script)?;
+        run_script(sql, script, &diesel)?;
         drop_local_objects(sql)
     });
 
+    ManageUpdatedAt::remove(&runner.sql)?;
     runner.sql.set_db_config(
         DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY,
         runner.options.foreign_keys,
@@ -62,10 +65,13 @@ fn run_without_foreign_keys(
     result
 }
 
-fn run_script(sql: &Connection, script: &str) -> Result<(), Error> {
+fn run_script(sql: &Connection, script: &str, diesel: &ManageUpdatedAt) -> Result<(), Error> {
     let mut statements = Batch::new(sql, script);
     let mut number = 1;
     while run_next(&mut statements).map_err(|error| error.context(format!("statement {number}")))? {
+        diesel
+            .create_triggers(sql)
+            .map_err(|error| error.context(format!("statement {number}")))?;
         number += 1;
     }
     Ok(())
@@ -110,7 +116,8 @@ fn check_foreign_keys(sql: &Connection) -> Result<(), Error> {
         sql.query_row(FIRST, [], |row| row.try_into()).optional()?;
     match violation {
         Some((child, parent)) => Err(Error::rejected(format!(
-            "FOREIGN KEY constraint failed: a row of {child:?} refers to a missing row of {parent:?}"
+            "FOREIGN KEY constraint failed: a row of {child:?} refers to a missing row of {parent:?}; ON DELETE and ON UPDATE \
+             actions do not run in a migration, so the script must delete or update such rows itself"
         ))),
         None => Ok(()),
     }

@@ -1,6 +1,7 @@
 //! Applies batches of commands, and migrations.
 
 mod deferred_keys;
+mod diesel;
 pub(crate) mod migration;
 pub(crate) mod runner;
 mod transaction;

@@ -84,6 +84,11 @@ fn a_migration_that_fails_changes_nothing() {
 
     for (script, reason) in [
         ("DELETE FROM t", "FOREIGN KEY"),
+        ("UPDATE t SET n = -n", "delete or update such rows itself"),
+        (
+            "SELECT diesel_manage_updated_at('missing')",
+            "statement 4: no such table",
+        ),
         ("SELEKT", "statement 4"),
         ("ROLLBACK", "one transaction"),
         ("PRAGMA writable_schema = ON", "only one node"),
@@ -144,4 +149,22 @@ fn a_script_that_would_undo_itself_is_rejected() {
         let error = Migrations::from_folder(&Dir::new("", &files)).unwrap_err();
         assert!(error.to_string().contains("down section"), "{error}");
     }
+}
+
+#[test]
+fn diesels_function_keeps_the_date_of_each_update() {
+    let call = "SELECT diesel_manage_updated_at('t')";
+    let mut member = Member::stamped(
+        "CREATE TABLE t(n, updated_at); INSERT INTO t VALUES (1, NULL), (2, NULL), (3, 'old')",
+    );
+    let on_new_connection = member.rejection(call);
+
+    let mut member = restarted(member, Migrations::from_list([call]));
+    member.run("UPDATE t SET n = 0 WHERE n = 1; UPDATE t SET updated_at = 'own' WHERE n = 2");
+
+    assert_eq!(
+        member.text("SELECT group_concat(updated_at) FROM t"),
+        "2030-01-01 00:00:00,own,old"
+    );
+    assert_eq!(member.rejection(call), on_new_connection);
 }
