@@ -8,6 +8,7 @@ pub mod api {
     pub use crate::api::directory::REPLICAS_MAX;
     pub use crate::api::host::{link_name, state_name};
     pub use crate::api::host_health::name;
+    pub use crate::api::migrations::MigrationFailures;
     pub use crate::api::node::now;
     pub use crate::api::settings::with_values;
 }
@@ -47,6 +48,7 @@ pub mod health {
     pub use crate::health::host_readiness::Answers;
     pub use crate::health::hosts::HostsReport;
     pub use crate::health::listed::Listed;
+    pub use crate::health::migrations::add_migration_failures;
     pub use crate::health::verdict::{
         Fault, SILENT_MILLIS, Verdict, can_lose, has_vote, readiness,
     };

@@ -35,7 +35,7 @@ const CANNOT_LOAD: &str = "cannot load the new database";
 pub struct Database<C> {
     slot: Owner,
     reader: Reader,
-    proposer: Arc<Proposer>,
+    pub(crate) proposer: Arc<Proposer>,
     /// Whether the file may keep its free pages, and no attempt to convert it has failed.
     may_need_compaction: bool,
     commands: PhantomData<fn(C)>,
@@ -198,6 +198,13 @@ impl<C: Command> DurableStateMachine for Database<C> {
 
     fn backup_kind(&self) -> String {
         self.slot.options.kind.clone()
+    }
+}
+
+impl<C> Drop for Database<C> {
+    fn drop(&mut self) {
+        // The handles of a deleted replica may keep its proposer alive.
+        self.proposer.set_reporter(None);
     }
 }
 

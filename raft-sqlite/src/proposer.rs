@@ -30,7 +30,12 @@ struct State {
     failure: Option<(String, Rejection)>,
     /// Counts the resets, so that a read from before one gives no verdict.
     generation: u64,
+    /// `None` without a service, and after the database is dropped.
+    reporter: Option<FailureReporter>,
 }
+
+/// Shows in the status why a database cannot be migrated. `None` ends the failure.
+type FailureReporter = Box<dyn Fn(Option<String>) + Send + Sync>;
 
 /// Gives the database of `node` its missing [`Migrations`], and waits until this replica has applied them.
 ///
@@ -75,13 +80,27 @@ impl Proposer {
         stamper.downcast_ref()
     }
 
+    /// Withdraws the failure that the former reporter has shown.
+    pub(crate) fn set_reporter(&self, reporter: Option<FailureReporter>) {
+        let mut state = self.state();
+        state.report(None);
+        state.reporter = reporter;
+    }
+
     /// Call it after the commit of each batch.
     pub(crate) fn on_batch(&self, effect: Effect) {
         let mut state = self.state();
         match effect {
             Effect::Changed if state.failure.is_some() => state.reset(None),
-            Effect::Migrated => state.reset(None),
+            Effect::Migrated => {
+                state.report(None);
+                state.reset(None);
+            }
             Effect::MigrationFailed { script, reason } => {
+                // A program without this script keeps serving, and would never learn that the script was withdrawn.
+                if self.migrations.scripts().contains(&script) {
+                    state.report(Some(&script.failure(&reason)));
+                }
                 state.reset(Some((script.checksum, reason)));
             }
             Effect::Changed | Effect::Unchanged => {} // Commands cannot change the history.
@@ -89,7 +108,9 @@ impl Proposer {
     }
 
     pub(crate) fn on_restore(&self) {
-        self.state().reset(None);
+        let mut state = self.state();
+        state.report(None);
+        state.reset(None);
     }
 
     fn verdict(&self) -> Option<Result<(), Rejection>> {
@@ -112,7 +133,10 @@ impl Proposer {
             if state.generation == generation {
                 match self.first_missing(&history, &state) {
                     Ok(Some(script)) => return Ok(Some(script)),
-                    settled => state.verdict = Some(settled.map(drop)),
+                    settled => {
+                        state.report(settled.as_ref().err());
+                        state.verdict = Some(settled.map(drop));
+                    }
                 }
             }
         }
@@ -195,10 +219,14 @@ impl Stamper for Proposer {
 
 impl State {
     fn reset(&mut self, failure: Option<(String, Rejection)>) {
-        *self = Self {
-            verdict: None,
-            failure,
-            generation: self.generation + 1,
-        };
+        self.verdict = None;
+        self.failure = failure;
+        self.generation += 1;
+    }
+
+    fn report(&self, reason: Option<&Rejection>) {
+        if let Some(reporter) = &self.reporter {
+            reporter(reason.map(Rejection::to_string));
+        }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use raft_core::Node;
+use raft_core::id::GroupId;
 use raft_core::internal::stamps::Stamper as _;
 use raft_core::node::ProposeError;
 use raft_service::{Engine, Group, Groups, OnDisk, Problem, ReadMode};
@@ -24,11 +25,15 @@ pub type Sqlite<C> = OnDisk<Database<C>, Reader>;
 
 /// The handle for a service with one database. Its file is `states/0/sqlite.db` in the data directory.
 pub fn group<C: Command>(options: Options) -> Group<Sqlite<C>> {
+    let engine = Engine::new(engine(), || 0);
+    let status = engine.clone();
+
     let group = Group::on_disk(move |replica| {
         let file = replica.directory()?.join(FILE_NAME);
-        Ok(with_reader(Database::open(file, options.clone())?))
+        let database = Database::open(file, options.clone())?;
+        Ok(in_service(database, &status, replica.group().id))
     });
-    group.with_engine(Engine::new(engine(), || 0))
+    group.with_engine(engine)
 }
 
 /// The handle for a service with a database for each group. The file of group N is `states/N/sqlite.db` in the data directory.
@@ -36,19 +41,19 @@ pub fn group<C: Command>(options: Options) -> Group<Sqlite<C>> {
 pub fn groups<C: Command>(options: Options) -> Groups<Sqlite<C>> {
     let options = Arc::new(options);
     let limits = Arc::clone(&options);
+    let engine = Engine::new(engine(), move || limits.open_files());
+    let status = engine.clone();
 
     let groups = Groups::on_disk(move |replica| {
         let layout = Layout {
             home: replica.data_directory(),
             groups: &replica.states_directory(),
         };
-        Ok(with_reader(Database::hosted(
-            layout,
-            replica.group().id,
-            &options,
-        )?))
+        let group = replica.group().id;
+        let database = Database::hosted(layout, group, &options)?;
+        Ok(in_service(database, &status, group))
     });
-    groups.with_engine(Engine::new(engine(), move || limits.open_files()))
+    groups.with_engine(engine)
 }
 
 /// The name and version of this program's SQLite, for `AdminOptions::engine`. [`group`] and [`groups`] report it by themselves.
@@ -56,7 +61,15 @@ pub fn engine() -> String {
     format!("SQLite {}", rusqlite::version())
 }
 
-fn with_reader<C: Command>(database: Database<C>) -> (Database<C>, Reader) {
+/// Connects the database to the service's status, and returns it with its reader.
+fn in_service<C: Command>(
+    database: Database<C>,
+    engine: &Engine,
+    group: GroupId,
+) -> (Database<C>, Reader) {
+    let reporter = engine.migration_reporter(group);
+    database.proposer.set_reporter(Some(reporter));
+
     let reader = database.reader();
     (database, reader)
 }

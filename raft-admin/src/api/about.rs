@@ -1,5 +1,9 @@
 //! The fields that the JSON of a report has in addition to its Rust type.
 
+use std::collections::BTreeMap;
+
+use raft_cluster::health::ClusterReport;
+use raft_cluster::internal::health::{add_migration_failures, compare_engines};
 use raft_core::node::Status;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -16,6 +20,9 @@ pub(crate) struct About {
     /// The library that applies its commands, with its version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) engine: Option<String>,
+    /// The reason why the replica's database cannot be migrated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) migration_failure: Option<String>,
     /// How far the node's clock is ahead of that of the node that has asked it, in milliseconds. `None` if no difference
     /// was found.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,6 +52,15 @@ pub(crate) struct RestoreReport {
 }
 
 impl About {
+    /// Adds the problems that only the descriptions of the nodes show to the health of their group.
+    pub(crate) fn add_troubles(
+        report: ClusterReport,
+        abouts: &BTreeMap<u64, Self>,
+    ) -> ClusterReport {
+        let report = compare_engines(report, |id| abouts.get(&id)?.engine.as_deref());
+        add_migration_failures(report, |id| abouts.get(&id)?.migration_failure.as_deref())
+    }
+
     /// Adds the parts of a replica's status for which its report has no fields.
     pub(crate) fn with_status(self, status: &Status) -> Self {
         let restore = status.restore.as_ref().map(|it| RestoreReport {

@@ -13,7 +13,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::capture_connection;
-use raft_core::id::{ClusterId, NodeId};
+use raft_core::id::{ClusterId, GroupId, NodeId};
 use raft_core::store::StoreError;
 use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
@@ -26,7 +26,7 @@ use super::access::Access;
 use super::options::AdminOptions;
 use super::reservations::Reservations;
 use super::urls::{Location, Urls};
-use crate::api::{About, EventReport, Problem, now};
+use crate::api::{About, EventReport, MigrationFailures, Problem, now};
 use crate::health::TLS_REJECTED;
 use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
@@ -41,6 +41,7 @@ pub(crate) struct Endpoint {
     /// The version of this program.
     pub(super) version: String,
     pub(super) engine: Option<String>,
+    pub(super) migration_failures: MigrationFailures,
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
     /// The hosts with which this one has no working Raft link. Empty on a lone node.
@@ -94,6 +95,7 @@ impl Endpoint {
             cluster_name: options.cluster_name.clone(),
             version: options.version.clone(),
             engine: options.engine.clone(),
+            migration_failures: options.migration_failures.clone(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
             links_down: watch::Sender::default(),
             measuring: Arc::default(),
@@ -106,11 +108,12 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn about(&self) -> About {
+    pub(super) fn about(&self, group: GroupId) -> About {
         About {
             cluster_name: self.cluster_name.clone(),
             version: Some(self.version.clone()),
             engine: self.engine.clone(),
+            migration_failure: self.migration_failures.of(group),
             ..About::default()
         }
     }

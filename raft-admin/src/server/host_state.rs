@@ -152,6 +152,7 @@ impl HostShared {
         report.cluster_name = self.cluster_name.clone();
         report.version = self.version.clone();
         report.engine = self.engine.clone();
+        report.migration_failures = self.migration_failures.report();
         report.address = self.host.local_address().map(str::to_owned);
         report.certificate = self.certificate();
         report.events = self.recent.all();

@@ -60,9 +60,9 @@ pub use host_admin::HostAdmin;
 pub use options::AdminOptions;
 pub use raft_cluster::api::{
     ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,
-    HostReport, HostVerdict, HostView, MemberReport, NewGroup, NewMember, NodeReport, NodeView,
-    PeerReport, Problem, ProgressReport, SettingReport, SettingValues, SettingsChanged,
-    SettingsReport, TransferRequest, Transferred,
+    HostReport, HostVerdict, HostView, MemberReport, MigrationFailure, NewGroup, NewMember,
+    NodeReport, NodeView, PeerReport, Problem, ProgressReport, SettingReport, SettingValues,
+    SettingsChanged, SettingsReport, TransferRequest, Transferred,
 };
 pub use raft_cluster::health::ClusterReport;
 pub use routes::OPENAPI;

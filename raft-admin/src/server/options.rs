@@ -8,6 +8,7 @@ use raft_transport_stream::tls::Credentials;
 
 use super::access::Access;
 use super::fence::Fence;
+use crate::api::MigrationFailures;
 use crate::autopilot::Autopilot;
 use crate::backup::BackupConfig;
 use crate::cluster::DirectoryOptions;
@@ -23,6 +24,7 @@ pub struct AdminOptions {
     pub(super) cluster_name: Option<String>,
     pub(super) version: String,
     pub(super) engine: Option<String>,
+    pub(super) migration_failures: MigrationFailures,
     pub(super) url: Option<String>,
     pub(super) others: Vec<String>,
     pub(super) credentials: Option<Arc<Credentials>>,
@@ -49,6 +51,7 @@ impl AdminOptions {
             cluster_name: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             engine: None,
+            migration_failures: MigrationFailures::default(),
             url: None,
             others: Vec::new(),
             credentials: None,
@@ -85,6 +88,14 @@ impl AdminOptions {
     #[must_use]
     pub fn engine(mut self, engine: impl Into<String>) -> Self {
         self.engine = Some(engine.into());
+        self
+    }
+
+    /// The failures that the health shows. Only `raft-service` of the same version may call this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn migration_failures(mut self, failures: MigrationFailures) -> Self {
+        self.migration_failures = failures;
         self
     }
 

@@ -78,9 +78,10 @@ impl Api {
 
     /// The description of this node, with the state of its replica if that runs.
     pub(super) async fn about_replica(&self) -> About {
+        let about = self.about(self.node.identity().group);
         match self.node.status().await {
-            Ok(status) => self.about().with_status(&status),
-            Err(_) => self.about(),
+            Ok(status) => about.with_status(&status),
+            Err(_) => about,
         }
     }
 

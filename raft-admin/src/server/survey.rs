@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use raft_cluster::internal::health::compare_engines;
 use tokio::time::Instant;
 
 use super::replica::Api;
 use super::urls::Location;
-use crate::api::{EventReport, NodeView, now};
+use crate::api::{About, EventReport, NodeView, now};
 use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, mark_foreign_disks};
 
 /// The time that each node has to answer.
@@ -79,9 +78,7 @@ async fn ask_all(api: &Api) -> ClusterReport {
     let mut views = Vec::from_iter(others.into_iter().chain([own]));
     let abouts = api.abouts().await;
     mark_foreign_disks(&mut views, |id| abouts.get(&id)?.bootstrap_id.as_deref());
-    compare_engines(ClusterReport::new(views), |id| {
-        abouts.get(&id)?.engine.as_deref()
-    })
+    About::add_troubles(ClusterReport::new(views), &abouts)
 }
 
 /// As [`survey`], but takes the views of the other nodes from a recent survey, if there is one. The view of this node is
@@ -92,9 +89,7 @@ pub(super) async fn recent_survey(api: &Api) -> ClusterReport {
         Some((_, others)) => {
             let views = others.into_iter().chain([own_view(api).await]).collect();
             let abouts = api.abouts().await;
-            compare_engines(ClusterReport::new(views), |id| {
-                abouts.get(&id)?.engine.as_deref()
-            })
+            About::add_troubles(ClusterReport::new(views), &abouts)
         }
         None => survey(api).await,
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host_health::{GroupVerdict, HostVerdict, name};
 use super::members::NewMember;
+use super::migrations::MigrationFailure;
 use super::node::{EventReport, MemberReport, millis};
 use crate::printable;
 
@@ -27,6 +28,9 @@ pub struct HostReport {
     /// The library that applies its commands, with its version, if the service names one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine: Option<String>,
+    /// The databases whose migration has failed or was edited, for at most 8 reasons.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub migration_failures: Vec<MigrationFailure>,
     /// The address at which its transport listens, if it has one.
     pub address: Option<String>,
     /// The number of replicas in each state.

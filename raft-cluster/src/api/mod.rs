@@ -4,6 +4,7 @@ pub(crate) mod directory;
 pub(crate) mod host;
 pub(crate) mod host_health;
 mod members;
+pub(crate) mod migrations;
 pub(crate) mod node;
 mod problem;
 pub(crate) mod restore;
@@ -14,6 +15,7 @@ pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerRepor
 pub use host_health::{FaultCount, GroupVerdict, HostVerdict};
 pub(crate) use host_health::{missing_replicas, name};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
+pub use migrations::MigrationFailure;
 pub(crate) use node::now;
 pub use node::{EventReport, MemberReport, NodeReport, NodeView, ProgressReport};
 pub use problem::Problem;

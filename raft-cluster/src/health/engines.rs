@@ -11,7 +11,7 @@ use crate::printable;
 
 /// Adds a difference between the nodes that answer to the health of their group.
 pub fn compare_engines<'a>(
-    mut report: ClusterReport,
+    report: ClusterReport,
     engine_of: impl Fn(u64) -> Option<&'a str>,
 ) -> ClusterReport {
     let engines = report
@@ -23,6 +23,11 @@ pub fn compare_engines<'a>(
         return report;
     };
 
+    with_trouble(report, trouble)
+}
+
+/// Adds a problem that degrades the group, but does not change the number of failures that it tolerates.
+pub(super) fn with_trouble(mut report: ClusterReport, trouble: String) -> ClusterReport {
     report.health.troubles.push(trouble);
     if report.health.state == HealthState::Healthy {
         report.health = Health::new(

@@ -11,6 +11,7 @@ use super::connectivity::{broken_links, has_link, silences};
 use super::host_advice::{
     as_member, counted, faults_of, last_copies, of_machine, troubles_of, without_leader,
 };
+use super::migrations;
 use super::placement::{Placement, expected_hosts};
 use super::restores;
 use super::zones::has_unclear_zones;
@@ -275,8 +276,9 @@ fn troubles(hosts: &[HostView], placement: &Placement<'_>, has_outage: bool) -> 
     troubles.extend(placement.troubles());
 
     if troubles.is_empty() {
-        return placement.symptoms();
+        troubles = placement.symptoms();
     }
+    troubles.extend(migrations::troubles(reports));
     troubles
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod host_probe;
 pub(crate) mod host_readiness;
 pub(crate) mod hosts;
 pub(crate) mod listed;
+pub(crate) mod migrations;
 mod placement;
 mod restores;
 mod spelling;

@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use raft_cluster::internal::api::MigrationFailures;
+use raft_core::id::GroupId;
+
 /// The library that applies the commands of a handle. Only `raft-sqlite` of the same version may use this type.
 #[doc(hidden)]
 #[derive(Clone)]
@@ -11,6 +14,7 @@ pub struct Engine {
     pub(crate) name: String,
     /// The file descriptors that clients must leave for it. That may depend on the limit, which a start raises.
     pub(crate) open_files: Arc<dyn Fn() -> usize + Send + Sync>,
+    pub(crate) migration_failures: MigrationFailures,
 }
 
 impl Engine {
@@ -18,7 +22,14 @@ impl Engine {
         Self {
             name,
             open_files: Arc::new(open_files),
+            migration_failures: MigrationFailures::default(),
         }
+    }
+
+    /// Returns a function that shows in the status why `group` cannot be migrated. `None` ends the failure.
+    pub fn migration_reporter(&self, group: GroupId) -> Box<dyn Fn(Option<String>) + Send + Sync> {
+        let failures = self.migration_failures.clone();
+        Box::new(move |reason| failures.set(group, reason))
     }
 }
 

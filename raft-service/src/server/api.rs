@@ -145,7 +145,9 @@ impl Api {
         let admin = |url: String| format!("{url}/raft");
         let mut options = AdminOptions::new(Access::Current(self.access.clone()));
         if let Some(engine) = self.engine.get() {
-            options = options.engine(&engine.name);
+            options = options
+                .engine(&engine.name)
+                .migration_failures(engine.migration_failures.clone());
         }
 
         options

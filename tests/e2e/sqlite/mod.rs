@@ -2,6 +2,7 @@
 
 mod cluster;
 mod machine;
+mod migrations;
 #[path = "../../../examples/src/bin/sqlite/main.rs"]
 #[expect(dead_code, reason = "only the state machine is used here")]
 mod program;

@@ -26,7 +26,7 @@ pub(super) async fn status(api: Api) -> Result<Json<Extended<NodeReport>>, Probl
     let base = api.report_of(&status);
     let more = About {
         unfit: !api.node.is_fit_to_serve(),
-        ..api.about().with_status(&status)
+        ..api.about(api.node.identity().group).with_status(&status)
     };
     Ok(Json(Extended { base, more }))
 }

@@ -17,7 +17,6 @@ use clap::Args;
 use futures_util::StreamExt as _;
 use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
-use raft_cluster::internal::health::compare_engines;
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
@@ -329,9 +328,7 @@ impl Session<'_> {
             report: ClusterReport::new(views.into_iter().map(|view| view.base).collect()),
             failures,
         };
-        survey.report = compare_engines(survey.report, |id| {
-            survey.abouts.get(&id)?.engine.as_deref()
-        });
+        survey.report = About::add_troubles(survey.report, &survey.abouts);
 
         if survey.is_unknown() {
             let has_answer = survey.report.newest().is_some();

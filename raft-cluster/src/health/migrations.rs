@@ -1,0 +1,103 @@
+//! Reports the databases whose migration has failed or was edited, with one line for each reason.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::cluster::ClusterReport;
+use super::engines::with_trouble;
+use crate::api::migrations::LISTED_MAX;
+use crate::api::{HostReport, MigrationFailure};
+use crate::printable;
+
+/// Adds the failures of the nodes that answer to the health of their group.
+pub fn add_migration_failures<'a>(
+    report: ClusterReport,
+    reason_of: impl Fn(u64) -> Option<&'a str>,
+) -> ClusterReport {
+    let reasons: BTreeSet<&str> = report
+        .nodes
+        .iter()
+        .filter(|node| node.report.is_some())
+        .filter_map(|node| reason_of(node.id))
+        .collect();
+
+    reasons
+        .into_iter()
+        .map(|reason| trouble("the database", reason))
+        .fold(report, with_trouble)
+}
+
+/// The failures on all hosts.
+pub(super) fn troubles(hosts: &[&HostReport]) -> Vec<String> {
+    let mut by_reason: BTreeMap<&str, Vec<&MigrationFailure>> = BTreeMap::new();
+    for failure in hosts.iter().flat_map(|host| &host.migration_failures) {
+        by_reason.entry(&failure.reason).or_default().push(failure);
+    }
+
+    by_reason
+        .iter()
+        .take(LISTED_MAX)
+        .map(|(reason, failures)| trouble(&named_groups(failures), reason))
+        .collect()
+}
+
+/// Several hosts count the same group, so the total is known only if all groups are named.
+fn named_groups(failures: &[&MigrationFailure]) -> String {
+    let ids: BTreeSet<&u64> = failures
+        .iter()
+        .flat_map(|failure| &failure.first_groups)
+        .collect();
+    let count = failures
+        .iter()
+        .map(|failure| failure.groups)
+        .fold(ids.len(), usize::max);
+
+    let listed: Vec<String> = ids
+        .into_iter()
+        .take(LISTED_MAX)
+        .map(u64::to_string)
+        .collect();
+    let listed = listed.join(", ");
+    match count {
+        1 => format!("group {listed}"),
+        2..=LISTED_MAX => format!("groups {listed}"),
+        _ => format!("at least {count} groups, such as {listed}"),
+    }
+}
+
+fn trouble(subject: &str, reason: &str) -> String {
+    format!(
+        "commands and queries are rejected by {subject} ({}): correct the rows or the script, and send a request to try again",
+        printable::line(reason)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::id::GroupId;
+
+    use super::*;
+    use crate::api::migrations::MigrationFailures;
+
+    #[test]
+    fn each_reason_is_one_bounded_line_for_all_hosts() {
+        let hosts = [1, 2].map(|id| {
+            let failures = MigrationFailures::default();
+            failures.set(GroupId::new(id), Some("few\n".into()));
+            for group in 10..110 {
+                failures.set(GroupId::new(group), Some("many".into()));
+            }
+
+            HostReport {
+                migration_failures: failures.report(),
+                ..HostReport::default()
+            }
+        });
+
+        let [few, many] = <[String; 2]>::try_from(troubles(&hosts.each_ref())).unwrap();
+        assert!(few.contains("by groups 1, 2 (few\\n)"), "{few}");
+        assert!(
+            many.contains("at least 100 groups, such as 10, 11, 12, 13, 14, 15, 16, 17 (many)"),
+            "{many}"
+        );
+    }
+}
