@@ -5,8 +5,10 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use raft_admin::server::Problem;
-use raft_core::node::{Outcome, ProposeError};
+use raft_core::internal::stamps::{Stamper, stamper_of};
+use raft_core::node::{Node, Outcome, ProposeError};
 use raft_core::sessions::{NamedLimits, SessionError};
+use tokio::time::timeout;
 
 use crate::replica::{Replica, unless_too_new};
 
@@ -59,6 +61,11 @@ impl Submission {
             true => unless_too_new(call).await?,
             false => call.await?,
         };
+
+        if executed.as_ref().is_err_and(may_be_unprepared) {
+            // Boxed, so that this rare step does not enlarge the future of every command.
+            Box::pin(check_preparation(replica.node())).await?;
+        }
         executed.map_err(|error| Failed {
             needs_fallback: self.has_fallback && needs_fallback(&error, has_sessions),
             problem: problem_of(error),
@@ -96,6 +103,41 @@ impl<E: Into<Problem>> From<E> for Failed {
             problem: error.into(),
             needs_fallback: false,
         }
+    }
+}
+
+/// A node whose machine cannot prepare a command answers as if it knew no leader, so that the caller tries again.
+fn may_be_unprepared(error: &SessionError) -> bool {
+    matches!(
+        error,
+        SessionError::Unanswered {
+            outcome: Outcome::NeverApplied,
+            cause: ProposeError::NotLeader { leader: None } | ProposeError::TimedOut { .. },
+        }
+    )
+}
+
+/// Fails with the cause, such as a full disk, if the node's machine cannot prepare commands.
+async fn check_preparation(node: &Node) -> Result<(), Problem> {
+    /// The caller's timeout has passed already.
+    const WITHIN: Duration = Duration::from_millis(250);
+
+    if stamper_of(node).is_none_or(Stamper::is_prepared) {
+        return Ok(());
+    }
+
+    // The task keeps the machine's future, which is not `Sync`, out of the future of each command.
+    let node = node.clone();
+    let failure = tokio::spawn(async move {
+        let next = stamper_of(&node)?.next_preparation();
+        timeout(WITHIN, next).await.ok()?.err()
+    });
+
+    match failure.await {
+        Ok(Some(cause)) => Err(Problem::unavailable(&format!(
+            "this node cannot prepare the command, so fix it or ask a different node: {cause}"
+        ))),
+        Ok(None) | Err(_) => Ok(()),
     }
 }
 

@@ -156,7 +156,16 @@ async fn migrate_through_elections<C: Command>(
             Err(_) => group.read(|_| ()).await?,
         }
     }
-    Ok(migrate(node, WITHIN).await??)
+
+    let migrated = migrate(node, WITHIN).await;
+    // The node also gives this error if the database cannot be read, as on a full disk.
+    if matches!(migrated, Err(ProposeError::NotLeader { leader: None }))
+        && let Some(proposer) = Proposer::of(node)
+        && let Err(cause) = proposer.next_preparation().await
+    {
+        return Err(Problem::unavailable(&cause));
+    }
+    Ok(migrated??)
 }
 
 fn empty_database(schema: &str) -> Result<Connection, Error> {

@@ -1,9 +1,11 @@
 //! A service tells its operator and its clients why a database cannot be migrated.
 
+use std::time::Duration;
+
 use axum::Router;
 use raft_service::testing::{Build, TestCluster};
 use raft_service::{EntryMeta, Group, Service};
-use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::rusqlite::{self, Connection, ffi};
 use raft_sqlite::{Command, Error, Migrations, Options, Query as _, Sqlite};
 use raft_test_support::{PATIENCE, until};
 use serde::{Deserialize, Serialize};
@@ -118,5 +120,30 @@ async fn tenants_with_a_failed_migration_share_a_finding_until_they_are_repaired
 
     tenants.destroy("deleted").await.unwrap();
     cluster.wait_until_healthy().await.unwrap();
+    cluster.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_full_disk_is_not_reported_as_a_missing_leader() {
+    const FULL: &str = "database or disk is full";
+
+    // Only reads fail, so that the node starts, and then cannot find out which migrations it has.
+    let mut options = options();
+    options.on_connect = |sql| {
+        if sql.is_readonly("main")? {
+            let code = ffi::Error::new(ffi::SQLITE_FULL);
+            return Err(rusqlite::Error::SqliteFailure(code, Some(FULL.into())));
+        }
+        Ok(())
+    };
+    let (cluster, database) = start_lone(options).await;
+
+    until_query_fails(&database, FULL).await;
+
+    let database = database.with_timeout(Duration::from_millis(200));
+    let execute = async || database.execute(Repair).await.unwrap_err();
+    let problem = until(execute, |problem| problem.message.contains(FULL)).await;
+    assert_eq!(problem.code, "unavailable");
+
     cluster.shutdown().await.unwrap();
 }
