@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft_core::entry::Entry;
 use raft_core::id::LogIndex;
 use raft_core::internal::cluster::EntryKind;
+use raft_core::internal::stamps::Envelope;
 use raft_core::sessions::machine_command;
 use raft_core::store::ReadOnlyStores;
 use serde::Serialize;
@@ -123,6 +124,11 @@ fn line(entry: &Entry, describe: DescribeCommand) -> Line {
 }
 
 fn told(payload: &Bytes, describe: DescribeCommand) -> String {
+    let migration_header = Envelope::Preparation(&[]).encode();
+    if payload.starts_with(&migration_header) {
+        return "a migration of the database".to_owned();
+    }
+
     match machine_command(payload) {
         Ok(Some(command)) => describe(&command).unwrap_or_else(|| preview(&command)),
         Ok(None) => "opens, renews or closes a session".to_owned(),
@@ -149,6 +155,12 @@ const BATCH_BYTES: usize = 1 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_migration_is_not_described_as_a_session() {
+        let payload = Envelope::Preparation(b"script").encode();
+        assert_eq!(told(&payload, |_| None), "a migration of the database");
+    }
 
     #[test]
     fn a_command_that_nobody_describes_is_shown_as_far_as_it_fits() {
