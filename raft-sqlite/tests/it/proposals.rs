@@ -12,7 +12,7 @@ use raft_core::time::ClusterTime;
 use raft_core::typed::Durable;
 use raft_core::{Committed, Node, ReadMode, StateMachine, codec};
 use raft_sqlite::{Database, Migrations, Reader, Rejection, migrate};
-use raft_test_support::{Book, Cluster, cluster_test, known_leader, soon, succeeds};
+use raft_test_support::{Book, Cluster, cluster_test, known_leader, soon, succeeds, until};
 use tempfile::TempDir;
 
 use crate::fixture::{Member, REPAIR, Script, encoded, foreign_file, number, options};
@@ -62,12 +62,8 @@ impl Members {
     /// Waits until the member follows a running leader, and has all its commands.
     async fn caught_up(&self, id: u64) -> &Node {
         let node = self.cluster.node(id);
-        soon(async {
-            while node.read_barrier(ReadMode::Linearizable).await.is_err() {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        })
-        .await;
+        let barrier = async || node.read_barrier(ReadMode::Linearizable).await;
+        until(barrier, Result::is_ok).await.unwrap();
         node
     }
 
