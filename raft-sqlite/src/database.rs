@@ -5,6 +5,7 @@ use std::io::Read;
 use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::SnapshotView;
 use raft_core::id::GroupId;
@@ -25,6 +26,8 @@ use crate::staged::compact;
 use crate::{check, digest, staged};
 
 const CANNOT_LOAD: &str = "cannot load the new database";
+const NO_NODE: &str = "no node proposes the migrations of this database: set `Options::simulate_stamps` in the conformance \
+    suite and the simulator, and let a state machine that wraps it forward `command_versions`";
 
 /// A SQLite database that commands of type `C` change. The proposer of a command gets its response or its [`Rejection`].
 ///
@@ -36,6 +39,8 @@ pub struct Database<C> {
     slot: Owner,
     reader: Reader,
     pub(crate) proposer: Arc<Proposer>,
+    /// Whether the proposer was asked for. A node does that before it applies a command.
+    has_node: AtomicBool,
     /// Whether the file may keep its free pages, and no attempt to convert it has failed.
     may_need_compaction: bool,
     commands: PhantomData<fn(C)>,
@@ -70,6 +75,7 @@ impl<C: Command> Database<C> {
                 slot.options.migrations.clone(),
                 reader.clone(),
             )),
+            has_node: AtomicBool::new(false),
             may_need_compaction: true,
             reader,
             slot,
@@ -80,6 +86,14 @@ impl<C: Command> Database<C> {
     /// The handle for reads. It follows restores, and works until this database is dropped.
     pub fn reader(&self) -> Reader {
         self.reader.clone()
+    }
+
+    /// Whether every command would be rejected for its missing tables, so that a test would pass without testing anything.
+    fn never_gets_schema(&self) -> bool {
+        let options = &self.slot.options;
+        !self.has_node.load(Ordering::Relaxed)
+            && !options.simulate_stamps
+            && options.migrations.need_proposer()
     }
 
     fn compact_if_due(&mut self) -> Result<(), Error> {
@@ -115,6 +129,10 @@ impl<C: Command> DurableStateMachine for Database<C> {
     };
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
+        if !batch.is_empty() && self.never_gets_schema() {
+            return Err(NO_NODE.into());
+        }
+
         let slot = &self.slot;
         let applied = slot.write(|writer| {
             slot.pool.check_intact()?;
@@ -189,6 +207,7 @@ impl<C: Command> DurableStateMachine for Database<C> {
     }
 
     fn stamper(&self) -> Option<Arc<dyn Stamper>> {
+        self.has_node.store(true, Ordering::Relaxed);
         (C::LATEST_VERSION < STAMP_VERSION).then(|| Arc::clone(&self.proposer) as _)
     }
 

@@ -42,7 +42,7 @@ pub struct Options {
     pub forbid_unstamped: fn(&AuthContext<'_>) -> Option<&'static str>,
     /// Only for tests in which no node proposes the commands, as in the conformance suite and the simulator. A command then gets
     /// a date in 2030 and a predictable seed from its entry, and runs the missing migrations itself. Otherwise it would count as
-    /// one of release 0.1.3. Default `false`.
+    /// one of release 0.1.3, and a database whose schema needs migrations fails. Default `false`.
     pub simulate_stamps: bool,
 }
 

@@ -125,6 +125,11 @@ impl Migrations {
         &self.scripts
     }
 
+    /// Whether an empty database gets its schema only if a node proposes these scripts.
+    pub(crate) fn need_proposer(&self) -> bool {
+        !self.scripts.is_empty() && self.formerly_in_apply.is_none()
+    }
+
     /// The SQL that the program without migrations would run on this database before a command.
     pub(crate) fn former_schema(&self, sql: &Connection) -> Result<Option<String>, Error> {
         let Some(last) = self.formerly_in_apply else {

@@ -9,7 +9,7 @@ use raft_sim::{Chance, Operation, Plan, Workload};
 use raft_sqlite::{Database, Migrations};
 use raft_test_support::sampled;
 
-use crate::fixture::{Machine, encoded, stamping};
+use crate::fixture::{Machine, encoded, options, stamping};
 
 #[derive(Clone)]
 struct Sqlite;
@@ -64,4 +64,41 @@ fn simulated_clusters_agree() {
         let report = report.map_err(|violation| violation.to_string()).unwrap();
         assert!(report.writes > 0);
     }
+}
+
+struct WithoutStamps;
+
+impl TestedMachine for WithoutStamps {
+    type Machine = Machine;
+
+    fn open(&self, directory: &Path) -> Machine {
+        let mut options = options();
+        options.migrations = Migrations::from_list(["CREATE TABLE t(n)"]);
+        Durable::open(Database::open(directory.join("db"), options).unwrap()).unwrap()
+    }
+
+    fn command(&self, number: u64) -> Vec<u8> {
+        Sqlite.command(number)
+    }
+}
+
+#[test]
+#[should_panic(expected = "Options::simulate_stamps")]
+fn the_conformance_suite_fails_if_the_migrations_would_never_run() {
+    raft_conformance::state_machine::equal_commands_have_equal_effects_in_any_batches(
+        &WithoutStamps,
+    );
+}
+
+#[test]
+fn the_simulator_fails_if_the_migrations_would_never_run() {
+    let mut plan = Plan::from_seed(0);
+    plan.length = Duration::from_secs(2);
+
+    let report = raft_sim::run_durable(&plan, |directory| WithoutStamps.open(directory), Sqlite);
+    let violation = report.unwrap_err().to_string();
+    assert!(
+        violation.contains("Options::simulate_stamps"),
+        "{violation}"
+    );
 }
