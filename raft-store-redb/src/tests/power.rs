@@ -44,7 +44,16 @@ fn a_power_cut_during_creation_is_an_error_and_never_a_success() {
 
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_acknowledged() {
-    let script = Step::script();
+    let mut script = Step::script();
+    // Adjacent pages share a write. These steps reuse freed pages, which lie apart.
+    for term in 4..6 {
+        script.extend([
+            Step::Vote(term),
+            Step::Purge { count: 30 },
+            Step::Append { term, count: 40 },
+        ]);
+    }
+
     let whole = created();
     let (begun, ended) = {
         let watermark = directory();
