@@ -12,6 +12,7 @@ const SCHEMA: &str = "
     CREATE TABLE posts(id INTEGER PRIMARY KEY, author REFERENCES authors ON DELETE {CASCADE|SET NULL|RESTRICT}, body TEXT,
         score {REAL|INTEGER|CHECK (score != 3)}, edited, day AS (date(edited)) {STORED|VIRTUAL}, token DEFAULT ({random()|randomblob(9)}));
     CREATE TABLE tags(name PRIMARY KEY NOT NULL, uses) {WITHOUT ROWID|};
+    CREATE TABLE likes(post REFERENCES posts {ON DELETE CASCADE|} DEFERRABLE INITIALLY DEFERRED);
     CREATE VIRTUAL TABLE search USING fts5(body{|, content = posts, content_rowid = id|, prefix = 2|, tokenize = porter|, detail = column});
     INSERT INTO search(search, rank) VALUES {('automerge', 2)|('pgsz', 64)|('secure-delete', 1)|('crisismerge', 3)};
     CREATE TRIGGER added AFTER INSERT ON posts BEGIN INSERT INTO search(rowid, body) VALUES (new.id, new.body); END;
@@ -25,6 +26,8 @@ const WRITES: &[&str] = &[
     "INSERT INTO tags(name, uses) VALUES (@, 1) ON CONFLICT DO UPDATE SET uses = uses + 1 RETURNING uses",
     "UPDATE posts SET {score|edited} = @ WHERE id % 10 = #; SELECT changes()",
     "DELETE FROM {authors|posts} WHERE id % 20 = #",
+    "INSERT INTO likes SELECT {#|##|max(id) + 1} FROM posts LIMIT 1{|; INSERT INTO posts(body) VALUES ('$')}",
+    "SELECT rowid FROM search WHERE {search|body} MATCH '$' LIMIT 2",
     "SAVEPOINT own; INSERT INTO posts(body) VALUES ('$'); {ROLLBACK TO|RELEASE} own",
     "SELECT rowid, bm25(search), highlight(search, 0, '<', '>') FROM search('$') ORDER BY rank LIMIT 3",
     "SELECT last_insert_rowid(), changes(), @",

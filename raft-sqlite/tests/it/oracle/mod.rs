@@ -25,7 +25,8 @@ type Machine = Sessions<Durable<Database<Statements>>>;
 type Response = Result<Vec<String>, String>;
 
 const CONTENT: &str = "SELECT type, name FROM sqlite_schema WHERE name NOT GLOB '_raft*';
-    SELECT * FROM authors; SELECT * FROM posts; SELECT * FROM tags; SELECT rowid, rank FROM search('tea OR mi*')";
+    SELECT * FROM authors; SELECT * FROM posts; SELECT * FROM tags; SELECT * FROM likes;
+    SELECT rowid, rank FROM search('tea OR mi*')";
 
 #[derive(Serialize, Deserialize)]
 struct Statements(String);
@@ -149,7 +150,8 @@ fn run_plainly(file: &Path, statements: &str, is_migration: bool) -> Response {
     if is_migration && !values(&sql, "PRAGMA foreign_key_check").unwrap().is_empty() {
         return Err("FOREIGN KEY constraint failed".into());
     }
-    sql.execute_batch("COMMIT").unwrap();
+    sql.execute_batch("COMMIT")
+        .map_err(|error| error.to_string())?;
     Ok(found)
 }
 
