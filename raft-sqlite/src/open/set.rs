@@ -94,9 +94,9 @@ const FILES_PER_READ_PERMIT: usize = 12;
 const FILES_PER_COPY_PERMIT: usize = 32;
 
 /// A database is busy once it was opened this often without an idle time. Uses would not tell: a single request makes several.
-const BUSY_OPENINGS_MIN: u64 = 8;
+const BUSY_OPENINGS_MIN: u64 = 3;
 /// Only this many others stay open. So a pass over all databases takes little memory, and does not displace the busy ones.
-const OCCASIONAL_MAX: usize = 32;
+const OCCASIONAL_MAX: usize = 64;
 
 impl OpenSet {
     pub(super) fn new(files_max: usize) -> Arc<Self> {
@@ -435,6 +435,18 @@ mod tests {
             fixture.set.lock().files,
             (1 + OCCASIONAL_MAX) * FILES_OF_WRITER
         );
+    }
+
+    #[test]
+    fn databases_that_are_used_in_turn_stay_open_from_the_third_round() {
+        let (fixture, closed) = Fixture::with_room_for(1_000);
+        for _ in 0..3 {
+            fixture.write(0..1_000);
+        }
+        closed.try_iter().for_each(drop);
+
+        fixture.write(0..1_000);
+        assert_eq!(closed.try_iter().count(), 0);
     }
 
     #[test]
