@@ -4,6 +4,8 @@
 // `bench --peers` builds this program and runs it once for each measurement. The program prints one line when the
 // measurement begins and one when it ends, so that `bench` can sample the machine's counters, and then the result
 // as JSON.
+//
+// It also measures the puts of the servers `kv` and etcd with Go's ordinary clients. Those nodes are separate processes.
 package main
 
 import (
@@ -24,6 +26,8 @@ type options struct {
 	durable   bool
 	directory string
 	time      time.Duration
+	// program is the server of the peers kv and etcd.
+	program string
 	// groups is zero for the writes to a single group.
 	groups          uint64
 	electionTimeout time.Duration
@@ -36,6 +40,8 @@ type writeFunc func(command []byte) error
 var peers = map[string]func(options) (writeFunc, error){
 	"hashicorp-raft": startHashicorp,
 	"dragonboat":     startDragonboat,
+	"kv":             startKV,
+	"etcd":           startEtcd,
 }
 
 const (
@@ -52,14 +58,15 @@ func main() {
 
 func run() error {
 	var o options
-	peer := flag.String("peer", "", "the library: hashicorp-raft or dragonboat")
+	peer := flag.String("peer", "", "a library, hashicorp-raft or dragonboat, or a server, kv or etcd")
+	flag.StringVar(&o.program, "program", "", "the program of a server")
 	flag.IntVar(&o.nodes, "nodes", 3, "the number of nodes")
 	flag.IntVar(&o.writers, "writers", 1, "the number of closed-loop writers")
 	flag.IntVar(&o.payload, "payload", 256, "the size of a write, in bytes")
 	flag.BoolVar(&o.durable, "durable", false, "keep the logs on disk, with fsync")
 	flag.StringVar(&o.directory, "directory", "", "an empty directory for the nodes' data, which the caller removes")
 	flag.Uint64Var(&o.groups, "groups", 0, "measure this many groups of dragonboat, as bench groups does")
-	flag.DurationVar(&o.electionTimeout, "election-timeout", time.Second, "the election timeout with -groups")
+	flag.DurationVar(&o.electionTimeout, "election-timeout", time.Second, "the election timeout of a server, or with -groups")
 	millis := flag.Int("millis", 1000, "how long to measure, after a warm-up half as long")
 	flag.Parse()
 	o.time = time.Duration(*millis) * time.Millisecond
@@ -67,7 +74,7 @@ func run() error {
 	start, known := peers[*peer]
 	switch {
 	case !known:
-		return fmt.Errorf("unknown -peer %q: use hashicorp-raft or dragonboat", *peer)
+		return fmt.Errorf("unknown -peer %q: use hashicorp-raft, dragonboat, kv or etcd", *peer)
 	case o.directory == "":
 		return errors.New("-directory is missing: name an empty directory")
 	case o.nodes < 1 || o.writers < 1 || o.payload < 0 || o.time <= 0:
@@ -81,6 +88,8 @@ func run() error {
 		}
 		return json.NewEncoder(os.Stdout).Encode(result)
 	}
+
+	defer stopServers()
 	write, err := start(o)
 	if err != nil {
 		return fmt.Errorf("cannot start %s: %w", *peer, err)
