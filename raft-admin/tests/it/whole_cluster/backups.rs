@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use axum::Json;
+use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use raft_admin::cluster::{NewPlacedGroup, RecordState};
 use raft_admin::server::Problem;
 use raft_core::id::GroupId;
@@ -88,7 +90,21 @@ async fn one_command_restores_a_cluster_onto_a_different_number_of_new_hosts() {
     assert_eq!((pinned.replicas, pinned.voters.len()), (None, 2));
 }
 
-/// Answers as a host does whose cluster has a member of 0.1.3.
+/// Reports the cluster directory as a host of 0.1.3 does.
+async fn hide_restores(request: Request, next: Next) -> Response {
+    let is_report = request.uri().path().ends_with("/directory");
+    let response = next.run(request).await;
+    if !is_report || !response.status().is_success() {
+        return response;
+    }
+
+    let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+    let mut report: serde_json::Map<_, _> = serde_json::from_slice(&body).unwrap();
+    report.remove("restores");
+    Json(report).into_response()
+}
+
+/// Answers as a host does whose cluster has a member that has never told its version.
 async fn reject_reservations(request: Request, next: Next) -> Result<Response, Problem> {
     if request.method() == Method::POST && request.uri().path().contains("/directory/restores") {
         return Err(Problem::new(
@@ -101,10 +117,21 @@ async fn reject_reservations(request: Request, next: Next) -> Result<Response, P
 }
 
 #[tokio::test]
-async fn empty_hosts_that_cannot_reserve_groups_are_restored_with_a_warning() {
+async fn a_host_of_an_unknown_version_does_not_make_a_restore_publish_empty_groups() {
     let mut site = backed_up().await;
     site.stop(&[1, 2, 3]).await;
     site.wrap_api = |api| api.layer(from_fn(reject_reservations));
+    site.start(&[4, 5, 6]).await;
+
+    site.run("restore saved --yes", 1, "upgrade host 5").await;
+    assert_eq!(site.directory().find("acme").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn empty_hosts_that_cannot_reserve_groups_are_restored_with_a_warning() {
+    let mut site = backed_up().await;
+    site.stop(&[1, 2, 3]).await;
+    site.wrap_api = |api| api.layer(from_fn(hide_restores));
     site.start(&[4, 5, 6]).await;
 
     site.run("restore saved --yes", 0, "Keep clients away")

@@ -174,6 +174,10 @@ async fn reserve<'a>(
             return Ok(Mode::Reserved(reservations, reserved?));
         }
         if began.elapsed() >= VERSIONS_KNOWN_WITHIN {
+            // A silent host is no reason to publish empty groups: the operator can start or remove it.
+            if plan.jobs.iter().any(|job| job.existing.is_none()) {
+                reserved?;
+            }
             return Ok(Mode::Unreserved);
         }
         sleep(PAUSE).await;

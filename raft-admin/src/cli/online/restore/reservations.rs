@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use futures_util::future::join_all;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -32,16 +33,28 @@ struct Support {
 const ROUTE: &str = "/directory/restores";
 
 impl<'a> Reservations<'a> {
-    /// `None` if the host runs a release before 0.1.4.
+    /// `None` if a host that answers runs a release before 0.1.4.
     pub(super) async fn connect(
         directory: &DirectoryClient<'a>,
         fleet: &Fleet,
     ) -> Result<Option<Self>, Failure> {
         let support: Support = directory.look("").await?;
+        let others = fleet
+            .answering()
+            .map(|(_, url)| directory.session.look::<Support>(url, "/directory"));
+        let has_older_host = join_all(others)
+            .await
+            .into_iter()
+            .flatten()
+            .chain([support])
+            .any(|it| it.restores.is_none());
+        if has_older_host {
+            return Ok(None);
+        }
 
         let mut urls = vec![directory.url.clone()];
         urls.extend(fleet.answering().map(|(_, url)| url.to_owned()));
-        Ok(support.restores.map(|_| Self {
+        Ok(Some(Self {
             session: directory.session,
             urls,
             turn: Cell::new(0),
