@@ -63,6 +63,9 @@ pub struct HostVerdict {
     pub overdue_copies: usize,
     /// Up to ten groups that have a copy, and that the host does not know to work.
     pub copy_groups: Vec<u64>,
+    /// The hosts that the cluster directory has retired. Only the host that makes this verdict knows them.
+    #[serde(skip)]
+    pub(crate) retired_hosts: Vec<u64>,
 }
 
 /// The number of groups in which one member has one fault.
@@ -124,6 +127,16 @@ impl HostVerdict {
         }
     }
 
+    /// Sets `missing`. A retired host may keep a replica of a group that is gone, so its expectation does not count.
+    pub(crate) fn count_missing(
+        &mut self,
+        status: &HostStatus,
+        mut expected: BTreeMap<NodeId, usize>,
+    ) {
+        expected.retain(|peer, _| !self.retired_hosts.contains(&peer.get()));
+        self.missing = missing_replicas(status, &expected);
+    }
+
     #[doc(hidden)]
     pub fn count(&self, finding: Finding) -> usize {
         self.findings.get(&name(finding)).copied().unwrap_or(0)
@@ -146,7 +159,7 @@ impl GroupVerdict {
 }
 
 /// The least number of replicas that a host lacks, if each peer has it as a member of the `expected` number of groups.
-pub(crate) fn missing_replicas(status: &HostStatus, expected: &BTreeMap<NodeId, usize>) -> usize {
+fn missing_replicas(status: &HostStatus, expected: &BTreeMap<NodeId, usize>) -> usize {
     let shared: BTreeMap<_, _> = status.peers.iter().map(|it| (it.id, it.groups)).collect();
     let each = expected.iter();
     let each = each.map(|(peer, groups)| groups.saturating_sub(*shared.get(peer).unwrap_or(&0)));

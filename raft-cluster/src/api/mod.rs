@@ -12,8 +12,8 @@ pub(crate) mod samples;
 pub(crate) mod settings;
 
 pub use host::{GroupList, GroupReport, HostReport, HostView, NewGroup, PeerReport};
+pub(crate) use host_health::name;
 pub use host_health::{FaultCount, GroupVerdict, HostVerdict};
-pub(crate) use host_health::{missing_replicas, name};
 pub use members::{ChangeRequest, Changed, NewMember, TransferRequest, Transferred};
 pub use migrations::MigrationFailure;
 pub(crate) use node::now;

@@ -14,6 +14,7 @@ use super::local::{Local, SLICE};
 use super::readmission::is_superseded;
 use super::report::{condition, scan};
 use super::state::{Phase, lock};
+use crate::api::directory::HostState;
 use crate::api::{HostVerdict, Problem};
 
 /// Adds the facts that only the directory's layer knows.
@@ -28,6 +29,14 @@ pub(super) fn complete(local: &Local, status: &HostStatus, verdict: &mut HostVer
     });
     verdict.forgotten = lock(&local.forgotten).len();
     verdict.has_groups_max = status.groups.total() >= local.host.limits().groups_max;
+
+    verdict.retired_hosts = local
+        .roster()
+        .iter()
+        .filter(|host| host.state == HostState::Retired)
+        .map(|host| host.id)
+        .collect();
+    verdict.count_missing(status, status.health.expected.clone());
 }
 
 /// Whether the host again has every replica that it may have lost at the time `lost_at`, in seconds since 1970.

@@ -8,7 +8,7 @@ use raft_core::id::NodeId;
 use tokio::time::Instant;
 
 use super::host_readiness::{Answers, HostReadiness, Observation};
-use crate::api::{HostReport, HostVerdict, missing_replicas};
+use crate::api::{HostReport, HostVerdict};
 
 /// The pause between two questions to the other hosts, until this one has entered service.
 pub const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -79,7 +79,7 @@ impl HostProbe {
             let mut expected = self.expected.clone();
             // The links are more recent.
             expected.extend(&status.health.expected);
-            verdict.missing = missing_replicas(status, &expected);
+            verdict.count_missing(status, expected);
         }
 
         let mut down = status.peers.iter().filter(|it| it.link == LinkState::Down);

@@ -6,12 +6,32 @@ use raft_core::host::Finding;
 use raft_core::id::GroupId;
 use tokio::time::sleep;
 
+use crate::api::HostVerdict;
 use crate::health::HealthState;
 use crate::simulation::cluster::clients::{create_pinned, use_name, write};
 use crate::simulation::cluster::late_volume::LateVolume;
 use crate::simulation::cluster::status::{calm_is_healthy, healthy_means_service, status};
 use crate::simulation::cluster::troubles::lose_directory;
 use crate::simulation::cluster::world::{SECOND, World, simulate};
+
+#[test]
+fn a_replica_that_only_a_retired_host_expects_is_not_missing() {
+    simulate(0, async |world| {
+        world.grow(4).await;
+        world.at(1).remove_host(4.into(), false).await.unwrap();
+        world.calm().await;
+        sleep(5 * SECOND).await;
+
+        for (peer, missing) in [(2, 1), (4, 0)] {
+            let mut status = world.host(1).unwrap().status().await.unwrap();
+            *status.health.expected.entry(peer.into()).or_default() += 1;
+
+            let mut verdict = HostVerdict::of(&status);
+            world.at(1).complete_verdict(&status, &mut verdict);
+            assert_eq!(verdict.missing, missing, "expected by host {peer}");
+        }
+    });
+}
 
 #[test]
 fn a_host_whose_volume_came_late_gets_its_votes_back_and_deletes_nothing() {
