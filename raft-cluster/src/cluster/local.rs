@@ -270,9 +270,12 @@ impl Local {
     /// The group of a name in the newest copy that has one.
     pub(super) fn find_in_copies(&self, name: &str) -> Option<GroupRecord> {
         // The copy of a retired host is never updated, and that of a host which has begun alone has different groups.
+        let disk = lock(&self.contacts).disk.unwrap_or_default();
+        let lost = disk.former.filter(|_| !disk.is_retired());
         let newest = self
             .view()
             .directory_id()
+            .or(lost)
             .filter(|_| self.outranked().is_none())?;
 
         let copies = self.options.copies.all();

@@ -15,6 +15,32 @@ use crate::simulation::cluster::troubles::lose_directory;
 use crate::simulation::cluster::world::{SECOND, World, simulate};
 
 #[test]
+fn names_are_found_after_every_replica_of_the_directory_is_erased() {
+    simulate(0, async |world| {
+        world.grow(3).await;
+        let tenant = world.tenants(1).await.remove(0);
+        world.calm().await;
+
+        let directory = world.at(1).ready_id().unwrap();
+        // Otherwise the leader would replace the first replica that is erased.
+        world.isolate(&[1]);
+        world.isolate(&[2]);
+        for host in 1..=3 {
+            world.host(host).unwrap().erase(directory).await.unwrap();
+        }
+        sleep(SECOND).await;
+        world.heal();
+        sleep(20 * SECOND).await;
+
+        for host in 1..=3 {
+            let found = world.at(host).find(&tenant.label).await.unwrap();
+            assert_eq!(found.map(|it| it.id), Some(tenant.id));
+            assert!(world.at(host).find("unknown").await.is_err());
+        }
+    });
+}
+
+#[test]
 fn a_replica_that_only_a_retired_host_expects_is_not_missing() {
     simulate(0, async |world| {
         world.grow(4).await;
