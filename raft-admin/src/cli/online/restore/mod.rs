@@ -78,15 +78,22 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
 
     let bar = progress_of_bytes("sending the backup", stream.length);
-    let sent = bar.clone();
-    let pieces = stream.pieces;
-    let body = Body::from_stream(pieces.inspect_ok(move |piece| sent.inc(piece.len() as u64)));
+    let body = body_of(stream, &bar);
+    let read_again = || {
+        let mut data = BufReader::new(BackupInput::open(file).or_fail(cannot)?);
+        if raw_above.is_none() {
+            Header::read(&mut data).or_fail(cannot)?;
+        }
+        let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
+        Ok(body_of(stream, &bar))
+    };
+
     let upload = Box::pin(async {
         // A group is replaced only for a file that has been verified.
         if file.is_file()
             && let Some(group) = stopped::find(session).await
         {
-            return stopped::replace(session, &group, file, body).await;
+            return stopped::replace(session, &group, file, &read_again).await;
         }
         session.upload("/restore", body).await
     });
@@ -101,6 +108,17 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     session.tell(
         &restored,
         &format_args!("the backup is the state of the group (entry {index}.{term})"),
+    )
+}
+
+/// Shows the progress of the upload in `bar`.
+fn body_of(stream: BackupStream, bar: &ProgressBar) -> Body {
+    let sent = bar.clone();
+    sent.set_position(0);
+    Body::from_stream(
+        stream
+            .pieces
+            .inspect_ok(move |piece| sent.inc(piece.len() as u64)),
     )
 }
 

@@ -11,7 +11,7 @@ use crate::api::{Changed, now};
 use crate::backup::manifest::SavedGroup;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
-use crate::cli::online::client::Session;
+use crate::cli::online::client::{Miss, Session};
 use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Group;
@@ -37,12 +37,12 @@ pub(super) async fn find(session: &Session<'_>) -> Option<GroupRecord> {
     record.name.is_some().then_some(record)
 }
 
-/// `body` has the content of `file`.
+/// `read_file` gives the content of `file`, once for each attempt.
 pub(super) async fn replace(
     session: &Session<'_>,
     group: &GroupRecord,
     file: &Path,
-    body: Body,
+    read_file: &(dyn Fn() -> Result<Body, Failure> + Sync),
 ) -> Result<Changed, Failure> {
     let hosts = session.with_whole_hosts()?;
     let fleet = Fleet::survey(&hosts).await?;
@@ -61,22 +61,20 @@ pub(super) async fn replace(
     let pending = PendingGroup::new(saved.subject(), 0);
     let id = reservations.reserve(&new, &[pending]).await?;
 
-    let find_leader = async || {
+    // Hosts restart stopped replicas, so the old group may have a leader for a moment, and stop again during the upload.
+    let attempt = async || {
         let successor = reservations.prepare(id, &saved.target()).await?;
-        Group::of_record(&successor).leader(&hosts, &fleet).await
-    };
-    let leader = reservations.retry(find_leader).await?;
+        let leader = Group::of_record(&successor).leader(&hosts, &fleet).await?;
 
-    let upload = Request::post(format!("/restore?restore={id}"));
-    let restored = hosts
-        .change(&leader.url, upload, body)
-        .await
-        .map_err(|miss| {
-            Failure::new(format!(
-                "{}. The group answers 503 until it is restored",
-                miss.failure()
-            ))
-        })?;
+        let upload = Request::post(format!("/restore?restore={id}"));
+        let body = read_file().map_err(Miss::Refused)?;
+        hosts.change::<Changed>(&leader.url, upload, body).await
+    };
+    let restored = reservations.retry(attempt).await.map_err(|failure| {
+        Failure::new(format!(
+            "{failure}. The group answers 503 until it is restored"
+        ))
+    })?;
 
     reservations.step(id, RestoreStep::End).await?;
     Ok(restored)
