@@ -3,7 +3,6 @@
 
 #[cfg(all(unix, feature = "wal", feature = "tcp"))]
 mod by_name;
-mod cluster;
 mod damage;
 mod store;
 mod transport;
