@@ -42,6 +42,17 @@ pub(crate) fn kv(arguments: &[&str]) -> Output {
     Command::new(KV).args(arguments).output().unwrap()
 }
 
+/// The `raftctl` of this build. It belongs to a different package, so Cargo does not build it for these tests.
+#[cfg(all(feature = "wal", feature = "tcp"))]
+pub(crate) fn raftctl_program() -> PathBuf {
+    let program = Path::new(KV).with_file_name("raftctl");
+    assert!(
+        program.exists(),
+        "build it first: cargo build -p raft-admin --all-features"
+    );
+    program
+}
+
 /// Prepares a server that stops when its standard input is closed. Its log goes to a pipe.
 pub(crate) fn serve(config: &Path) -> Command {
     let mut command = Command::new(KV);

@@ -1,116 +1,23 @@
-//! The lock service runs as three processes, started by the commands of `docs/start/getting-started.md`, and loses its
-//! leader.
+//! The commands of `docs/start/getting-started.md` run, and the lock service keeps its leases and tokens through faults.
 
-use std::io::{BufRead as _, BufReader};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::fs;
+use std::process::Command;
 
 use raft_backends::{StoreKind, TransportKind};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::common::{
-    Killed, bash, free_address, http, mentions, repeat, run_page, succeeds, texts,
-};
+use crate::common::{bash, mentions, repeat, run_page, succeeds, texts};
+use crate::processes::Processes;
 
+pub(crate) const LOCKS: &str = env!("CARGO_BIN_EXE_locks");
 const GUIDE: &str = include_str!("../../docs/start/getting-started.md");
-
-/// One process, which ends with the test.
-pub(crate) struct Server {
-    pub(crate) id: u64,
-    http: String,
-    process: Killed,
-}
-
-impl Server {
-    /// Starts a node, and returns when its HTTP API can be reached.
-    pub(crate) fn start(place: &Path, id: u64) -> Self {
-        Self::start_in(place, &place.join(format!("{id}.toml")), id)
-    }
-
-    fn start_in(place: &Path, file: &Path, id: u64) -> Self {
-        Self::start_program(Path::new(env!("CARGO_BIN_EXE_locks")), place, file, id)
-    }
-
-    pub(crate) fn start_program(program: &Path, place: &Path, file: &Path, id: u64) -> Self {
-        let config = std::fs::read_to_string(file).unwrap();
-        let config: toml::Table = toml::from_str(&config).unwrap();
-        let mut process = Command::new(program)
-            .arg(file)
-            .current_dir(place)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut said = String::new();
-        let mut output = BufReader::new(process.stdout.take().unwrap());
-        output.read_line(&mut said).unwrap();
-        assert!(said.contains("is up"), "node {id}: {said:?}");
-        let http = config["http"].as_str().unwrap().to_owned();
-        let process = Killed(process);
-        Self { id, http, process }
-    }
-
-    /// Sends a request, and repeats it while the group has no leader. Returns the status and the body.
-    pub(crate) fn ask(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let url = format!("{}{path}", self.http);
-        // The server waits for a leader before it reports that there is none.
-        let request = || http((method, &url), &[], &body.to_string());
-        let (status, _, body) = repeat(request, |answer| answer.0 != 503);
-        (status, serde_json::from_str(&body).unwrap_or(body.into()))
-    }
-
-    pub(crate) fn acquire(&self, owner: &str) -> (u16, Value) {
-        self.acquire_for(owner, "10m")
-    }
-
-    fn acquire_for(&self, owner: &str, lease: &str) -> (u16, Value) {
-        let wish = json!({"owner": owner, "lease": lease});
-        self.ask("PUT", "/locks/printer", &wish)
-    }
-
-    /// The owner of the lock, or null.
-    fn owner(&self) -> Value {
-        let (status, lease) = self.ask("GET", "/locks/printer", &Value::Null);
-        assert_eq!(status, 200, "{lease}");
-        lease["owner"].clone()
-    }
-
-    pub(crate) fn has_sessions(&self) -> bool {
-        let (_, metrics) = self.ask("GET", "/raft/metrics", &Value::Null);
-        let mut lines = metrics.as_str().unwrap().lines();
-        let gauge = lines.find(|line| line.starts_with("raft_sessions"));
-        !gauge.unwrap().ends_with(" 0")
-    }
-
-    fn voters(&self) -> Vec<u64> {
-        let (_, status) = self.ask("GET", "/raft/status", &Value::Null);
-        let members = status["members"].as_array().unwrap().iter();
-        let voters = members.filter(|member| member["voter"] == true);
-        voters
-            .map(|member| member["id"].as_u64().unwrap())
-            .collect()
-    }
-
-    fn leader(&self) -> u64 {
-        let status = || self.ask("GET", "/raft/status", &Value::Null).1;
-        let status = repeat(status, |status| status["leader"].is_u64());
-        status["leader"].as_u64().unwrap()
-    }
-}
 
 /// The text of the guide's first fenced block that contains `words`.
 fn block(words: &str) -> &'static str {
     let mut blocks = GUIDE.split("\n```").skip(1).step_by(2);
     let block = blocks.find(|block| block.contains(words)).expect(words);
     block.split_once('\n').unwrap().1
-}
-
-/// Creates the guide's certificates and configuration files, with these backends.
-pub(crate) fn set_up(place: &Path, store: StoreKind, transport: TransportKind) {
-    let commands = block("raftctl certs")
-        .replace("\"wal\"", &format!("\"{store}\""))
-        .replace("\"tls\"", &format!("\"{transport}\""));
-    run_page(place, &[&commands]);
 }
 
 #[test]
@@ -168,32 +75,56 @@ fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
     assert!(said.ends_with("\n40\n42\n42\n"), "{said}");
 }
 
-/// Three processes keep a lock when their leader is killed. Returns the remaining two.
-fn survives_its_leader(place: &Path, store: StoreKind, transport: TransportKind) -> Vec<Server> {
-    set_up(place, store, transport);
-    let mut servers: Vec<Server> = (1..=3).map(|id| Server::start(place, id)).collect();
-    let granted = servers[0].acquire("ann");
-    let first = token_of(&granted);
-    let leader = servers[0].leader();
-    servers.retain(|server| server.id != leader); // Dropping the server kills it.
-    for server in &servers {
-        let held = json!({"held_by": {"owner": "ann"}});
-        assert_eq!(server.acquire("bob"), (409, held));
-        assert_eq!(server.acquire("ann"), granted, "the lease is extended");
-        assert_eq!(server.owner(), "ann");
-    }
-    let released = servers[0].ask("DELETE", &format!("/locks/printer/{first}"), &Value::Null);
-    assert_eq!(released, (200, json!("released")));
-    assert_eq!(servers[0].owner(), Value::Null);
-    let second = token_of(&servers[0].acquire_for("cid", "1ms"));
-    // A lease ends by itself.
-    repeat(|| servers[1].owner(), Value::is_null);
-    let third = token_of(&servers[1].acquire("bob"));
-    assert!(
-        first < second && second < third,
-        "{first}, {second}, {third}"
-    );
-    servers
+/// Creates certificates for the nodes 1 to 4, and starts none.
+pub(crate) async fn with_certificates() -> Processes {
+    let nodes = Processes::unstarted(4);
+    let words = "certs --cluster test --node 1,2,3,4 --directory certs";
+    nodes.raftctl(words).await;
+    nodes
+}
+
+/// The keys of `[raft.tls]` for a node of [`with_certificates`].
+fn tls_keys(id: u64) -> String {
+    format!(
+        "raft.tls.certificate = 'certs/node-{id}.pem'
+         raft.tls.key = 'certs/node-{id}.key'
+         raft.tls.authorities = 'certs/authority.pem'"
+    )
+}
+
+/// Starts one of the initial members 1 to 3.
+fn start(nodes: &Processes, id: u64, keys: &str) {
+    let keys = format!("{keys}\n{}{}", nodes.peers(1..=3), tls_keys(id));
+    nodes.serve(id, Command::new(LOCKS), &keys);
+}
+
+/// Bootstraps a cluster of one node, whose file has `founders` instead of `[peers]`.
+async fn single_node() -> Processes {
+    let nodes = Processes::unstarted(1);
+    let raft = nodes.raft_address(1);
+    let keys = format!("raft.transport = 'tcp'\nfounders = ['{raft}']");
+    nodes.serve(1, Command::new(LOCKS), &keys);
+    nodes.succeed(&[1], "POST /raft/found", b"").await;
+    nodes
+}
+
+/// Asks a node for the lock `printer`.
+pub(crate) async fn acquire(nodes: &Processes, id: u64, owner: &str) -> (u16, Value) {
+    let claim = json!({"owner": owner, "lease": "10m"});
+    nodes.ask(&[id], "PUT /locks/printer", &claim).await
+}
+
+pub(crate) async fn release(nodes: &Processes, id: u64, token: u64) {
+    let request = format!("DELETE /locks/printer/{token}");
+    let answer = nodes.ask(&[id], &request, &Value::Null).await;
+    assert_eq!(answer, (200, json!("released")));
+}
+
+/// The owner of the lock `printer`, or null.
+async fn owner(nodes: &Processes, id: u64) -> Value {
+    let (status, lease) = nodes.ask(&[id], "GET /locks/printer", &Value::Null).await;
+    assert_eq!(status, 200, "{lease}");
+    lease["owner"].clone()
 }
 
 /// The token of a lease that was granted.
@@ -202,201 +133,240 @@ pub(crate) fn token_of((status, answer): &(u16, Value)) -> u64 {
     answer["granted"]["token"].as_u64().expect("it is granted")
 }
 
-#[test]
-fn the_lock_service_survives_its_leader_on_every_store_and_transport() {
+pub(crate) async fn has_sessions(nodes: &Processes, id: u64) -> bool {
+    let metrics = text_of(nodes, id, "GET /raft/metrics").await;
+    let gauge = metrics
+        .lines()
+        .find(|line| line.starts_with("raft_sessions"));
+    !gauge.unwrap().ends_with(" 0")
+}
+
+async fn text_of(nodes: &Processes, id: u64, request: &str) -> String {
+    let body = nodes.succeed(&[id], request, b"").await;
+    String::from_utf8_lossy(&body).into_owned()
+}
+
+/// The voters in the status of a node.
+fn voters(status: &Value) -> Vec<u64> {
+    let members = status["members"].as_array().unwrap().iter();
+    let voters = members.filter(|member| member["voter"] == true);
+    voters
+        .map(|member| member["id"].as_u64().unwrap())
+        .collect()
+}
+
+/// Three processes keep a lock when their leader is killed. Returns the ids of the remaining two.
+async fn survives_its_leader(
+    nodes: &Processes,
+    store: StoreKind,
+    transport: TransportKind,
+) -> [u64; 2] {
+    let backends = format!("raft.store = '{store}'\nraft.transport = '{transport}'");
+    for id in 1..=3 {
+        start(nodes, id, &backends);
+    }
+    let granted = acquire(nodes, 1, "ann").await;
+    let first = token_of(&granted);
+
+    let leader = nodes.leader(1).await;
+    nodes.kill(leader);
+    let survivors = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    for id in survivors {
+        let held = json!({"held_by": {"owner": "ann"}});
+        assert_eq!(acquire(nodes, id, "bob").await, (409, held));
+        assert_eq!(
+            acquire(nodes, id, "ann").await,
+            granted,
+            "the lease is extended"
+        );
+        assert_eq!(owner(nodes, id).await, "ann");
+    }
+
+    let [one, other] = survivors;
+    release(nodes, one, first).await;
+    assert_eq!(owner(nodes, one).await, Value::Null);
+
+    // A lease ends by itself.
+    let brief = json!({"owner": "cid", "lease": "1ms"});
+    let second = token_of(&nodes.ask(&[one], "PUT /locks/printer", &brief).await);
+    nodes.until(other, "/locks/printer", Value::is_null).await;
+    let third = token_of(&acquire(nodes, other, "bob").await);
+    assert!(
+        first < second && second < third,
+        "{first}, {second}, {third}"
+    );
+    survivors
+}
+
+#[tokio::test]
+async fn the_lock_service_survives_its_leader_on_every_store_and_transport() {
     let stores = StoreKind::all_compiled().filter(|store| store.is_durable());
     let transports = TransportKind::all_compiled().collect::<Vec<_>>();
     for (store, transport) in stores.zip(transports.into_iter().cycle()) {
         println!("store {store}, transport {transport}");
-        let place = tempfile::tempdir().unwrap();
-        survives_its_leader(place.path(), store, transport);
+        survives_its_leader(&with_certificates().await, store, transport).await;
     }
 }
 
-#[test]
-fn a_token_after_a_restore_is_greater_than_every_earlier_one() {
-    let place = tempfile::tempdir().unwrap();
-    set_up(place.path(), StoreKind::default(), TransportKind::Tls);
-    let servers = [1, 2, 3].map(|id| Server::start(place.path(), id));
-    let raftctl = |words: &str| {
-        let command = format!("raftctl {words} --nodes http://{}/raft", servers[0].http);
-        succeeds(&bash(place.path(), &command).output().unwrap());
-    };
-    assert_eq!(servers[0].owner(), Value::Null);
-    raftctl("backup empty");
-    let earlier = token_of(&servers[0].acquire("ann"));
-    raftctl("restore empty --yes");
-    let later = token_of(&servers[0].acquire("bob"));
+#[tokio::test]
+async fn a_token_after_a_restore_is_greater_than_every_earlier_one() {
+    let nodes = with_certificates().await;
+    for id in 1..=3 {
+        start(&nodes, id, "raft.transport = 'tls'");
+    }
+    assert_eq!(owner(&nodes, 3).await, Value::Null);
+
+    nodes.raftctl("backup empty").await;
+    let earlier = token_of(&acquire(&nodes, 3, "ann").await);
+    nodes.raftctl("restore empty --yes").await;
+    let later = token_of(&acquire(&nodes, 3, "bob").await);
     assert!(later > earlier, "{later} follows {earlier}");
 }
 
-#[test]
-fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
-    let place = tempfile::tempdir().unwrap();
-    let (store, transport) = (StoreKind::default(), TransportKind::Tls);
-    let mut servers = survives_its_leader(place.path(), store, transport);
-    let text = std::fs::read_to_string(place.path().join("1.toml")).unwrap();
-    let joins = text.lines().filter(|line| !line.starts_with("peers"));
-    let mut text = joins.collect::<Vec<_>>().join("\n");
-    for (of_node_1, of_node_4) in [
-        ("id = 1", "id = 4"),
-        ("1\"\n", "4\"\n"),
-        ("node-1", "node-4"),
-    ] {
-        text = text.replace(of_node_1, of_node_4);
-    }
-    let text = format!("join = [{:?}]\n{text}", servers[0].http);
-    std::fs::write(place.path().join("4.toml"), &text).unwrap();
-    run_page(
-        place.path(),
-        &["raftctl certs --cluster demo --node 4 --directory certs"],
-    );
-    servers.push(Server::start(place.path(), 4));
+#[tokio::test]
+async fn a_dead_machine_of_the_lock_service_is_replaced_by_another() {
+    let nodes = with_certificates().await;
+    let [one, other] = survives_its_leader(&nodes, StoreKind::default(), TransportKind::Tls).await;
 
-    // It asks the others to add it. Then the dead one can go.
-    repeat(|| servers[0].voters(), |voters| voters.contains(&4));
-    let (leader, dead) = (servers[0].leader(), 6 - servers[0].id - servers[1].id);
-    let leader = servers.iter().find(|server| server.id == leader).unwrap();
-    let change = json!({ "remove": [dead] });
-    let (status, answer) = leader.ask("POST", "/raft/members", &change);
+    // The new machine asks the others to add it. Then the dead one can go.
+    let member = nodes.http_address(one);
+    let keys = format!(
+        "join = ['{member}']\nraft.transport = 'tls'\n{}",
+        tls_keys(4)
+    );
+    nodes.serve(4, Command::new(LOCKS), &keys);
+    let has_joined = |status: &Value| voters(status).contains(&4);
+    nodes.until(one, "/raft/status", has_joined).await;
+
+    let leader = nodes.leader(one).await;
+    let change = json!({ "remove": [6 - one - other] });
+    let (status, answer) = nodes.ask(&[leader], "POST /raft/members", &change).await;
     assert_eq!(status, 200, "{answer}");
-    assert_eq!(leader.voters().len(), 3);
+    let status = nodes.send(leader, "/raft/status", None).await.unwrap();
+    assert_eq!(voters(&status).len(), 3);
+
     // The new machine takes part: it knows the lease, and answers requests.
     let held = json!({"held_by": {"owner": "bob"}});
-    assert_eq!(servers[2].acquire("ann"), (409, held));
+    assert_eq!(acquire(&nodes, 4, "ann").await, (409, held));
 }
 
-#[test]
-fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
-    let place = tempfile::tempdir().unwrap();
-    set_up(place.path(), StoreKind::default(), TransportKind::Tls);
-    let file = place.path().join("1.toml");
-    let plain = std::fs::read_to_string(&file).unwrap();
-    let grant = |token: &str| {
-        let first = format!("https = true\nautopilot.mode = 'on'\naccess.read_token = '{token}'");
-        std::fs::write(&file, format!("{first}\n{plain}")).unwrap();
-    };
+#[tokio::test]
+async fn a_token_of_the_lock_service_is_revoked_without_a_restart() {
+    let nodes = with_certificates().await;
+    let keys = "https = true
+                autopilot.mode = 'on'
+                access.read_token = 'old'
+                raft.transport = 'tls'";
+    start(&nodes, 1, keys);
+    let url = format!("https://{}", nodes.http_address(1));
+    let announcement = format!("node 1 is up: {url}/raft");
+    repeat(|| nodes.log(1), |log| log.contains(&announcement));
 
-    grant("old");
-    let server = Server::start(place.path(), 1);
     let admits = |token: &str| {
-        let node = format!("--nodes https://{}/raft", server.http);
-        let look = format!("raftctl settings {node} --ca certs/authority.pem --token {token}");
-        bash(place.path(), &look).output().unwrap().status.success()
+        let words = format!("settings --nodes {url}/raft --ca certs/authority.pem --token {token}");
+        let output = nodes.raftctl_command(1, &words).output();
+        output.unwrap().status.success()
     };
 
     // The service's own routes have the same rule.
     for (token, expected) in [("", "401"), ("old", "403")] {
         let take = format!(
             "curl -sS -o /dev/null -w '%{{http_code}}' --cacert certs/authority.pem -X PUT \
-             -H 'authorization: Bearer {token}' https://{}/locks/printer",
-            server.http
+             -H 'authorization: Bearer {token}' {url}/locks/printer"
         );
-        let (status, error) = texts(&bash(place.path(), &take).output().unwrap());
+        let (status, error) = texts(&bash(nodes.root(), &take).output().unwrap());
         assert_eq!(status, expected, "{error}");
     }
     assert!(admits("old") && !admits("new"));
 
-    grant("new");
-    kill_process(Pid::from_child(&server.process.0), Signal::HUP).unwrap();
+    let file = fs::read_to_string(nodes.config_path(1)).unwrap();
+    fs::write(nodes.config_path(1), file.replace("'old'", "'new'")).unwrap();
+    nodes.signal(1, Signal::HUP);
     repeat(|| admits("new"), |is_admitted| *is_admitted);
     assert!(!admits("old"));
 }
 
-/// Writes `1.toml` for a cluster of one node, with `founders` instead of `[peers]`.
-fn configure_one(place: &Path) {
-    let (http, raft) = (free_address(), free_address());
-    let file = format!(
-        "cluster = 'locks'\nid = 1\nhttp = '{http}'\nfounders = ['{raft}']\n\
-         raft = {{ directory = 'data', transport = 'tcp', listen = '{raft}' }}"
-    );
-    std::fs::write(place.join("1.toml"), file).unwrap();
-}
+#[tokio::test]
+async fn a_file_with_founders_finds_its_data_from_any_directory() {
+    let nodes = single_node().await;
+    token_of(&acquire(&nodes, 1, "ann").await);
+    nodes.kill(1);
 
-#[test]
-fn a_file_with_founders_finds_its_data_from_any_directory() {
-    let place = tempfile::tempdir().unwrap();
-    let [old, etc, elsewhere] = ["old", "etc", "elsewhere"].map(|name| place.path().join(name));
-    for folder in [&old, &etc, &elsewhere] {
-        std::fs::create_dir(folder).unwrap();
+    let old = nodes.root().to_owned();
+    let [etc, elsewhere] = ["etc", "elsewhere"].map(|name| old.join(name));
+    for folder in [&etc, &elsewhere] {
+        fs::create_dir(folder).unwrap();
     }
-    configure_one(&old);
-    let server = Server::start(&old, 1);
-    assert_eq!(server.ask("POST", "/raft/found", &Value::Null).0, 200);
-    token_of(&server.acquire("ann"));
-    drop(server);
+
     // A node that has its data needs no list of members.
-    let file = std::fs::read_to_string(old.join("1.toml")).unwrap();
+    let file = fs::read_to_string(nodes.config_path(1)).unwrap();
     let lines = file.lines().filter(|line| !line.starts_with("founders"));
-    std::fs::write(etc.join("1.toml"), lines.collect::<Vec<_>>().join("\n")).unwrap();
-    let check = bash(&old, "locks check --config ../etc/1.toml")
+    fs::write(etc.join("1.toml"), lines.collect::<Vec<_>>().join("\n")).unwrap();
+    let check = bash(&old, "locks check --config etc/1.toml")
         .output()
         .unwrap();
     mentions(&succeeds(&check), &["is valid"]);
     mentions(&texts(&check).1, &["names no other node"]);
+
     // The data is beside the file in the first case, and in the working directory in the second.
-    for (directory, file) in [(&elsewhere, &old), (&old, &etc)] {
-        let server = Server::start_in(directory, &file.join("1.toml"), 1);
-        assert!(!elsewhere.join("data").exists() && !etc.join("data").exists());
-        assert_eq!(server.owner(), "ann");
+    for (directory, folder) in [(&elsewhere, &old), (&old, &etc)] {
+        let mut command = Command::new(LOCKS);
+        command.arg(folder.join("1.toml")).current_dir(directory);
+        nodes.launch(1, command);
+        assert_eq!(owner(&nodes, 1).await, "ann");
+        assert!(!elsewhere.join("1").exists() && !etc.join("1").exists());
+        nodes.kill(1);
     }
 }
 
-#[test]
-fn commands_have_a_session_only_after_the_first_that_older_members_do_not_know() {
-    let place = tempfile::tempdir().unwrap();
-    configure_one(place.path());
-    let server = Server::start(place.path(), 1);
-    assert_eq!(server.ask("POST", "/raft/found", &Value::Null).0, 200);
-    let release = || server.ask("DELETE", "/locks/printer/1", &Value::Null).0;
-    assert_eq!(release(), 200);
-    assert!(!server.has_sessions());
+#[tokio::test]
+async fn commands_have_a_session_only_after_the_first_that_older_members_do_not_know() {
+    let nodes = single_node().await;
+    release(&nodes, 1, 1).await;
+    assert!(!has_sessions(&nodes, 1).await);
 
     // Older members read only JSON, without a table of sessions before it.
-    let backup = format!("curl -fsS http://{}/raft/backup", server.http);
-    let backup = succeeds(&bash(place.path(), &backup).output().unwrap());
+    let backup = text_of(&nodes, 1, "GET /raft/backup").await;
     let state = backup.lines().nth(1).unwrap();
     assert!(state.starts_with(r#"{"last_token":"#), "{backup}");
 
-    token_of(&server.acquire("ann"));
-    assert_eq!(release(), 200);
-    assert!(server.has_sessions());
+    token_of(&acquire(&nodes, 1, "ann").await);
+    release(&nodes, 1, 1).await;
+    assert!(has_sessions(&nodes, 1).await);
 }
 
-#[test]
-fn ended_leases_are_swept_but_not_by_every_command() {
-    let place = tempfile::tempdir().unwrap();
-    configure_one(place.path());
-    let server = Server::start(place.path(), 1);
-    assert_eq!(server.ask("POST", "/raft/found", &Value::Null).0, 200);
-    let take = |lock: String, lease: &str| {
+#[tokio::test]
+async fn ended_leases_are_swept_but_not_by_every_command() {
+    let nodes = single_node().await;
+    let take = async |prefix: &str, count: usize, lease: &str| {
         let claim = json!({"owner": "ann", "lease": lease});
-        token_of(&server.ask("PUT", &format!("/locks/{lock}"), &claim));
+        for number in 0..count {
+            let request = format!("PUT /locks/{prefix}{number}");
+            token_of(&nodes.ask(&[1], &request, &claim).await);
+        }
     };
-    let hold = || (0..20).for_each(|number| take(format!("held{number}"), "1h"));
-    let ended_in_backup = || {
-        let backup = format!("curl -fsS http://{}/raft/backup", server.http);
-        let backup = bash(place.path(), &backup).output().unwrap();
-        assert!(backup.status.success(), "{backup:?}");
-        String::from_utf8_lossy(&backup.stdout)
-            .matches("\"ended")
-            .count()
+    let ended_in_backup = async || {
+        let backup = text_of(&nodes, 1, "GET /raft/backup").await;
+        backup.matches("\"ended").count()
     };
-    hold();
+    take("held", 20, "1h").await;
+
     // At most one of the two rounds has a sweep.
-    let kept = ["a", "b"].map(|round| {
-        (0..2).for_each(|number| take(format!("ended-{round}{number}"), "0s"));
-        ended_in_backup()
-    });
+    let mut kept = Vec::new();
+    for prefix in ["ended-a", "ended-b"] {
+        take(prefix, 2, "0s").await;
+        kept.push(ended_in_backup().await);
+    }
     assert!(kept.iter().any(|count| *count >= 2), "{kept:?}");
-    hold();
-    assert_eq!(ended_in_backup(), 0);
+
+    take("held", 20, "1h").await;
+    assert_eq!(ended_in_backup().await, 0);
 }
 
 #[test]
 fn the_runtime_gives_the_service_its_command_line() {
     let said = |argument| {
-        let mut locks = Command::new(env!("CARGO_BIN_EXE_locks"));
+        let mut locks = Command::new(LOCKS);
         succeeds(&locks.arg(argument).output().unwrap())
     };
     let (help, version) = (said("--help"), said("--version"));

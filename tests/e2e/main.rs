@@ -42,6 +42,13 @@ mod newcomers;
 mod operating;
 mod own_backends;
 #[cfg(all(feature = "wal", feature = "tcp"))]
+#[cfg_attr(
+    not(all(feature = "sqlite", feature = "tls")),
+    expect(
+        dead_code,
+        reason = "only the tests of `sqlite` or `locks` use some methods"
+    )
+)]
 mod processes;
 mod readme;
 mod recovery;

@@ -11,20 +11,10 @@ mod swap_backends;
 mod text;
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::cluster::Cluster;
-use crate::common::{KV, PATIENCE, succeeds};
-
-fn raftctl_program() -> PathBuf {
-    let program = Path::new(KV).with_file_name("raftctl");
-    assert!(
-        program.exists(),
-        "build it first: cargo build -p raft-admin --all-features"
-    );
-    program
-}
+use crate::common::{PATIENCE, raftctl_program, succeeds};
 
 /// Runs `raftctl` on the cluster. It must succeed.
 fn raftctl(cluster: &Cluster, arguments: &[&str]) {

@@ -1,8 +1,7 @@
 //! Runs the procedures of the operator's pages with real processes, and checks the data that they leave.
 
-use super::raftctl_program;
 use super::text::{fenced_blocks, page, pages, section, sections, shell_blocks};
-use crate::common::{bash, mentions, on_free_ports, succeeds};
+use crate::common::{bash, mentions, on_free_ports, raftctl_program, succeeds};
 
 /// A page of `docs`, and the title of one of its sections.
 type Step = (&'static str, &'static str);

@@ -75,7 +75,7 @@ impl Tickets {
 
     fn config(&self, id: u64, store: &str, directory: &Path) -> String {
         let socket = |id: u64| self.sockets.path().join(format!("{id}.sock"));
-        let http = |id: u64| format!("127.0.0.1:{}", self.processes.http_ports[&id]);
+        let http = |id: u64| self.processes.http_address(id);
         let peers = IDS.map(|id| {
             format!(
                 "peers.{id} = {{ raft = {:?}, http = '{}' }}",
@@ -104,7 +104,7 @@ impl Tickets {
 
     fn command(&self) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tickets"));
-        command.current_dir(self.data(1).parent().unwrap());
+        command.current_dir(self.processes.root());
         command.env("RAFT_NODES", self.processes.url(1) + "/raft");
         command.envs(self.is_host.then_some(("TICKETS_MANY_QUEUES", "1")));
         command
@@ -228,9 +228,7 @@ async fn repairs(tickets: &mut Tickets, file: &Path) {
     corrupt_first_byte(file);
     let report = tickets.run("inspect 1");
     fails(&report, &["corrupt places"]);
-    let name = file
-        .strip_prefix(tickets.data(1).parent().unwrap())
-        .unwrap();
+    let name = file.strip_prefix(tickets.processes.root()).unwrap();
     mentions(
         &String::from_utf8_lossy(&report.stdout),
         &[name.to_str().unwrap()],

@@ -2,11 +2,10 @@
 
 use std::ops::Deref;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::processes::Processes;
+use crate::processes::{Processes, stoppable};
 
 /// The `shards` of this build.
 pub(crate) const SHARDS: &str = env!("CARGO_BIN_EXE_shards");
@@ -42,9 +41,7 @@ impl HostProcesses {
             self.http_ports[&id],
             Vec::from_iter(others.map(|(_, port)| port)),
         );
-        let mut command = Command::new(program);
-        command.args(["serve", "--stop-with-parent", "--config"]);
-        self.spawn(id, command, &text);
+        self.spawn(id, stoppable(program), &text);
         self.until(id, "/raft/healthz", |_| true).await;
     }
 

@@ -1,14 +1,14 @@
 //! `raftctl restore` on hosts whose groups are idle.
 
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
 use super::processes::{HostProcesses, SHARDS};
-use crate::common::{Killed, succeeds};
+use crate::common::Killed;
 
 const STATUS: &str = "/raft/groups/0/status";
+const RESTORE: &str = "restore backup --group 0 --yes";
 
 #[tokio::test]
 async fn a_restore_needs_no_traffic_and_an_interrupted_one_erases_no_later_write() {
@@ -18,25 +18,18 @@ async fn a_restore_needs_no_traffic_and_an_interrupted_one_erases_no_later_write
             .repeat(async || hosts.send(1, path, Some(&body)).await)
             .await
     };
-    let raftctl = |id: u64, words: &[&str]| {
-        let mut command = Command::new(Path::new(SHARDS).with_file_name("raftctl"));
-        command.env("RAFT_NODES", hosts.url(id) + "/raft");
-        command.args(words).args(["--group", "0"]);
-        command.arg(hosts.data_directory(1).with_extension("backup"));
-        command
-    };
     let get = json!({ "get": { "key": 1 } });
     post("/raft/groups", hosts.new_group(0, &[1, 2, 3])).await;
     let activate = json!({ "range": 0, "command": { "Activate": { "last": 9 } } });
     post("/request", json!({ "propose": activate })).await;
     let is_healthy = |report: &Value| report["health"]["state"] == "healthy";
     hosts.until(2, "/raft/groups/0/cluster", is_healthy).await;
-    succeeds(&raftctl(1, &["backup"]).output().unwrap());
+    hosts.raftctl("backup backup --group 0").await;
 
     for id in [1, 2] {
         let before = hosts.send(1, STATUS, None).await.unwrap();
         let chunk = before["last"].as_u64().unwrap() + 2;
-        let restore = Killed(raftctl(id, &["restore", "--yes"]).spawn().unwrap());
+        let restore = Killed(hosts.raftctl_command(id, RESTORE).spawn().unwrap());
         hosts
             .until(1, STATUS, |now| now["last"].as_u64() >= Some(chunk))
             .await;
@@ -47,6 +40,6 @@ async fn a_restore_needs_no_traffic_and_an_interrupted_one_erases_no_later_write
         assert_eq!(post("/request", get.clone()).await["Ok"]["value"], "later");
     }
 
-    succeeds(&raftctl(1, &["restore", "--yes"]).output().unwrap());
+    hosts.raftctl(RESTORE).await;
     assert_eq!(post("/request", get).await["Ok"], json!({ "value": null }));
 }

@@ -1,8 +1,6 @@
 //! A cluster of processes under load grows, shrinks, and loses a zone, its directory, and at last every machine.
 
 use std::ops::RangeInclusive;
-use std::path::Path;
-use std::process::Command;
 
 use axum::http::Method;
 use raft_admin::cluster::{DirectoryReport, DirectoryState};
@@ -12,8 +10,7 @@ use serde_json::{Value, json};
 
 use super::TENANTS;
 use super::clients::Clients;
-use crate::common::succeeds;
-use crate::processes::Processes;
+use crate::processes::{Processes, stoppable};
 
 pub(super) struct Cluster {
     pub(super) processes: Processes,
@@ -47,17 +44,15 @@ async fn no_payment_is_lost_with_hosts_a_zone_the_directory_or_all_machines() {
     cluster.verify().await;
 
     println!("every machine is lost");
-    let place = tempfile::tempdir().unwrap();
-    let backup = place.path().join("backup").display().to_string();
-    cluster.raftctl(&["backup", &backup]).await;
+    cluster.processes.raftctl("backup backup").await;
     for id in cluster.running() {
         cluster.destroy(id);
     }
     cluster.bootstrap(12..=15).await;
-    cluster.raftctl(&["restore", &backup, "--yes"]).await;
+    cluster.processes.raftctl("restore backup --yes").await;
     cluster.verify().await;
     clients.pay_during(async { Ok(()) }).await.unwrap();
-    cluster.raftctl(&["verify"]).await;
+    cluster.processes.raftctl("verify").await;
 }
 
 impl Cluster {
@@ -68,7 +63,7 @@ impl Cluster {
         }
         self.stays_calm().await;
         println!("9 hosts become 6");
-        self.raftctl(&["hosts", "remove", "1", "2", "3"]).await;
+        self.processes.raftctl("hosts remove 1 2 3").await;
         for id in 1..=3 {
             self.destroy(id);
         }
@@ -82,7 +77,7 @@ impl Cluster {
         self.await_payments().await;
         self.clients.create(NEW_TENANTS[0]).await.unwrap();
         self.join(10).await;
-        self.raftctl(&["hosts", "remove", "4", "7"]).await;
+        self.processes.raftctl("hosts remove 4 7").await;
         self.stays_calm().await;
     }
 
@@ -105,7 +100,7 @@ impl Cluster {
             self.processes.until(id, "/raft/directory", is_lost).await;
         }
         self.await_payments().await;
-        self.raftctl(&["hosts", "rebuild"]).await;
+        self.processes.raftctl("hosts rebuild").await;
         self.stays_calm().await;
         assert_eq!(self.placement().await, placed);
         self.clients.create(NEW_TENANTS[1]).await.unwrap();
@@ -131,7 +126,7 @@ impl Cluster {
                 .until(id, "/raft/groups?limit=1000", has_share)
                 .await;
         }
-        self.raftctl(&["wait", "--within", "2m"]).await;
+        self.processes.raftctl("wait --within 2m").await;
         let placed = self.placement().await;
         for _ in 0..5 {
             self.await_payments().await;
@@ -170,38 +165,30 @@ impl Cluster {
     }
 
     pub(super) async fn bootstrap(&self, ids: RangeInclusive<u64>) {
-        let peer = |id| {
-            let raft = self.processes.raft_address(id);
-            format!(
-                "peers.{id} = {{ raft = '{raft}', http = '{}' }}\n",
-                self.http(id)
-            )
-        };
-        let peers: String = ids.clone().map(peer).collect();
+        let peers = self.processes.peers(ids.clone());
         for id in ids {
             self.start(id, &peers).await;
         }
-        self.raftctl(&["wait", "--within", "2m"]).await;
+        self.processes.raftctl("wait --within 2m").await;
     }
 
     async fn join(&self, id: u64) {
-        let join = format!("join = ['{}']", self.http(self.running()[0]));
-        self.start(id, &join).await;
+        let member = self.processes.http_address(self.running()[0]);
+        self.start(id, &format!("join = ['{member}']")).await;
     }
 
     async fn start(&self, id: u64, others: &str) {
-        let text = format!(
-            "cluster = 'tenants'\nid = {id}\nhttp = '{}'\n{others}\n{}\n\
-             placement = {{ zone = 'zone-{}', move_delay = '1s' }}\n\
-             [raft]\ntransport = 'tcp'\nlisten = '{}'\ndirectory = '{id}'\n{TIMEOUTS}",
-            self.http(id),
-            self.settings,
-            id % 3,
-            self.processes.raft_address(id),
+        let settings = &self.settings;
+        let zone = id % 3;
+        let keys = format!(
+            "{others}
+             {settings}
+             placement = {{ zone = 'zone-{zone}', move_delay = '1s' }}
+             raft.transport = 'tcp'
+             {TIMEOUTS}"
         );
-        let mut command = Command::new(TENANTS);
-        command.args(["serve", "--stop-with-parent", "--config"]);
-        self.processes.spawn(id, command, &text);
+        self.processes.serve(id, stoppable(TENANTS), &keys);
+
         self.processes.until(id, "/raft/healthz", |_| true).await;
         self.clients
             .urls
@@ -217,26 +204,6 @@ impl Cluster {
 
     fn running(&self) -> Vec<u64> {
         self.clients.urls.borrow().keys().copied().collect()
-    }
-
-    fn http(&self, id: u64) -> String {
-        format!("127.0.0.1:{}", self.processes.http_ports[&id])
-    }
-
-    pub(super) fn command(&self, words: &[&str]) -> Command {
-        let newest = *self.running().last().unwrap();
-        let mut command = Command::new(Path::new(TENANTS).with_file_name("raftctl"));
-        command
-            .env("RAFT_NODES", self.processes.url(newest) + "/raft")
-            .args(words);
-        command
-    }
-
-    /// The clients go on meanwhile.
-    pub(super) async fn raftctl(&self, words: &[&str]) {
-        let mut command = self.command(words);
-        let output = tokio::task::spawn_blocking(move || command.output());
-        succeeds(&output.await.unwrap().unwrap());
     }
 }
 

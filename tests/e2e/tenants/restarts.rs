@@ -1,47 +1,25 @@
 //! The databases of a host across its restarts.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::Value;
 
 use super::TENANTS;
 use super::clients::Clients;
-use crate::processes::Processes;
+use crate::processes::{Processes, stoppable};
 
 /// Returns clients that ask only this host.
 fn start(processes: &Processes, id: u64, store: &str) -> Clients {
-    let peers: Vec<String> = processes
-        .http_ports
-        .iter()
-        .map(|(peer, port)| {
-            let raft = processes.raft_address(*peer);
-            format!("peers.{peer} = {{ raft = '{raft}', http = '127.0.0.1:{port}' }}")
-        })
-        .collect();
-    let replicas = peers.len();
-    let peers = peers.join("\n");
-
-    let raft = processes.raft_address(id);
-    let http = format!("127.0.0.1:{}", processes.http_ports[&id]);
-    let config = format!(
-        "cluster = 'tenants'
-         id = {id}
-         http = '{http}'
-         {peers}
+    let peers = processes.peers(processes.http_ports.keys().copied());
+    let replicas = processes.http_ports.len();
+    let keys = format!(
+        "{peers}
          placement.replicas = {replicas}
-         [raft]
-         store = '{store}'
-         transport = 'tcp'
-         listen = '{raft}'
-         directory = '{id}'
-         tuning.election_timeout = '2s'
-         tuning.disk_stall_timeout = '60s'"
+         raft.store = '{store}'
+         raft.transport = 'tcp'
+         raft.tuning = {{ election_timeout = '2s', disk_stall_timeout = '60s' }}"
     );
-
-    let mut command = Command::new(TENANTS);
-    command.args(["serve", "--stop-with-parent", "--config"]);
-    processes.spawn(id, command, &config);
+    processes.serve(id, stoppable(TENANTS), &keys);
 
     let clients = Clients::default();
     clients.urls.borrow_mut().insert(id, processes.url(id));

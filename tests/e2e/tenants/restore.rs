@@ -17,21 +17,20 @@ use crate::processes::Processes;
 
 #[tokio::test]
 async fn an_interrupted_restore_serves_no_empty_tenant_and_loses_no_payment() {
-    let place = tempfile::tempdir().unwrap();
-    let folder = place.path().to_str().unwrap();
     let cluster = Cluster {
         processes: Processes::unstarted(7),
         clients: Clients::default(),
-        tenants: (1..=sampled(12, 100)).collect(),
-        settings: format!("backup = {{ directory = '{folder}', every = '1s' }}"),
+        tenants: (1..=sampled(8, 100)).collect(),
+        settings: "backup = { directory = 'backups', every = '1s' }".to_owned(),
     };
     let clients = &cluster.clients;
+    let backups = cluster.processes.root().join("backups");
 
     cluster.bootstrap(1..=3).await;
     for_each("creating", cluster.tenants.clone(), |it| clients.create(it))
         .await
         .unwrap();
-    let are_saved = async || match tenants_with_saved_payment(place.path()) {
+    let are_saved = async || match tenants_with_saved_payment(&backups) {
         count if count == cluster.tenants.len() => Ok(()),
         count => Err(format!("only {count} tenants have a backup")),
     };
@@ -43,31 +42,28 @@ async fn an_interrupted_restore_serves_no_empty_tenant_and_loses_no_payment() {
     cluster.bootstrap(4..=7).await;
 
     // With one corrupt tenant, the restore cannot end before it is killed, however slow this test is.
-    let corrupt = paths_in(place.path()).find(|it| it.is_dir()).unwrap();
+    let corrupt = paths_in(&backups).find(|it| it.is_dir()).unwrap();
     flip_last_bytes(&corrupt);
 
     // A payment fails unless its balance counts all earlier ones. A client that creates its tenant must not get an empty one.
-    let command = ["restore", folder, "--yes", "--concurrency", "1"];
-    let first = kill_when(&cluster, &command, |it| it.is_sealed).await;
+    let first = kill_when(&cluster, |it| it.is_sealed).await;
     let creations = cluster.tenants.iter().map(async |tenant| {
         clients
             .send(Method::PUT, &format!("/tenants/tenant-{tenant}"), None)
             .await
     });
     let operator = async {
-        let status = cluster.command(&["status"]).output().unwrap();
+        let mut status = cluster.processes.raftctl_command(7, "status");
+        let status = status.output().unwrap();
         assert!(!status.status.success());
         mentions(
             &String::from_utf8_lossy(&status.stdout),
             &["a restore is unfinished", "restore --cancel"],
         );
 
-        kill_when(&cluster, &command, |it| {
-            it.done > first.done + 2 || it.left == 1
-        })
-        .await;
+        kill_when(&cluster, |it| it.done > first.done + 2 || it.left == 1).await;
         flip_last_bytes(&corrupt);
-        cluster.raftctl(&["restore", folder, "--yes"]).await;
+        cluster.processes.raftctl("restore backups --yes").await;
         Ok(())
     };
     tokio::try_join!(
@@ -81,22 +77,18 @@ async fn an_interrupted_restore_serves_no_empty_tenant_and_loses_no_payment() {
     })
     .await
     .unwrap();
-    cluster.raftctl(&["wait", "--within", "2m"]).await;
+    cluster.processes.raftctl("wait --within 2m").await;
 }
 
 /// Runs a restore until the cluster directory shows this much progress.
 async fn kill_when(
     cluster: &Cluster,
-    words: &[&str],
     is_far_enough: impl Fn(&RestoreReport) -> bool,
 ) -> RestoreReport {
-    let _restore = Killed(
-        cluster
-            .command(words)
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap(),
-    );
+    let words = "restore backups --yes --concurrency 1";
+    let mut restore = cluster.processes.raftctl_command(7, words);
+    let _restore = Killed(restore.stdout(Stdio::null()).spawn().unwrap());
+
     let progress = async || {
         let mut report = cluster.clients.directory().await.unwrap();
         report

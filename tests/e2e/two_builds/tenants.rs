@@ -1,14 +1,12 @@
 //! Hosts of `tenants` are upgraded one at a time, while clients create tenants and pay.
 
 use std::path::Path;
-use std::process::Command;
 
 use axum::http::Method;
 use serde_json::json;
 
 use super::releases::Release;
-use crate::common::succeeds;
-use crate::processes::Processes;
+use crate::processes::{Processes, stoppable};
 use crate::tenants::TENANTS;
 use crate::tenants::clients::Clients;
 
@@ -30,11 +28,11 @@ async fn tenants_are_created_and_paid_at_each_step_of_an_upgrade() {
             use_tenants(&clients, 2 * id).await;
 
             start(&processes, &clients, id, Path::new(TENANTS));
-            raftctl(&processes, &["wait"]).await;
+            processes.raftctl("wait").await;
             use_tenants(&clients, 2 * id + 1).await;
         }
 
-        raftctl(&processes, &["verify"]).await;
+        processes.raftctl("verify").await;
     }
 }
 
@@ -60,8 +58,9 @@ async fn use_tenants(clients: &Clients, newest: u64) {
     }
 }
 
+/// The releases read this file too, so its text is independent of the fixture.
 fn start(processes: &Processes, clients: &Clients, id: u64, program: &Path) {
-    let http = |id| format!("127.0.0.1:{}", processes.http_ports[&id]);
+    let http = |id| processes.http_address(id);
     let peers = [1, 2, 3].map(|peer| {
         format!(
             "peers.{peer} = {{ raft = '{}', http = '{}' }}",
@@ -84,18 +83,6 @@ fn start(processes: &Processes, clients: &Clients, id: u64, program: &Path) {
         processes.raft_address(id)
     );
 
-    let mut command = Command::new(program);
-    command.args(["serve", "--stop-with-parent", "--config"]);
-    processes.spawn(id, command, &config);
+    processes.spawn(id, stoppable(program), &config);
     clients.urls.borrow_mut().insert(id, processes.url(id));
-}
-
-async fn raftctl(processes: &Processes, words: &[&str]) {
-    let mut command = Command::new(Path::new(TENANTS).with_file_name("raftctl"));
-    command
-        .env("RAFT_NODES", processes.url(1) + "/raft")
-        .args(words);
-
-    let output = tokio::task::spawn_blocking(move || command.output());
-    succeeds(&output.await.unwrap().unwrap());
 }
