@@ -1,4 +1,6 @@
 //! The benchmark runs, and its counts are plausible. Times are not judged, because the machine may be busy.
+//!
+//! The gate has one plain run, and the two that check the library: its fsyncs, and its tenants after a kill.
 
 use std::process::Command;
 
@@ -60,6 +62,7 @@ fn nodes_in_other_processes_are_counted_and_sync_every_write_even_in_their_event
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn sizes_of_writes_and_of_groups_have_plots() {
     let place = tempfile::tempdir().unwrap();
     let page = place.path().join("report.html");
@@ -76,6 +79,7 @@ fn sizes_of_writes_and_of_groups_have_plots() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn many_groups_take_writes_and_outlive_a_host() {
     let report = report("groups --groups 2 --writers 4", &[]);
     let line = &report["lines"][0];
@@ -90,6 +94,7 @@ fn many_groups_take_writes_and_outlive_a_host() {
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn a_cluster_that_places_its_groups_grows_and_shrinks() {
     let report = report("placement --groups 20", &[]);
     assert!(fact(&report, "creations by name") > 0.0, "{report}");
@@ -99,12 +104,14 @@ fn a_cluster_that_places_its_groups_grows_and_shrinks() {
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn reads_are_measured_in_every_mode() {
     let report = report("reads --only tcp --writers 1", &[]);
     assert_eq!(report["lines"].as_array().unwrap().len(), 9, "{report}");
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn work_beside_writes_at_a_fixed_rate_is_measured() {
     let sizes = sampled(
         "--rate 100 --entries 1000 --snapshot-mib 1",
@@ -121,6 +128,7 @@ fn work_beside_writes_at_a_fixed_rate_is_measured() {
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn one_write_a_restart_and_a_group_without_work_are_measured() {
     let report = report("budget restart idle --only wal --entries 1000", &[]);
     for what in [
@@ -133,14 +141,16 @@ fn one_write_a_restart_and_a_group_without_work_are_measured() {
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn the_loss_of_a_leader_is_measured() {
     let report = report("failover --only tcp", &[]);
     assert!(fact(&report, "kill of the leader's process to the next write") > 0.0);
     assert!(fact(&report, "kill to the next write of a client at a follower") > 0.0);
 }
 
-#[test]
 #[cfg(feature = "rocksdb")]
+#[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn a_large_state_in_rocksdb_is_measured() {
     let report = report_of_runs("1", "--large-state 16 --rate 100", &[]);
     assert!(fact(&report, "stored to purge the log") < 100.0, "{report}");
@@ -149,6 +159,7 @@ fn a_large_state_in_rocksdb_is_measured() {
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn the_pauses_of_a_state_in_memory_are_measured() {
     let report = report("--pauses 1 --only wal", &[]);
     for work in ["snapshot", "verification"] {
@@ -158,12 +169,14 @@ fn the_pauses_of_a_state_in_memory_are_measured() {
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn a_restore_is_measured() {
     let report = report("--restore-from 1000 --only wal", &[]);
     assert!(fact(&report, "time to restore") > 0.0, "{report}");
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn sessions_and_a_large_state_have_rows_of_their_own() {
     let lines = writes(
         "0",
@@ -175,6 +188,7 @@ fn sessions_and_a_large_state_have_rows_of_their_own() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn servers_are_measured_and_a_missing_one_is_skipped() {
     let programs = tempfile::tempdir().unwrap();
     let link = |name, program| std::os::unix::fs::symlink(program, programs.path().join(name));
@@ -220,6 +234,7 @@ fn more_tenants_than_can_be_open_are_measured_and_survive_a_kill() {
 }
 
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn two_builds_are_compared() {
     let bench = std::path::Path::new(env!("CARGO_BIN_EXE_bench"));
     let output = Command::new(bench)

@@ -28,6 +28,7 @@ fn the_demonstration_loses_its_leader_and_ends_with_equal_digests() {
 
 #[cfg(feature = "wal")]
 #[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
 fn no_fate_of_the_machines_loses_an_acknowledged_write() {
     let (writes, clients) = sampled(("20", "2"), ("100", "4"));
     let output = kv(&["demo", "machines", "--writes", writes, "--clients", clients]);

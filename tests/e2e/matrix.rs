@@ -1,50 +1,56 @@
 //! The demonstration on every store and over every transport of this build: three processes, the leader
 //! killed half way, and equal digests at the end.
 
-use crate::common::{fails, kv};
-use crate::demo::demonstrate;
+use raft_backends::{StoreKind, TransportKind};
 use raft_test_support::sampled;
 
-macro_rules! pairs {
-    ($($(#[$built:meta])* $name:ident: $store:literal, $transport:literal;)*) => {$(
-        $(#[$built])*
-        #[test]
-        fn $name() {
-            let options = ["--writers", "16", "--store", $store, "--transport", $transport];
-            demonstrate(sampled(("100", "300"), ("600", "1,800")), &options);
-        }
-    )*};
+use crate::common::{fails, kv};
+use crate::demo::demonstrate;
+
+fn demonstrate_on(stores: &str, transport: &str) {
+    println!("stores {stores}, transport {transport}");
+    let options = [
+        "--writers",
+        "16",
+        "--store",
+        stores,
+        "--transport",
+        transport,
+    ];
+    demonstrate(sampled(("100", "300"), ("600", "1,800")), &options);
 }
 
-pairs! {
-    #[cfg(feature = "tcp")]
-    memory_over_plain_tcp: "memory", "tcp";
-    #[cfg(feature = "tls")]
-    memory_over_tls: "memory", "tls";
-    #[cfg(feature = "quic")]
-    memory_over_quic: "memory", "quic";
-    #[cfg(all(feature = "redb", feature = "tcp"))]
-    redb_over_plain_tcp: "redb", "tcp";
-    #[cfg(all(feature = "redb", feature = "tls"))]
-    redb_over_tls: "redb", "tls";
-    #[cfg(all(feature = "redb", feature = "quic"))]
-    redb_over_quic: "redb", "quic";
-    #[cfg(all(feature = "wal", feature = "tcp"))]
-    wal_over_plain_tcp: "wal", "tcp";
-    #[cfg(all(feature = "wal", feature = "tls"))]
-    wal_over_tls: "wal", "tls";
-    #[cfg(all(feature = "wal", feature = "quic"))]
-    wal_over_quic: "wal", "quic";
-    #[cfg(all(feature = "rocksdb", feature = "tcp"))]
-    rocksdb_over_plain_tcp: "rocksdb", "tcp";
-    #[cfg(all(feature = "rocksdb", feature = "tls"))]
-    rocksdb_over_tls: "rocksdb", "tls";
-    #[cfg(all(feature = "rocksdb", feature = "quic"))]
-    rocksdb_over_quic: "rocksdb", "quic";
-    #[cfg(all(feature = "wal", feature = "tcp"))]
-    nodes_of_one_cluster_may_keep_their_logs_in_different_stores: "wal,memory,wal", "tcp";
-    #[cfg(all(feature = "redb", feature = "rocksdb", feature = "wal", feature = "tcp"))]
-    nodes_of_one_cluster_may_use_redb_rocksdb_and_the_wal: "redb,rocksdb,wal", "tcp";
+/// The sample has each store and each transport at least once. The full size has every pair.
+#[test]
+fn the_demonstration_runs_on_every_store_and_transport() {
+    let stores: Vec<StoreKind> = StoreKind::all_compiled().collect();
+    let transports: Vec<TransportKind> = TransportKind::all_compiled().collect();
+
+    let sample: Vec<_> = (0..stores.len().max(transports.len()))
+        .map(|at| (stores[at % stores.len()], transports[at % transports.len()]))
+        .collect();
+    let all: Vec<_> = stores
+        .iter()
+        .flat_map(|store| transports.iter().map(|transport| (*store, *transport)))
+        .collect();
+
+    for (store, transport) in sampled(sample, all) {
+        demonstrate_on(store.as_str(), transport.as_str());
+    }
+}
+
+#[cfg(all(feature = "wal", feature = "tcp"))]
+#[test]
+fn nodes_of_one_cluster_may_keep_their_logs_in_different_stores() {
+    let mixes = [
+        #[cfg(all(feature = "redb", feature = "rocksdb"))]
+        "redb,rocksdb,wal",
+        "wal,memory,wal",
+    ];
+
+    for stores in sampled(&mixes[..1], &mixes) {
+        demonstrate_on(stores, "tcp");
+    }
 }
 
 #[test]
