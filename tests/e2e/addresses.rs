@@ -76,7 +76,7 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
             false => cluster.stop(3).await.unwrap(),
         }
         // Each write makes the leader dial the peer.
-        for number in 0..sampled(50, 200) {
+        for number in 0..sampled(20, 200) {
             let key = format!("key {number}");
             cluster.put(&key, "value").await;
         }

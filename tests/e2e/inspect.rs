@@ -5,21 +5,27 @@ use std::path::{Path, PathBuf};
 
 use raft_admin::server::NodeReport;
 use raft_examples::config::StoreKind;
+use raft_test_support::sampled;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::common::{PATIENCE, fails, image, kv, mentions, refused, succeeds, texts};
 
+/// The number of keys that [`used`] writes.
+fn keys() -> u64 {
+    sampled(30, 150)
+}
+
 /// A cluster of three nodes that has taken snapshots, and its first node's directory.
 async fn used(store: StoreKind) -> (Cluster, PathBuf) {
     let mut cluster = Cluster::running(3, |config| {
         config.raft.store = store;
-        config.raft.tuning.snapshot_entries = 40;
-        config.raft.tuning.trailing_entries = 10;
+        config.raft.tuning.snapshot_entries = sampled(8, 40);
+        config.raft.tuning.trailing_entries = sampled(2, 10);
     })
     .await;
-    for number in 0..150 {
-        if number == 100 {
+    for number in 0..keys() {
+        if number == keys() * 2 / 3 {
             let has_purged = |node: &NodeReport| node.purged > 0;
             cluster.until(1, has_purged).await;
         }
@@ -59,7 +65,7 @@ async fn a_killed_node_is_shown(store: StoreKind) {
     assert_eq!(report["store"], store.as_str());
     assert_eq!(report["whose"]["node"], 1);
     let last = report["last"]["index"].as_u64().unwrap();
-    assert!(last > 150, "{report}");
+    assert!(last > keys(), "{report}");
     let purged = report["purged"]["index"].as_u64().unwrap();
     assert_eq!(report["counts"]["entries"], last - purged, "{report}");
     assert_eq!(report["membership"]["members"].as_array().unwrap().len(), 3);
@@ -72,7 +78,8 @@ async fn a_killed_node_is_shown(store: StoreKind) {
         &["last entry", "snapshot through", "every checksum matches"],
     );
     let (entries, _) = texts(&inspect(&data, &["--entries", &last.to_string()]));
-    assert!(entries.contains("put \"key 149\", 10 bytes"), "{entries}");
+    let last_put = format!("put \"key {}\", 10 bytes", keys() - 1);
+    mentions(&entries, &[&last_put]);
     let none = inspect(&data, &["--entries", "1..2"]);
     mentions(&texts(&none).1, &["no such entries"]);
     assert!(before == image(&data), "inspecting changed something");

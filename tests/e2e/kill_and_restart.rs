@@ -1,8 +1,8 @@
 //! Kills (SIGKILL) and restarts nodes at random points of a running workload, again and again, and checks
-//! that no acknowledged write is lost. For each durable store:
+//! that no acknowledged write is lost. For a longer run on each durable store:
 //!
 //! ```sh
-//! RAFT_KILLS=200 cargo test --release -p raft-examples --test programs kill_and_restart -- --nocapture
+//! RAFT_LONG=1 RAFT_KILLS=200 cargo test --release -p raft-examples --test programs kill_and_restart -- --nocapture
 //! ```
 //!
 //! `RAFT_KILLS=N` sets the number of kills, and `RAFT_TRANSPORT=WORD` the transport. `RAFT_SEED=N` sets
@@ -34,22 +34,14 @@ struct Workload {
     acknowledged: watch::Sender<u64>,
 }
 
-#[cfg(feature = "wal")]
 #[tokio::test]
-async fn no_acknowledged_write_is_lost_on_the_default_store() {
-    survive(StoreKind::default()).await;
-}
-
-#[cfg(feature = "redb")]
-#[tokio::test]
-async fn no_acknowledged_write_is_lost_on_redb() {
-    survive(StoreKind::Redb).await;
-}
-
-#[cfg(feature = "rocksdb")]
-#[tokio::test]
-async fn no_acknowledged_write_is_lost_on_rocksdb() {
-    survive(StoreKind::Rocksdb).await;
+async fn no_acknowledged_write_is_lost_on_a_durable_store() {
+    let stores = StoreKind::all_compiled().filter(|store| store.is_durable());
+    // The stores' own suites kill each of them too.
+    for store in stores.take(sampled(1, usize::MAX)) {
+        println!("store {store}");
+        survive(store).await;
+    }
 }
 
 async fn survive(store: StoreKind) {

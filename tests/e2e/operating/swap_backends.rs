@@ -3,6 +3,7 @@
 use std::fs;
 
 use raft_backends::{StoreKind, TransportKind};
+use raft_test_support::sampled;
 
 use super::raftctl;
 use crate::cluster::Cluster;
@@ -96,11 +97,12 @@ async fn keeps_every_write_through(stores: &[StoreKind]) {
 
 #[tokio::test]
 async fn a_cluster_swaps_its_stores_and_then_its_transport() {
-    keeps_every_write_through(&[StoreKind::Redb, StoreKind::Wal]).await;
-}
-
-#[cfg(feature = "rocksdb")]
-#[tokio::test]
-async fn a_cluster_swaps_its_stores_through_rocksdb_and_then_its_transport() {
-    keeps_every_write_through(&[StoreKind::Redb, StoreKind::Rocksdb, StoreKind::Wal]).await;
+    let stores = [
+        StoreKind::Redb,
+        #[cfg(feature = "rocksdb")]
+        StoreKind::Rocksdb,
+        StoreKind::Wal,
+    ];
+    // The tests of `kv migrate` also move a node from redb to the other stores.
+    keeps_every_write_through(sampled(&stores[..1], &stores)).await;
 }

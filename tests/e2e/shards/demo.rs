@@ -22,7 +22,7 @@ fn is_empty(place: &Path) -> bool {
 #[test]
 fn the_demo_splits_moves_loses_a_host_and_verifies_every_key() {
     let place = tempfile::tempdir().unwrap();
-    let arguments = ["demo", "--groups", sampled("40", "1000")];
+    let arguments = ["demo", "--groups", sampled("8", "1000")];
     let told = succeeds(&shards(place.path(), &arguments).output().unwrap());
     let expected = [
         "hot ranges split",
@@ -33,7 +33,7 @@ fn the_demo_splits_moves_loses_a_host_and_verifies_every_key() {
     mentions(&told, &expected);
     let verified = told.lines().find(|line| line.starts_with("keys verified"));
     assert!(
-        verified.unwrap().ends_with(sampled(" 142", " 2,062")),
+        verified.unwrap().ends_with(sampled(" 78", " 2,062")),
         "{told}"
     );
     assert!(is_empty(place.path()));

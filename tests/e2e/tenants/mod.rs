@@ -26,7 +26,7 @@ fn blocks(language: &str) -> String {
 fn the_demo_adds_a_host_loses_a_zone_and_verifies_every_tenant() {
     let place = tempfile::tempdir().unwrap();
     let mut demo = Command::new(TENANTS);
-    demo.args(["demo", "--tenants", sampled("12", "300")]);
+    demo.args(["demo", "--tenants", sampled("6", "300")]);
     let told = succeeds(&demo.env("TMPDIR", place.path()).output().unwrap());
     mentions(
         &told,
