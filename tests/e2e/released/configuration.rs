@@ -2,9 +2,20 @@
 
 use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::PlacementConfig;
+use raft_admin::server::AccessConfig;
 use raft_backends::{StoreKind, TransportKind, from_toml};
+use raft_core::config::Config;
 use raft_examples::config::ServerConfig;
+use raft_service::ServiceConfig;
+use raft_service::config::NoSettings;
 use serde::de::DeserializeOwned;
+
+/// The required keys of a service.
+const SERVICE: &str = "cluster = 'orders'
+    id = 1
+    http = '127.0.0.1:8001'
+    peers.1 = { raft = '127.0.0.1:7001', http = '127.0.0.1:8001' }
+    raft = { directory = 'data', transport = 'tcp', listen = '127.0.0.1:7001' }";
 
 #[test]
 fn every_released_key_is_read() {
@@ -20,12 +31,30 @@ fn every_released_key_is_read() {
         match line.split_once('.') {
             Some(("backup", rest)) => backup.push(rest),
             Some(("placement", rest)) => placement.push(rest),
+            // Only a whole service reads this key.
+            None if line.starts_with("accept_shape ") => {
+                ServiceConfig::parse::<NoSettings>(&format!("{SERVICE}\n{line}")).unwrap();
+            }
             Some(_) | None => server.push(line),
         }
     }
     assert_read::<ServerConfig>(&server);
     assert_read::<BackupConfig>(&backup);
     assert_read::<PlacementConfig>(&placement);
+}
+
+#[test]
+fn every_released_form_of_a_value_is_read() {
+    assert_read::<Config>(&["snapshot_entries = 'auto'", "snapshot_bytes = 'auto'"]);
+    for token in ["read_token", "write_token", "operate_token"] {
+        assert_read::<AccessConfig>(&[&format!("{token} = ['old', 'new']")]);
+    }
+    for role in ["instance", "web_identity", "container"] {
+        assert_read::<BackupConfig>(&[&format!("s3.role = '{role}'")]);
+    }
+    for encryption in ["AES256", "aws:kms", "aws:kms:dsse"] {
+        assert_read::<BackupConfig>(&[&format!("s3.encryption = '{encryption}'")]);
+    }
 }
 
 fn assert_read<T: DeserializeOwned>(lines: &[&str]) {

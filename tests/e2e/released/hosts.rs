@@ -18,6 +18,7 @@ GET /raft/host
 GET /raft/host?node=2
 GET /raft/hosts
 GET /raft/search
+GET /raft/search?order=label
 GET /raft/history
 GET /raft/usage
 GET /raft/directory
@@ -26,10 +27,12 @@ GET /raft/directory/groups/7
 GET /raft/directory/moves?after=1&limit=1
 POST /raft/directory/placement | | {"groups":[7],"replicas":null}
 POST /raft/directory/hosts | | {"id":3,"weight":100}
+POST /raft/directory/roster | | {"add":{"id":3,"weight":100},"remove":[],"moves_pinned":false,"are_lost":false}
 POST /raft/directory/groups/7/forget | | {}
 POST /raft/directory/rebuild
 GET /raft/groups
 GET /raft/groups?after=1&limit=1&state=leader&behind=false&label=group&member=2&leader=1
+GET /raft/groups?order=label
 GET /raft/groups?unknown=1
 GET /raft/groups/7/status
 GET /raft/groups/7/can-stop
@@ -46,6 +49,11 @@ POST /raft/groups/8/bring-back?copy=99
 POST /raft/groups/8/drop-copy?copy=99&accept_loss=true
 POST /raft/groups/9/destroy
 POST /raft/directory/groups | | {"label":"acme","replicas":3}
+POST /raft/directory/restores | | {"key":"key","command":"command","is_whole":false}
+POST /raft/directory/restores/1 | | {"reserve":[{"subject":{"name":"globex"},"backup_time":1}]}
+GET /raft/directory/restores
+GET /raft/directory/restores/1?skip=0
+POST /raft/directory/restores/99/prepare | | {"id":12,"label":"","replicas":3,"is_pinned":false}
 POST /raft/drain?node=2
 POST /raft/resume?node=2
 POST /raft/rebalance?node=2"#;
@@ -111,6 +119,9 @@ fn note_online_commands(offered: &mut Offered, hosts: &HostProcesses) {
         "hosts plan",
         "pin --groups 7",
         "verify --groups 7 --dry-run",
+        "backup folder --groups 7",
+        "backups folder",
+        "restore folder --groups 7 --dry-run",
         "can-stop 3",
         "drain 3",
         "resume 3",
@@ -124,6 +135,7 @@ fn note_online_commands(offered: &mut Offered, hosts: &HostProcesses) {
         let line = format!("{source} --json").replace("ADDRESS", &hosts.raft_address(1));
         let mut raftctl = command(&line);
         raftctl.env("RAFT_NODES", hosts.url(1) + "/raft");
+        raftctl.current_dir(hosts.data_directory(1).with_file_name(""));
         offered.note_json(&source, &output(&mut raftctl));
     }
 }
