@@ -2,8 +2,8 @@
 
 mod adoption;
 pub(crate) mod flips;
+mod full_disk;
 mod growth;
 mod host;
 mod host_rebuild;
-mod kill;
 pub(crate) mod tampering;

@@ -1,4 +1,4 @@
-//! Snapshots arrive complete and durable, or not at all.
+//! The files and error messages that a failed snapshot leaves. The conformance suite tests the transfer itself.
 
 use std::io::{self, Cursor, Read};
 use std::path::Path;
@@ -134,95 +134,85 @@ pub(crate) async fn begun(dir: &Path, before: usize) {
     }
 }
 
-/// Waits until no sink writes to the partly received snapshot.
-async fn cut_off(two: &End, dir: &Path, before: usize) {
-    two.counts(|stats| stats.inbound_open == 0).await;
-    assert_eq!(files(dir), before + 2, "a part, and its marks");
-    assert!(two.snapshots.list().unwrap().is_empty());
+/// The reason why a stream ends half way.
+#[derive(Debug)]
+enum Break {
+    ReaderFails,
+    SenderStops,
+    ReceiverStops,
 }
 
 #[tokio::test]
-async fn heartbeats_and_entries_pass_while_a_snapshot_is_under_way() {
-    let mut one = End::start(1);
-    let mut two = End::start(2);
-    let bytes = state(3 << 20);
-    let go_on = send_halting(&one, &two, &bytes, 2 << 20);
-    for round in 1..=100 {
-        one.reaches(&mut two, round).await;
+async fn a_broken_stream_leaves_a_part_and_no_snapshot() {
+    for cause in [Break::ReaderFails, Break::SenderStops, Break::ReceiverStops] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut one = End::start(1);
+        let two = on_files(dir.path());
+        let before = files(dir.path());
+        let bytes = state(1 << 20);
+
+        // The sender's reader stays blocked until the end, unless it is released.
+        let _go_on = match cause {
+            Break::ReaderFails => {
+                let data = Failing(Cursor::new(bytes[..700_000].to_vec()));
+                let outcome = transfer(&mut one, &two, outbound(meta(&bytes), data)).await;
+                assert_eq!(outcome, Err("the disk is gone".into()));
+                None
+            }
+            Break::SenderStops => {
+                let go_on = send_halting(&one, &two, &bytes, 600_000);
+                begun(dir.path(), before).await;
+                one.transport.stop();
+                Some(go_on)
+            }
+            Break::ReceiverStops => {
+                let go_on = send_halting(&one, &two, &bytes, 600_000);
+                begun(dir.path(), before).await;
+                two.stop().await;
+                drop(go_on);
+                assert!(outcome(&mut one).await.is_err());
+                None
+            }
+        };
+
+        two.counts(|stats| stats.inbound_open == 0).await;
+        let left = files(dir.path()) - before;
+        assert_eq!(left, 2, "{cause:?} leaves a part, and its marks");
+        assert!(two.snapshots.list().unwrap().is_empty(), "{cause:?}");
     }
-    one.append(&two.peer(), 100);
-    two.bulk().await;
-    go_on.send(()).unwrap();
-    assert_eq!(outcome(&mut one).await, Ok(()));
 }
 
 #[tokio::test]
-async fn a_sender_that_cannot_read_its_snapshot_leaves_a_part_and_no_snapshot() {
-    let dir = tempfile::tempdir().unwrap();
+async fn a_receiver_says_why_it_rejects_a_snapshot_and_keeps_its_other_connections() {
+    let stores = MemoryStores::new();
     let mut one = End::start(1);
-    let two = on_files(dir.path());
-    let before = files(dir.path());
-    let bytes = state(1 << 20);
-    let data = Failing(Cursor::new(bytes[..700_000].to_vec()));
-    let outcome = transfer(&mut one, &two, outbound(meta(&bytes), data)).await;
-    assert_eq!(outcome, Err("the disk is gone".into()));
-    cut_off(&two, dir.path(), before).await;
-}
+    let mut two = End::receiving_into(stores.open().snapshots);
+    one.reaches(&mut two, 1).await;
 
-#[tokio::test]
-async fn a_sender_that_stops_half_way_leaves_a_part_and_no_snapshot() {
-    let dir = tempfile::tempdir().unwrap();
-    let one = End::start(1);
-    let two = on_files(dir.path());
-    let before = files(dir.path());
-    let bytes = state(1 << 20);
-    let _go_on = send_halting(&one, &two, &bytes, 600_000);
-    begun(dir.path(), before).await;
-    one.transport.stop();
-    cut_off(&two, dir.path(), before).await;
-}
-
-#[tokio::test]
-async fn a_receiver_that_stops_half_way_is_told_to_the_sender() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut one = End::start(1);
-    let two = on_files(dir.path());
-    let before = files(dir.path());
-    let bytes = state(1 << 20);
-    let go_on = send_halting(&one, &two, &bytes, 600_000);
-    begun(dir.path(), before).await;
-    two.stop().await;
-    // The reader may have ended already.
-    let _ = go_on.send(());
-    assert!(outcome(&mut one).await.is_err());
-    cut_off(&two, dir.path(), before).await;
-}
-
-#[tokio::test]
-async fn bytes_that_are_not_the_announced_ones_are_not_kept() {
-    let mut one = End::start(1);
-    let two = End::start(2);
     let bytes = state(300_000);
-    let mut other = meta(&bytes);
-    other.checksum ^= 1;
-    let sent = outbound(other, Cursor::new(bytes));
+    let mut wrong = meta(&bytes);
+    wrong.checksum ^= 1;
+    let sent = outbound(wrong, Cursor::new(bytes));
     let reason = transfer(&mut one, &two, sent).await.unwrap_err();
     assert!(
         reason.contains("arrived as 300000 bytes with checksum"),
         "{reason}"
     );
-    assert!(two.snapshots.list().unwrap().is_empty());
-}
 
-#[tokio::test]
-async fn a_receiver_that_cannot_write_says_why_and_its_other_lanes_work() {
-    let stores = MemoryStores::new();
-    let mut one = End::start(1);
-    let mut two = End::receiving_into(stores.open().snapshots);
+    // The reason must reach a sender that is still writing.
     stores.fail_writes();
     let bytes = state(20 << 20);
     let sent = outbound(meta(&bytes), Cursor::new(bytes));
     let reason = transfer(&mut one, &two, sent).await.unwrap_err();
     assert!(reason.contains("the device failed"), "{reason}");
-    one.reaches(&mut two, 1).await;
+
+    two.inbox.set_term_and_commit(Term::new(4), LogIndex::ZERO);
+    let bytes = state(3 << 20);
+    let sent = outbound(meta(&bytes), Cursor::new(bytes));
+    let reason = transfer(&mut one, &two, sent).await.unwrap_err();
+    assert!(reason.contains("its term 3 is over"), "{reason}");
+
+    one.reaches(&mut two, 2).await;
+    let accepted = two.transport.stats().accepted;
+    assert_eq!(accepted, 1 + 3, "the heartbeats, and each snapshot");
 }

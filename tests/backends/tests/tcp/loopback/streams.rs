@@ -5,7 +5,7 @@ use std::io::{Cursor, Read};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::id::{GroupId, LogIndex, NodeId, Term};
+use raft_core::id::{GroupId, LogIndex, Term};
 use raft_core::snapshot::ContentDigest;
 use raft_core::store::FileSnapshotStore;
 use raft_core::transport::{Inbound, OutboundSnapshot, Transport};
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::End;
 use super::snapshots::{
-    begun, files, meta, next_outcome, on_files, outbound, outcome, send_halting, state, transfer,
+    begun, files, meta, next_outcome, on_files, outcome, send_halting, state, transfer,
 };
 use super::strangers::Raw;
 
@@ -54,22 +54,6 @@ async fn cut_off_at(two: &End, bytes: &[u8], at: usize) {
 }
 
 #[tokio::test]
-async fn a_broken_stream_is_continued_by_the_next_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut two = on_files(dir.path());
-    let bytes = state(6 << 20);
-    cut_off_at(&two, &bytes, 4 << 20).await;
-    let mut one = End::start(1);
-    assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
-    received(&mut two).await;
-    assert_stored(&two, &bytes);
-    let (sent, taken) = (one.transport.stats(), two.transport.stats());
-    assert_eq!((sent.snapshots_resumed, taken.snapshots_resumed), (1, 1));
-    // A few parts may not have been written when the stream broke.
-    assert!(sent.bytes_sent < 4 << 20, "{sent:?}");
-}
-
-#[tokio::test]
 async fn a_restarted_receiver_goes_on_with_what_it_has() {
     let dir = tempfile::tempdir().unwrap();
     let bytes = state(6 << 20);
@@ -86,19 +70,8 @@ async fn a_restarted_receiver_goes_on_with_what_it_has() {
     assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
     assert_stored(&two, &bytes);
     assert_eq!(one.transport.stats().snapshots_resumed, 1);
+    assert_eq!(two.transport.stats().snapshots_resumed, 1);
     assert!(one.transport.stats().bytes_sent < 3 << 20);
-}
-
-#[tokio::test]
-async fn a_sender_that_cannot_go_on_in_the_middle_starts_over() {
-    let two = End::start(2);
-    let bytes = state(3 << 20);
-    cut_off_at(&two, &bytes, 2 << 20).await;
-    let mut one = End::start(1);
-    let sent = outbound(meta(&bytes), Cursor::new(bytes.clone()));
-    assert_eq!(transfer(&mut one, &two, sent).await, Ok(()));
-    assert_stored(&two, &bytes);
-    assert!(one.transport.stats().bytes_sent > 3 << 20);
 }
 
 #[tokio::test]
@@ -117,75 +90,14 @@ async fn a_part_of_another_snapshot_is_dropped() {
 }
 
 #[tokio::test]
-async fn the_sender_is_told_that_the_receiver_moves_on() {
-    let mut one = End::start(1);
-    let two = End::start(2);
-    let bytes = state(8 << 20);
-    one.send_snapshot(&two, whole(&bytes));
-    let (mut told, mut before) = (0, 0);
-    loop {
-        match one.control().await {
-            Inbound::SnapshotProgressed {
-                to,
-                term,
-                confirmed,
-            } => {
-                assert_eq!(term, Term::new(3));
-                assert_eq!(to, NodeId::new(2));
-                assert!(before < confirmed && confirmed <= 8 << 20, "{confirmed}");
-                before = confirmed;
-                told += 1;
-            }
-            Inbound::SnapshotSent { outcome, .. } => {
-                assert_eq!(outcome, Ok(()));
-                break;
-            }
-            _ => {}
-        }
-    }
-    assert!(told > 0, "not a word of {} bytes", bytes.len());
-}
-
-#[tokio::test]
-async fn a_snapshot_that_is_not_needed_is_acknowledged_and_never_sent() {
-    let mut one = End::start(1);
-    let mut two = End::start(2);
-    one.reaches(&mut two, 1).await;
-    let bytes = state(3 << 20);
-    two.inbox
-        .set_term_and_commit(Term::new(3), meta(&bytes).id().index);
-    for _ in 0..3 {
-        assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
-    }
-    assert!(one.transport.stats().bytes_sent < 10_000);
-    assert_eq!(two.snapshots.list().unwrap(), []);
-    // A snapshot that is needed still arrives, and the other lanes are not affected.
-    two.inbox.set_term_and_commit(Term::new(3), LogIndex::ZERO);
-    assert_eq!(transfer(&mut one, &two, whole(&bytes)).await, Ok(()));
-    assert_stored(&two, &bytes);
-    one.reaches(&mut two, 2).await;
-    assert_eq!(two.transport.stats().accepted, 1 + 4);
-}
-
-#[tokio::test]
-async fn a_snapshot_of_an_earlier_term_is_refused_by_name() {
-    let mut one = End::start(1);
-    let mut two = End::start(2);
-    two.inbox.set_term_and_commit(Term::new(4), LogIndex::ZERO);
-    let bytes = state(3 << 20);
-    let reason = transfer(&mut one, &two, whole(&bytes)).await.unwrap_err();
-    assert!(reason.contains("its term 3 is over"), "{reason}");
-    one.reaches(&mut two, 1).await;
-}
-
-#[tokio::test]
-async fn a_stream_ends_when_its_snapshot_has_become_stale() {
+async fn a_stale_snapshot_ends_its_stream_and_is_not_sent_again() {
     for (term, committed, expected) in [(3, 9, None), (4, 0, Some("is over"))] {
         let dir = tempfile::tempdir().unwrap();
         let mut one = End::start(1);
         let two = on_files(dir.path());
         let before = files(dir.path());
         let bytes = state(30 << 20);
+
         let go_on = send_halting(&one, &two, &bytes, 2 << 20);
         begun(dir.path(), before).await;
         two.inbox
@@ -196,6 +108,11 @@ async fn a_stream_ends_when_its_snapshot_has_become_stale() {
             (Err(reason), Some(text)) => assert!(reason.contains(text), "{reason}"),
             (ended, _) => panic!("{ended:?}"),
         }
+
+        let mut three = End::start(3);
+        let again = transfer(&mut three, &two, whole(&bytes)).await;
+        assert_eq!(again.is_ok(), expected.is_none(), "{again:?}");
+        assert!(three.transport.stats().bytes_sent < 10_000);
         assert_eq!(two.snapshots.list().unwrap(), []);
     }
 }
@@ -268,17 +185,22 @@ async fn heartbeats_pass_while_a_large_snapshot_is_slowed_down() {
 }
 
 #[tokio::test]
-async fn a_new_rate_applies_to_a_snapshot_on_its_way() {
+async fn a_new_rate_applies_to_a_snapshot_on_its_way_and_its_progress_only_grows() {
     let mut one = End::start_with(1, |config| {
         config.snapshot_rate = Some(ByteSize(1 << 10));
     });
     let two = End::start(2);
-    // This would take 17 minutes.
-    let bytes = state(1 << 20);
-    one.send_snapshot(&two, whole(&bytes));
+    // This would take more than two hours.
+    one.send_snapshot(&two, whole(&state(8 << 20)));
+
+    let mut before = 0;
     loop {
-        match one.receiver.control.recv().await.unwrap() {
-            Inbound::SnapshotProgressed { .. } => one.transport.set_snapshot_rate(None),
+        match one.control().await {
+            Inbound::SnapshotProgressed { confirmed, .. } => {
+                assert!(before < confirmed && confirmed <= 8 << 20, "{confirmed}");
+                before = confirmed;
+                one.transport.set_snapshot_rate(None);
+            }
             Inbound::SnapshotSent { outcome, .. } => break assert_eq!(outcome, Ok(())),
             _ => {}
         }
