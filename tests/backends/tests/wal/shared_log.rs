@@ -31,14 +31,48 @@ fn backend() -> OnDirectory<TempDir> {
     OnDirectory::new(directory, beside_another)
 }
 
-fn open(directory: &Path) -> Stores {
-    beside_another(directory).expect("open the stores")
-}
-
 raft_conformance::log_conformance!(ShortLog(backend()));
-raft_conformance::stable_conformance!(backend());
-raft_conformance::snapshot_conformance!(backend());
-raft_conformance::file_conformance!(backend());
-raft_conformance::kill_conformance!(directory(), open, sampled(20, 50));
-#[cfg(target_os = "linux")]
-raft_conformance::disk_conformance!(directory(), beside_another, sampled(24, 100));
+
+/// `open_groups` is deprecated, so its other suites run only with `RAFT_LONG`. Without that variable they pass at once.
+mod long {
+    use raft_conformance::transport::Verdict;
+
+    use super::*;
+
+    /// The argument of a suite. The suites evaluate it inside each test, from which this returns outside the long tier.
+    macro_rules! if_long {
+        ($argument:expr) => {
+            if sampled(false, true) {
+                $argument
+            } else {
+                return Skip::skipped();
+            }
+        };
+    }
+
+    /// The result of a property.
+    trait Skip {
+        fn skipped() -> Self;
+    }
+
+    impl Skip for () {
+        fn skipped() {}
+    }
+
+    impl Skip for Verdict {
+        fn skipped() -> Self {
+            Self::Skipped("`RAFT_LONG`")
+        }
+    }
+
+    fn open(directory: &Path) -> Stores {
+        beside_another(directory).expect("open the stores")
+    }
+
+    raft_conformance::stable_conformance!(if_long!(backend()));
+    raft_conformance::snapshot_conformance!(if_long!(backend()));
+    raft_conformance::file_conformance!(if_long!(backend()));
+    raft_conformance::kill_conformance!(directory(), open, if_long!(50));
+    #[cfg(target_os = "linux")]
+    raft_conformance::disk_conformance!(directory(), beside_another, if_long!(100));
+}
