@@ -19,14 +19,15 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::common::{PATIENCE, fetch, listen, text_of, until};
-use crate::hosts::Hosts;
+use crate::site::Site;
 
 const GROUP: GroupId = GroupId::new(7);
 
 /// Three hosts with a replica of [`GROUP`], and a fourth one that gets all requests.
-struct Site {
-    hosts: Hosts,
-    front: String,
+struct Front {
+    site: Site,
+    /// The URL of the fourth host.
+    url: String,
     faults: watch::Sender<Faults>,
     _servers: JoinSet<()>,
 }
@@ -41,12 +42,12 @@ struct Faults {
     full: Option<usize>,
 }
 
-impl Site {
+impl Front {
     async fn start(limits_of_front: HttpLimits) -> Self {
-        let hosts = Hosts::steady(4).await;
-        hosts.create([7], 3).await;
+        let site = Site::steady(4).await;
+        site.create([7], 3).await;
         // Gives the fourth host its links.
-        hosts.create([8], 4).await;
+        site.create([8], 4).await;
 
         let listening = join_all((0..4).map(|_| listen("http", "/raft"))).await;
         let (listeners, urls): (Vec<_>, Vec<String>) = listening.into_iter().unzip();
@@ -54,7 +55,7 @@ impl Site {
         let mut servers = JoinSet::new();
         for (id, listener) in (1..).zip(listeners) {
             let options = AdminOptions::new(Access::Loopback).url(&urls[id - 1]);
-            let admin = HostAdmin::new(hosts.host(id).clone(), options.others(&urls));
+            let admin = HostAdmin::new(site.host(id as u64).clone(), options.others(&urls));
             let routes = routes(id, &admin).layer(from_fn_with_state((id, faults.clone()), inject));
 
             let mut server = HttpServer::new(listener);
@@ -71,20 +72,20 @@ impl Site {
         };
         until(report, |report| report.contains("healthy: 4 of 4")).await;
 
-        let site = Self {
-            hosts,
-            front: urls[3].replace("/raft", ""),
+        let front = Self {
+            site,
+            url: urls[3].replace("/raft", ""),
             faults,
             _servers: servers,
         };
-        site.await_handler(1).await;
-        site
+        front.await_handler(1).await;
+        front
     }
 
     async fn send(&self, method: &str, path: &str) -> Response {
         let request = Request::builder()
             .method(method)
-            .uri(format!("{}{path}", self.front))
+            .uri(format!("{}{path}", self.url))
             .body(Body::from("body"));
         HttpClient::new().send(request.unwrap()).await.unwrap()
     }
@@ -139,34 +140,34 @@ async fn inject(
 
 #[cluster_test(host = "only a host has many groups")]
 async fn requests_follow_the_leader() {
-    let site = Site::start(HttpLimits::default()).await;
+    let front = Front::start(HttpLimits::default()).await;
     for leader in [2, 3] {
         let to = format!(r#"{{"to": {leader}}}"#);
-        let transfer = async || site.hosts.post(1, "/groups/7/transfer", &to).await;
+        let transfer = async || front.site.post(1, "/groups/7/transfer", &to).await;
         until(transfer, |(status, _)| *status == 200).await;
-        site.await_handler(leader).await;
+        front.await_handler(leader).await;
     }
 }
 
 #[cluster_test(host = "only a host has many groups")]
 async fn when_a_host_falls_silent_only_reads_are_repeated_and_nothing_keeps_waiting() {
-    let site = Site::start(HttpLimits::default()).await;
-    let stream = site.send("GET", "/feed").await;
-    site.faults.send_modify(|faults| faults.frozen = Some(1));
+    let front = Front::start(HttpLimits::default()).await;
+    let stream = front.send("GET", "/feed").await;
+    front.faults.send_modify(|faults| faults.frozen = Some(1));
 
     let end_link = async {
-        let mut faults = site.faults.subscribe();
+        let mut faults = front.faults.subscribe();
         faults
             .wait_for(|faults| faults.swallowed == 4)
             .await
             .unwrap();
-        site.hosts.host(1).shutdown().await.unwrap();
+        front.site.host(1).shutdown().await.unwrap();
     };
     let (read, write, draw, report, ()) = tokio::join!(
-        site.text("GET", "/"),
-        site.text("PUT", "/"),
-        site.text("GET", "/draw"),
-        site.text("GET", "/raft/host?node=1"),
+        front.text("GET", "/"),
+        front.text("PUT", "/"),
+        front.text("GET", "/draw"),
+        front.text("GET", "/raft/host?node=1"),
         end_link,
     );
 
@@ -178,16 +179,16 @@ async fn when_a_host_falls_silent_only_reads_are_repeated_and_nothing_keeps_wait
     let rest = timeout(PATIENCE, to_bytes(stream.into_body(), usize::MAX)).await;
     rest.unwrap().unwrap_err();
 
-    assert_eq!(site.send("PUT", "/").await.status(), 200);
-    assert_eq!(site.faults.borrow().swallowed, 4);
+    assert_eq!(front.send("PUT", "/").await.status(), 200);
+    assert_eq!(front.faults.borrow().swallowed, 4);
 }
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_write_that_a_full_host_has_rejected_goes_to_the_next_one() {
-    let site = Site::start(HttpLimits::default()).await;
-    site.faults.send_modify(|faults| faults.full = Some(1));
+    let front = Front::start(HttpLimits::default()).await;
+    front.faults.send_modify(|faults| faults.full = Some(1));
 
-    let write = site.text("PUT", "/").await;
+    let write = front.text("PUT", "/").await;
     assert!(write == "body at 2" || write == "body at 3", "{write}");
 }
 
@@ -195,16 +196,16 @@ async fn a_write_that_a_full_host_has_rejected_goes_to_the_next_one() {
 async fn forwarded_streams_leave_connections_for_other_requests() {
     let mut limits = HttpLimits::default();
     limits.connections_max = 8;
-    let site = Site::start(limits).await;
+    let front = Front::start(limits).await;
 
-    let mut streams = join_all((0..6).map(|_| site.send("GET", "/feed"))).await;
+    let mut streams = join_all((0..6).map(|_| front.send("GET", "/feed"))).await;
     assert!(streams.iter().all(|stream| stream.status() == 200));
-    assert_eq!(site.send("GET", "/feed").await.status(), 503);
-    assert_eq!(site.text("GET", "/").await, "body at 1");
+    assert_eq!(front.send("GET", "/feed").await.status(), 503);
+    assert_eq!(front.text("GET", "/").await, "body at 1");
 
     streams.pop();
     until(
-        async || site.send("GET", "/feed").await.status(),
+        async || front.send("GET", "/feed").await.status(),
         |status| *status == 200,
     )
     .await;

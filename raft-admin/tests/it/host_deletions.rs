@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use crate::common::{fetch, post_json, says, text_of, until};
 use crate::group::{Group, route};
-use crate::host_commands::{comes_to, json_of, run};
-use crate::hosts::Hosts;
+use crate::host_commands::json_of;
+use crate::site::Site;
 
 const GROUP: GroupId = GroupId::new(7);
 
@@ -24,8 +24,8 @@ fn assert_rejected((status, problem): (u16, Value), expected: u16, words: &str) 
     );
 }
 
-async fn write(hosts: &Hosts) {
-    let node = hosts.host(1).node(GROUP).unwrap();
+async fn write(site: &Site) {
+    let node = site.host(1).node(GROUP).unwrap();
     let write = async || {
         node.propose_with("kept", ProposeOptions::new().forward())
             .await
@@ -33,23 +33,17 @@ async fn write(hosts: &Hosts) {
     until(write, Result::is_ok).await.unwrap();
 }
 
-async fn stop_replica(hosts: &Hosts, id: usize) {
-    hosts
-        .host(id)
-        .node(GROUP)
-        .unwrap()
-        .shutdown()
-        .await
-        .unwrap();
-    hosts.await_ids(id, "state=stopped", &[7]).await;
+async fn stop_replica(site: &Site, id: u64) {
+    site.host(id).node(GROUP).unwrap().shutdown().await.unwrap();
+    site.await_ids(id, "state=stopped", &[7]).await;
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought_back() {
-    let hosts = &Hosts::start(2).await;
-    let run = async |words| run(hosts, 2, words).await;
-    hosts.create([7], 1).await;
-    stop_replica(hosts, 1).await;
+    let site = &Site::with_hosts(2).await;
+    let run = async |words| site.raftctl(2, words).await;
+    site.create([7], 1).await;
+    stop_replica(site, 1).await;
 
     says(
         &run("discard-group 7 --host 1 --yes").await,
@@ -74,7 +68,7 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
         0,
         "brought back copy 1",
     );
-    write(hosts).await;
+    write(site).await;
 
     says(
         &run("discard-group 7 --host 1 --yes --accept-loss --erase").await,
@@ -86,94 +80,90 @@ async fn the_last_replica_is_discarded_only_with_the_override_and_can_be_brought
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn a_replica_is_discarded_only_if_the_others_form_a_quorum() {
-    let hosts = &Hosts::start(3).await;
-    hosts.create([7], 3).await;
-    comes_to(hosts, 1, "can-stop 2 --group 7", 0, "can be stopped").await;
-    stop_replica(hosts, 3).await;
+    let site = &Site::with_hosts(3).await;
+    site.create([7], 3).await;
+    site.await_output(1, "can-stop 2 --group 7", 0, "can be stopped")
+        .await;
+    stop_replica(site, 3).await;
     assert_rejected(
-        hosts.post(1, "/groups/7/discard?node=2", "").await,
+        site.post(1, "/groups/7/discard?node=2", "").await,
         409,
         "may need",
     );
-    comes_to(hosts, 1, "discard-group 7 --host 3 --yes", 0, "deleted").await;
+    site.await_output(1, "discard-group 7 --host 3 --yes", 0, "deleted")
+        .await;
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn simultaneous_discards_leave_the_quorum() {
-    let hosts = &Hosts::start(3).await;
-    hosts.create([7], 3).await;
-    comes_to(hosts, 1, "can-stop 2 --group 7", 0, "can be stopped").await;
+    let site = &Site::with_hosts(3).await;
+    site.create([7], 3).await;
+    site.await_output(1, "can-stop 2 --group 7", 0, "can be stopped")
+        .await;
 
-    let discard = async |id| hosts.post(id, "/groups/7/discard?erase=true", "").await.0;
+    let discard = async |id| site.post(id, "/groups/7/discard?erase=true", "").await.0;
     let all = async || <[u16; 3]>::from(tokio::join!(discard(1), discard(2), discard(3)));
     until(all, |statuses| statuses.contains(&200)).await;
 
-    comes_to(hosts, 1, "can-stop 2 --group 7", 0, "can be stopped").await;
-    write(hosts).await;
+    site.await_output(1, "can-stop 2 --group 7", 0, "can be stopped")
+        .await;
+    write(site).await;
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn members_that_have_lost_their_data_do_not_count_as_copies() {
-    let hosts = &Hosts::start(3).await;
-    hosts.create([7], 3).await;
-    write(hosts).await;
+    let site = &Site::with_hosts(3).await;
+    site.create([7], 3).await;
+    write(site).await;
     for id in [2, 3] {
-        stop_replica(hosts, id).await;
+        stop_replica(site, id).await;
     }
     for id in [2, 3] {
-        hosts.host(id).erase(GROUP).await.unwrap();
+        site.host(id).erase(GROUP).await.unwrap();
     }
-    assert_rejected(
-        hosts.post(1, "/groups/7/discard", "").await,
-        409,
-        "may need",
-    );
+    assert_rejected(site.post(1, "/groups/7/discard", "").await, 409, "may need");
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn a_copy_of_a_healthy_group_is_dropped_without_an_override() {
-    let hosts = &Hosts::start(3).await;
-    hosts.create([7], 3).await;
-    comes_to(hosts, 1, "discard-group 7 --host 1 --yes", 0, "deleted").await;
-    comes_to(hosts, 1, "drop-copy 7 --host 1 --yes", 0, "erased copy 1").await;
-    assert_eq!(hosts.get(2, "/copies?node=1").await.1["copies"], json!([]));
+    let site = &Site::with_hosts(3).await;
+    site.create([7], 3).await;
+    site.await_output(1, "discard-group 7 --host 1 --yes", 0, "deleted")
+        .await;
+    site.await_output(1, "drop-copy 7 --host 1 --yes", 0, "erased copy 1")
+        .await;
+    assert_eq!(site.get(2, "/copies?node=1").await.1["copies"], json!([]));
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn a_replica_that_cannot_be_copied_is_erased_only_if_its_group_has_the_data() {
     let mut limits = HostLimits::default();
     limits.set_aside_bytes_max = 1;
-    let hosts = &Hosts::with_limits(3, limits).await;
-    hosts.create([7], 3).await;
-    hosts.create([8], 1).await;
-    comes_to(
-        hosts,
-        1,
-        "discard-group 7 --host 1 --yes",
-        0,
-        "no copy is kept",
-    )
-    .await;
+    let site = &Site::with_limits(3, limits).await;
+    site.create([7], 3).await;
+    site.create([8], 1).await;
+    site.await_output(1, "discard-group 7 --host 1 --yes", 0, "no copy is kept")
+        .await;
     assert_rejected(
-        hosts.post(1, "/groups/8/discard?accept_loss", "").await,
+        site.post(1, "/groups/8/discard?accept_loss", "").await,
         409,
         "--erase",
     );
-    assert_eq!(hosts.post(1, "/groups/8/restart", "").await.0, 200);
+    assert_eq!(site.post(1, "/groups/8/restart", "").await.0, 200);
 }
 
 #[cluster_test(host = "a host also has the routes of a node")]
 async fn every_route_that_changes_something_rejects_a_body_that_it_would_ignore() {
-    let hosts = Hosts::in_zones(&[""]).await;
-    hosts.create([7], 1).await;
+    let site = Site::in_zones(&[""]).await;
+    site.create([7], 1).await;
 
-    let (_, document) = hosts.get(1, "/openapi.json").await;
+    let (_, document) = site.get(1, "/openapi.json").await;
     for (path, item) in document["paths"].as_object().unwrap() {
         let Some(operation) = item.get("post") else {
             continue;
         };
         let path = path.replace("{group}", "7").replace("{host}", "1");
-        let answer = hosts.post(1, &path, r#"{"unused": 3}"#).await;
+        let answer = site.post(1, &path, r#"{"unused": 3}"#).await;
 
         if operation.get("requestBody").is_some() {
             assert!(matches!(answer.0, 400 | 409 | 422), "{path}: {answer:?}");
@@ -184,20 +174,16 @@ async fn every_route_that_changes_something_rejects_a_body_that_it_would_ignore(
             );
         }
     }
-    assert_eq!(hosts.get(1, "/host").await.1["is_draining"], false);
+    assert_eq!(site.get(1, "/host").await.1["is_draining"], false);
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
-    let hosts = Hosts::start(2).await;
-    hosts.create([7], 1).await;
+    let site = Site::with_hosts(2).await;
+    site.create([7], 1).await;
 
-    assert_rejected(
-        hosts.post(1, "/drain?host=2", "").await,
-        400,
-        "no parameter",
-    );
-    let resumed = hosts.post(1, "/resume?trace=1", "null").await;
+    assert_rejected(site.post(1, "/drain?host=2", "").await, 400, "no parameter");
+    let resumed = site.post(1, "/resume?trace=1", "null").await;
     assert_eq!(resumed.0, 200);
 
     for action in ["discard", "destroy", "bring-back", "drop-copy"] {
@@ -210,7 +196,7 @@ async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
             ("", "node=2", "no body"),
         ] {
             assert_rejected(
-                hosts.post(1, &format!("{route}{query}"), body).await,
+                site.post(1, &format!("{route}{query}"), body).await,
                 400,
                 words,
             );
@@ -218,27 +204,26 @@ async fn a_destructive_route_of_a_host_rejects_what_it_would_ignore() {
     }
 
     assert_rejected(
-        hosts.post(1, "/groups/7/discard?accept_loss=no", "").await,
+        site.post(1, "/groups/7/discard?accept_loss=no", "").await,
         400,
         "true or false",
     );
     assert_rejected(
-        hosts
-            .post(1, "/groups/7/discard?accept_loss=false", "{}")
+        site.post(1, "/groups/7/discard?accept_loss=false", "{}")
             .await,
         409,
         "only voter",
     );
-    assert_eq!(hosts.ids(1, "").await, [7]);
+    assert_eq!(site.ids(1, "").await, [7]);
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn an_operator_is_told_of_a_destruction_without_a_quorum_and_how_to_undo_it() {
-    let hosts = &Hosts::start(3).await;
-    let run = async |words| run(hosts, 1, words).await;
-    hosts.create([7], 3).await;
+    let site = &Site::with_hosts(3).await;
+    let run = async |words| site.raftctl(1, words).await;
+    site.create([7], 3).await;
     for id in 1..=3 {
-        let node = hosts.host(id).node(GROUP).unwrap();
+        let node = site.host(id).node(GROUP).unwrap();
         until(
             async || node.read_barrier(ReadMode::Linearizable).await,
             Result::is_ok,
@@ -246,15 +231,15 @@ async fn an_operator_is_told_of_a_destruction_without_a_quorum_and_how_to_undo_i
         .await
         .unwrap();
     }
-    stop_replica(hosts, 2).await;
-    stop_replica(hosts, 3).await;
+    stop_replica(site, 2).await;
+    stop_replica(site, 3).await;
     // A leader would still append the destruction.
-    hosts.await_ids(1, "state=leaderless", &[7]).await;
+    site.await_ids(1, "state=leaderless", &[7]).await;
     let destroyed = run("destroy-group 7 --yes").await;
     says(&destroyed, 0, "host 1 has acted alone");
     says(&destroyed, 0, "set aside as copy 1");
-    hosts.await_ids(2, "", &[]).await;
-    hosts.await_ids(3, "", &[]).await;
+    site.await_ids(2, "", &[]).await;
+    site.await_ids(3, "", &[]).await;
     says(&run("status --group 7").await, 1, "by one member alone");
 
     says(
@@ -262,19 +247,21 @@ async fn an_operator_is_told_of_a_destruction_without_a_quorum_and_how_to_undo_i
         0,
         "have no replica: 2, 3",
     );
-    comes_to(hosts, 1, "status", 1, "use `bring-back --leaderless").await;
+    site.await_output(1, "status", 1, "use `bring-back --leaderless")
+        .await;
     let second = says(&run("bring-back 7 --host 2").await, 0, "brought back");
     assert!(!second.contains("no quorum"), "{second}");
-    comes_to(hosts, 1, "status", 0, "healthy").await;
+    site.await_output(1, "status", 0, "healthy").await;
     says(&run("bring-back 7 --host 3").await, 1, "drop-copy");
-    comes_to(hosts, 1, "drop-copy 7 --host 3 --yes", 0, "erased").await;
+    site.await_output(1, "drop-copy 7 --host 3 --yes", 0, "erased")
+        .await;
 }
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn a_destroyed_group_is_reported_as_destroyed() {
-    let hosts = &Hosts::start(1).await;
-    hosts.create([7], 1).await;
-    let done = json_of(&run(hosts, 1, "destroy-group 7 --yes --json").await);
+    let site = &Site::with_hosts(1).await;
+    site.create([7], 1).await;
+    let done = json_of(&site.raftctl(1, "destroy-group 7 --yes --json").await);
     assert_eq!(
         done,
         json!({ "node": 1, "group": 7, "copy": null, "committed": true })
@@ -285,7 +272,7 @@ async fn a_destroyed_group_is_reported_as_destroyed() {
         "create-group 7 1=a:1",
     ] {
         says(
-            &run(hosts, 1, command).await,
+            &site.raftctl(1, command).await,
             1,
             "group 7 was destroyed, and",
         );
@@ -294,30 +281,34 @@ async fn a_destroyed_group_is_reported_as_destroyed() {
 
 #[cluster_test(host = "only a host deletes replicas")]
 async fn one_command_discards_the_conflicting_replicas_of_a_host_without_a_cluster_directory() {
-    let hosts = &Hosts::start(3).await;
-    hosts.create([7, 8], 1).await;
+    let site = &Site::with_hosts(3).await;
+    site.create([7, 8], 1).await;
     let alone = Membership::of_voters([(3, "c:1")]).unwrap();
-    hosts.create_on(3, [7, 8, 9], &alone).await;
+    site.create_on(3, [7, 8, 9], &alone).await;
     for group in [7, 8] {
-        let node = hosts.host(1).node(GroupId::new(group)).unwrap();
+        let node = site.host(1).node(GroupId::new(group)).unwrap();
         let change = MembershipChange::new().add_learner(3, "c:1");
         let add = async || node.ensure_membership(change.clone()).await.is_ok();
         until(add, |is_added| *is_added).await;
     }
-    comes_to(hosts, 1, "status", 1, "discard-group --conflicts").await;
+    site.await_output(1, "status", 1, "discard-group --conflicts")
+        .await;
 
     let discard = "discard-group --conflicts --host 3";
-    comes_to(hosts, 1, &format!("{discard} --dry-run"), 0, "2 of 2").await;
-    comes_to(hosts, 1, &format!("{discard} --yes"), 1, "--accept-loss").await;
+    site.await_output(1, &format!("{discard} --dry-run"), 0, "2 of 2")
+        .await;
+    site.await_output(1, &format!("{discard} --yes"), 1, "--accept-loss")
+        .await;
 
     // An election hides a conflict for a moment.
     let set_aside = async || {
-        run(hosts, 1, &format!("{discard} --yes --accept-loss")).await;
-        let copies = hosts.host(3).copies(0).await.unwrap();
+        site.raftctl(1, &format!("{discard} --yes --accept-loss"))
+            .await;
+        let copies = site.host(3).copies(0).await.unwrap();
         [7, 8, 9].map(|id| copies.iter().any(|it| it.group.get() == id))
     };
     until(set_aside, |it| *it == [true, true, false]).await;
-    comes_to(hosts, 1, "status", 0, "healthy").await;
+    site.await_output(1, "status", 0, "healthy").await;
 }
 
 async fn post(group: &Group, id: usize, path: &str, body: &str) -> (u16, Value) {

@@ -4,12 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
 
 use futures_util::future::join_all;
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, HostAdmin};
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::StoreKind;
 use raft_conformance::files::read_files;
 use raft_core::FormerIncarnations;
 use raft_core::host::{GroupInfo, Host, StoredGroup};
@@ -18,36 +17,14 @@ use raft_core::memory::Network;
 use raft_core::node::{Node, ProposeOptions};
 use raft_core::store::DirectoryPerGroup;
 use raft_core::store::StableRecord as _;
-use raft_core::units::ByteSize;
 use raft_core::{MembershipChange, ReadMode};
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::common::{Last, fetch, listen, raftctl, says, until, voters};
-use crate::hosts::serve;
-
-/// The directories of hosts, named by their ids.
-pub(crate) struct Place {
-    root: TempDir,
-    kind: StoreKind,
-}
+use crate::place::Place;
+use crate::site::serve;
 
 impl Place {
-    pub(crate) fn new(kind: StoreKind) -> Self {
-        let root = raft_conformance::directory();
-        Self { root, kind }
-    }
-
-    pub(crate) fn path(&self, name: impl std::fmt::Display) -> PathBuf {
-        self.root.path().join(name.to_string())
-    }
-
-    pub(crate) fn store(&self, id: u64) -> StoreConfig {
-        let mut store = StoreConfig::new(self.kind, self.path(id));
-        store.wal.segment = ByteSize(256 << 10);
-        store
-    }
-
     pub(crate) async fn start(&self, ids: &[u64]) -> Vec<Host> {
         let (network, mut hosts) = (Network::new(), Vec::new());
         for id in ids.iter().copied() {

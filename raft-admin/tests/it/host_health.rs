@@ -1,157 +1,112 @@
 //! The probes, `raftctl` and the metrics show one verdict on hosts.
 
-use std::collections::BTreeMap;
-use std::process::Output;
-
-use raft_admin::backup::BackupConfig;
 use raft_admin::host_router;
 use raft_admin::http::HttpClient;
-use raft_admin::server::{Access, AdminOptions};
+use raft_admin::server::Access;
 use raft_core::message::Body;
-use raft_test_support::{Disk, Hosts, group, id, members, succeeds};
+use raft_test_support::{group, id, members, succeeds};
 use serde_json::json;
-use tokio_util::sync::DropGuard;
 
-use crate::common::{
-    PATIENCE, fetch, listen, output_of, post_json, raftctl, said, says, unhurried, until,
-};
-use crate::hosts::serve;
+use crate::common::{PATIENCE, fetch, says, unhurried, until};
+use crate::site::Site;
 
-/// Three hosts with their admin APIs. Each API gets the URLs of those that were started before it.
-struct Served {
-    hosts: Hosts,
-    apis: BTreeMap<u64, (String, DropGuard)>,
-}
+impl Site {
+    /// Three healthy hosts with three groups, which host 1 has created.
+    async fn healthy(adjust: impl FnOnce(&mut Self)) -> Self {
+        let mut site = Self::unstarted(3);
+        site.has_books = true;
+        adjust(&mut site);
+        site.start(&[1, 2, 3]).await;
+        site.probe_says(3, 200, "ready").await;
 
-impl Served {
-    /// Healthy hosts with three groups, which host 1 has created.
-    async fn start(adjust: impl FnOnce(&mut Hosts)) -> Self {
-        let mut hosts = Hosts::unstarted(3);
-        hosts.config = unhurried();
-        adjust(&mut hosts);
-        hosts.start_all().await;
-        let apis = BTreeMap::new();
-        let mut served = Self { hosts, apis };
-        for host in 1..=3 {
-            served.serve(host, BackupConfig::default()).await;
-        }
-        served.probe_says(3, 200, "ready").await;
         for number in 1..=3 {
-            let create = served.hosts.host(1).create(group(number), members(3));
+            let create = site.host(1).create(group(number), members(3));
             create.within(PATIENCE).await.unwrap();
         }
-        served.becomes_healthy().await;
-        served
-    }
-
-    async fn serve(&mut self, host: u64, backups: BackupConfig) {
-        self.apis.remove(&host);
-        let (listener, url) = listen("http", "/raft").await;
-        let options = AdminOptions::new(Access::Loopback)
-            .url(&url)
-            .backups(backups);
-        let options = options.others(self.apis.values().map(|(url, _)| url));
-        let api = host_router(self.hosts.host(host).clone(), options);
-        self.apis.insert(host, (url, serve(listener, api)));
-    }
-
-    async fn lose_disk(&mut self, host: u64) {
-        self.apis.remove(&host);
-        self.hosts.crash(host).await;
-        self.hosts.disks.insert(host, Disk::default());
-    }
-
-    async fn restart(&mut self, host: u64) {
-        self.hosts.start(host).await;
-        self.serve(host, BackupConfig::default()).await;
-    }
-
-    async fn get(&self, host: u64, path: &str) -> (u16, String) {
-        fetch(&HttpClient::new(), &format!("{}{path}", self.apis[&host].0)).await
+        site.becomes_healthy().await;
+        site
     }
 
     async fn probe_says(&self, host: u64, status: u16, words: &str) {
-        let probe = async || self.get(host, "/readyz").await;
+        let probe = async || self.get_text(host, "/readyz").await;
         until(probe, |it| it.0 == status && it.1.contains(words)).await;
     }
 
-    async fn run(&self, words: &str) -> Output {
-        let mut command = raftctl(words);
-        command.env("RAFT_NODES", &self.apis[&1].0);
-        output_of(command).await
-    }
-
     async fn status_says(&self, code: i32, words: &str) {
-        let is_wanted = |it: &Output| it.status.code() == Some(code) && said(it).contains(words);
-        until(async || self.run("status").await, is_wanted).await;
+        self.await_output(1, "status", code, words).await;
     }
 
     async fn becomes_healthy(&self) {
-        let waited = self.run("wait --tolerance 1 --node 3 --within 60s").await;
+        let wait = "wait --tolerance 1 --node 3 --within 60s";
+        let waited = self.raftctl(1, wait).await;
         says(&waited, 0, "every group can lose 1 more host");
     }
 }
 
 #[tokio::test]
 async fn an_emptied_host_is_neither_ready_nor_healthy_until_every_group_can_rely_on_it() {
-    let mut served = Served::start(|_| {}).await;
-    served.lose_disk(3).await;
-    served.hosts.network.isolate(3);
-    served.restart(3).await;
-    assert_eq!(served.get(3, "/readyz").await.0, 503);
-    served.status_says(0, "host 3 lacks 3 replicas").await;
-    served.probe_says(3, 503, "its peers expect").await;
+    let mut site = Site::healthy(|_| {}).await;
+    site.lose_disk(3).await;
+    site.network.isolate(3);
+    site.start(&[3]).await;
+    assert_eq!(site.get_text(3, "/readyz").await.0, 503);
+    site.status_says(0, "host 3 lacks 3 replicas").await;
+    site.probe_says(3, 503, "its peers expect").await;
 
-    served.hosts.network.heal();
-    served.hosts.network.lose_when(|it| {
+    site.network.heal();
+    site.network.lose_when(|it| {
         it.to == id(3) && it.group == group(2) && matches!(it.body, Body::Append { .. })
     });
-    served.probe_says(3, 503, "of 1 replica").await;
-    served.status_says(0, "its vote in 1 group").await;
-    says(&served.run("can-stop 2").await, 1, "do not stop host 2");
+    site.probe_says(3, 503, "of 1 replica").await;
+    site.status_says(0, "its vote in 1 group").await;
     says(
-        &served.run("wait available --node 3 --within 1ms").await,
+        &site.raftctl(1, "can-stop 2").await,
+        1,
+        "do not stop host 2",
+    );
+    says(
+        &site
+            .raftctl(1, "wait available --node 3 --within 1ms")
+            .await,
         1,
         "waited",
     );
 
-    served.hosts.network.heal();
-    served.probe_says(3, 200, "ready").await;
-    served.lose_disk(2).await;
-    served.restart(2).await;
-    served.becomes_healthy().await;
+    site.network.heal();
+    site.probe_says(3, 200, "ready").await;
+    site.lose_disk(2).await;
+    site.start(&[2]).await;
+    site.becomes_healthy().await;
 }
 
 #[tokio::test]
 async fn a_replica_without_a_vote_counts_nowhere() {
-    let mut served = Served::start(|it| it.config.rejoin_with_empty_stores = false).await;
-    served.lose_disk(3).await;
-    served.restart(3).await;
+    let mut site = Site::healthy(|it| it.config.rejoin_with_empty_stores = false).await;
+    site.lose_disk(3).await;
+    site.start(&[3]).await;
 
-    served
-        .status_says(0, "host 3 has no vote in 3 groups")
-        .await;
-    served.status_says(0, "not every group can lose").await;
+    site.status_says(0, "host 3 has no vote in 3 groups").await;
+    site.status_says(0, "not every group can lose").await;
 
-    says(&served.run("can-stop 2").await, 1, "1, 2, 3");
+    says(&site.raftctl(1, "can-stop 2").await, 1, "1, 2, 3");
     says(
-        &served.run("can-stop 3 --within 60s").await,
+        &site.raftctl(1, "can-stop 3 --within 60s").await,
         0,
         "keeps its quorum",
     );
     says(
-        &served.run("drain 2").await,
+        &site.raftctl(1, "drain 2").await,
         0,
         "warning: do not stop host 2",
     );
 
     says(
-        &served.run("groups --finding old_disk").await,
+        &site.raftctl(1, "groups --finding old_disk").await,
         0,
         "follower",
     );
 
-    let (_, metrics) = served.get(3, "/metrics").await;
+    let (_, metrics) = site.get_text(3, "/metrics").await;
     assert!(
         metrics.contains("raft_host_is_ready{node=\"3\"} 0"),
         "{metrics}"
@@ -160,47 +115,46 @@ async fn a_replica_without_a_vote_counts_nowhere() {
 
 #[tokio::test]
 async fn after_two_lost_disks_the_status_advises_a_recovery() {
-    let mut served = Served::start(|_| {}).await;
-    served.lose_disk(2).await;
-    served.lose_disk(3).await;
-    served.status_says(1, "3 replicas without a leader").await;
-    served.status_says(1, "cannot replace it").await;
-    served.restart(2).await;
-    served.restart(3).await;
-    served.status_says(1, "use `recover DIRECTORY").await;
-    assert_eq!(served.get(3, "/readyz").await.0, 503);
+    let mut site = Site::healthy(|_| {}).await;
+    site.lose_disk(2).await;
+    site.lose_disk(3).await;
+    site.status_says(1, "3 replicas without a leader").await;
+    site.status_says(1, "cannot replace it").await;
+    site.start(&[2]).await;
+    site.start(&[3]).await;
+    site.status_says(1, "use `recover DIRECTORY").await;
+    assert_eq!(site.get_text(3, "/readyz").await.0, 503);
 }
 
 #[tokio::test]
 async fn full_disks_of_idle_followers_are_an_outage() {
-    let set_free = |hosts: &Hosts, bytes| {
-        hosts.disks[&2].set_free_bytes(bytes);
-        hosts.disks[&3].set_free_bytes(bytes);
+    let set_free = |site: &Site, bytes| {
+        site.disks[&2].set_free_bytes(bytes);
+        site.disks[&3].set_free_bytes(bytes);
     };
-    let served = Served::start(|hosts| set_free(hosts, 1 << 40)).await;
-    set_free(&served.hosts, 0);
-    served.status_says(1, "no quorum can store a write").await;
-    served.probe_says(2, 503, "full").await;
-    set_free(&served.hosts, 1 << 40);
-    served.becomes_healthy().await;
+    let site = Site::healthy(|site| set_free(site, 1 << 40)).await;
+    set_free(&site, 0);
+    site.status_says(1, "no quorum can store a write").await;
+    site.probe_says(2, 503, "full").await;
+    set_free(&site, 1 << 40);
+    site.becomes_healthy().await;
 }
 
 #[tokio::test]
 async fn a_failed_group_fails_the_status_but_no_host_and_its_probes_hide_the_reason() {
-    let mut served = Served::start(|_| {}).await;
-    let create = served.hosts.host(1).create(group(7), members(1));
+    let mut site = Site::healthy(|_| {}).await;
+    let create = site.host(1).create(group(7), members(1));
     let node = succeeds(create.into_future()).await;
     node.propose("panic").await.unwrap_err();
-    served.status_says(1, "1 stopped replica").await;
+    site.status_says(1, "1 stopped replica").await;
     assert!(
-        served
-            .get(1, "/groups/7/status")
+        site.get_text(1, "/groups/7/status")
             .await
             .1
             .contains("told to panic")
     );
     let of_node = crate::common::serve(raft_admin::server::router(node, Access::Loopback)).await;
-    for url in [of_node, format!("{}/groups/7", served.apis[&1].0)] {
+    for url in [of_node, format!("{}/groups/7", site.url(1))] {
         for probe in ["healthz", "readyz"] {
             let (status, text) = fetch(&HttpClient::new(), &format!("{url}/{probe}")).await;
             assert_eq!(status, 503);
@@ -210,65 +164,63 @@ async fn a_failed_group_fails_the_status_but_no_host_and_its_probes_hide_the_rea
             );
         }
     }
-    served.serve(1, BackupConfig::default()).await;
-    served.probe_says(1, 200, "ready").await;
+    site.replace_api(1).await;
+    site.probe_says(1, 200, "ready").await;
 }
 
 #[tokio::test]
 async fn a_host_whose_groups_were_recovered_without_it_is_not_ready() {
-    let served = Served::start(|_| {}).await;
-    let cluster = served.hosts.host(1).identity().cluster.to_string();
+    let site = Site::healthy(|_| {}).await;
+    let cluster = site.host(1).identity().cluster.to_string();
     let announce = async |epochs| {
         let news = json!({ "from": 9, "cluster": cluster, "known": {}, "recovered": epochs });
-        let request = post_json(&format!("{}/nodes", served.apis[&2].0), &news.to_string());
-        assert_eq!(HttpClient::new().send(request).await.unwrap().status(), 200);
+        assert_eq!(site.post(2, "/nodes", &news.to_string()).await.0, 200);
     };
     announce(json!({ "1": 5 })).await;
-    served
-        .status_says(0, "1 replica that a recovery has given up")
+    site.status_says(0, "1 replica that a recovery has given up")
         .await;
-    served.probe_says(2, 200, "ready").await;
+    site.probe_says(2, 200, "ready").await;
     announce(json!({ "1": 5, "2": 5, "3": 5 })).await;
-    served.probe_says(2, 503, "a recovery").await;
-    served.status_says(0, "has given up (1, 2, 3)").await;
+    site.probe_says(2, 503, "a recovery").await;
+    site.status_says(0, "has given up (1, 2, 3)").await;
 }
 
 #[tokio::test]
 async fn the_reason_why_a_host_declines_a_replica_is_shown_until_it_has_the_replica() {
-    let served = Served::start(|_| {}).await;
-    served.hosts.books[&3].state().failing.insert(9);
-    let create = served.hosts.host(1).create(group(9), members(3));
+    let site = Site::healthy(|_| {}).await;
+    site.books[&3].state().failing.insert(9);
+    let create = site.host(1).create(group(9), members(3));
     let created = tokio::spawn(create.within(PATIENCE).into_future());
-    served.status_says(1, "declined group 9: ").await;
-    let repeated = served
-        .run("create-group 9 1=a:1 2=b:1 3=c:1 --if-absent --within 1ms")
+    site.status_says(1, "declined group 9: ").await;
+    let repeated = site
+        .raftctl(
+            1,
+            "create-group 9 1=a:1 2=b:1 3=c:1 --if-absent --within 1ms",
+        )
         .await;
     says(&repeated, 1, "Host 3 has declined its replica: ");
-    served.hosts.books[&3].state().failing.clear();
-    served.hosts.host(1).restart(group(9)).await.unwrap();
-    served.becomes_healthy().await;
-    assert_eq!(served.hosts.status(3).await.health.declined, None);
+    site.books[&3].state().failing.clear();
+    site.host(1).restart(group(9)).await.unwrap();
+    site.becomes_healthy().await;
+    assert_eq!(site.status(3).await.health.declined, None);
     created.abort();
 }
 
 #[tokio::test]
 async fn groups_without_backups_are_reported_until_they_have_one() {
-    let mut served = Served::start(|_| {}).await;
+    let mut site = Site::healthy(|_| {}).await;
     let place = tempfile::tempdir().unwrap();
-    let mut backups = BackupConfig::default();
-    backups.directory = Some(place.path().into());
-    backups.every = raft_core::units::HumanDuration::from_millis(1_000);
+    site.backups.directory = Some(place.path().into());
+    site.backups.every = raft_core::units::HumanDuration::from_millis(1_000);
     let obstacle = place.path().join("g2");
     std::fs::write(&obstacle, "not a folder").unwrap();
-    served.serve(3, backups.clone()).await;
-    served.status_says(0, "without scheduled backups").await;
-    served.serve(2, backups.clone()).await;
-    served.serve(1, backups).await;
-    served
-        .status_says(0, "1 group without a recent backup")
-        .await;
+    site.replace_api(3).await;
+    site.status_says(0, "without scheduled backups").await;
+    site.replace_api(2).await;
+    site.replace_api(1).await;
+    site.status_says(0, "1 group without a recent backup").await;
     std::fs::remove_file(obstacle).unwrap();
-    served.becomes_healthy().await;
+    site.becomes_healthy().await;
 }
 
 #[cfg(feature = "certs")]
@@ -276,7 +228,8 @@ async fn groups_without_backups_are_reported_until_they_have_one() {
 async fn rejected_tls_files_are_reported_until_they_are_fixed() {
     use raft_admin::certs::{make, section};
     use raft_admin::http::Credentials;
-    use raft_admin::server::router;
+    use raft_admin::server::{AdminOptions, router};
+    use raft_test_support::Hosts;
 
     let place = tempfile::tempdir().unwrap();
     make("orders", &[1], place.path(), 365).unwrap();
@@ -308,36 +261,32 @@ async fn rejected_tls_files_are_reported_until_they_are_fixed() {
 
 #[tokio::test]
 async fn a_disk_that_stalls_in_one_group_counts_in_the_idle_ones_too() {
-    let served = Served::start(|hosts| hosts.disks[&3].state().may_block = true).await;
-    served.hosts.disks[&3].gate.close();
-    served.hosts.write(1..=1, 0..1).await;
-    served.status_says(0, "the disk of host 3").await;
-    let health = async || served.get(1, "/hosts").await.1;
+    let site = Site::healthy(|site| site.disks[&3].state().may_block = true).await;
+    site.disks[&3].gate.close();
+    site.write(1..=1, 0..1).await;
+    site.status_says(0, "the disk of host 3").await;
+    let health = async || site.get_text(1, "/hosts").await.1;
     until(health, |it| it.contains(r#""under_replicated_groups":3"#)).await;
-    served.probe_says(3, 503, "stalled").await;
-    served.hosts.disks[&3].gate.open();
-    served.becomes_healthy().await;
+    site.probe_says(3, 503, "stalled").await;
+    site.disks[&3].gate.open();
+    site.becomes_healthy().await;
 }
 
 #[tokio::test]
 async fn a_disk_that_stalls_is_reported_although_no_replica_runs() {
-    let mut hosts = Hosts::unstarted(1);
-    hosts.disks[&1].state().may_block = true;
-    hosts.start_all().await;
-    let apis = BTreeMap::new();
-    let mut served = Served { hosts, apis };
-    served.serve(1, BackupConfig::default()).await;
-    served.hosts.disks[&1].gate.close();
-    let create = served.hosts.host(1).create(group(1), members(1));
+    let mut site = Site::unstarted(1);
+    site.disks[&1].state().may_block = true;
+    site.start(&[1]).await;
+    site.disks[&1].gate.close();
+    let create = site.host(1).create(group(1), members(1));
     let stall = async {
-        served.probe_says(1, 503, "stalled").await;
-        served
-            .status_says(0, "the disk of host 1 has completed no write")
+        site.probe_says(1, 503, "stalled").await;
+        site.status_says(0, "the disk of host 1 has completed no write")
             .await;
-        served.hosts.disks[&1].gate.open();
+        site.disks[&1].gate.open();
     };
     tokio::join!(create.within(PATIENCE), stall).0.unwrap();
-    served.probe_says(1, 200, "ready").await;
+    site.probe_says(1, 200, "ready").await;
 }
 
 #[cfg(feature = "wal")]
@@ -369,7 +318,7 @@ async fn a_loss_of_unknown_groups_is_reported_until_an_operator_deletes_its_reco
 #[tokio::test]
 async fn the_record_of_a_loss_is_retired_when_the_cluster_directory_misses_no_group() {
     use raft_admin::cluster::DirectoryOptions;
-    use raft_admin::server::HostAdmin;
+    use raft_admin::server::{AdminOptions, HostAdmin};
     use raft_backends::{StoreConfig, StoreKind};
     use raft_core::host::Host;
     use raft_core::memory::Network;

@@ -18,13 +18,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::common::{
     Last, fetch, in_memory, listen, output_of, post_json, raftctl, says, text_of, until,
 };
-use crate::hosts::{Hosts, serve};
+use crate::site::{Site, serve};
 
 const GROUP: GroupId = GroupId::new(7);
 
 /// Gives each host a server whose every route is for [`GROUP`], and describes the request. Returns their URLs.
-async fn echo_servers(hosts: &Hosts) -> (Vec<String>, Vec<DropGuard>) {
-    let listening = hosts.urls.iter().map(|_| listen("http", ""));
+async fn echo_servers(site: &Site) -> (Vec<String>, Vec<DropGuard>) {
+    let listening = site.running.keys().map(|_| listen("http", ""));
     let (listeners, urls): (Vec<_>, Vec<String>) = join_all(listening).await.into_iter().unzip();
     let admin_urls: Vec<String> = urls.iter().map(|url| format!("{url}/raft")).collect();
     let servers = (1..).zip(listeners).map(|(id, listener)| {
@@ -34,7 +34,7 @@ async fn echo_servers(hosts: &Hosts) -> (Vec<String>, Vec<DropGuard>) {
             ..Tokens::default()
         });
         let options = AdminOptions::new(tokens).url(&admin_urls[id - 1]);
-        let admin = HostAdmin::new(hosts.host(id).clone(), options.others(&admin_urls));
+        let admin = HostAdmin::new(site.host(id as u64).clone(), options.others(&admin_urls));
         let echo = move |uri: Uri, headers: HeaderMap, body: String| async move {
             let header = |name| headers.get(name).map(|it| it.to_str().unwrap());
             let (token, origin) = (header("authorization"), header("origin"));
@@ -63,14 +63,14 @@ async fn echo(url: &str, headers: &[(&str, &str)]) -> Value {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_forwarded_request_keeps_its_path_body_and_token_and_never_gets_the_token_of_a_host() {
-    let hosts = Hosts::with_access(2, &Access::Loopback).await;
-    let (urls, _servers) = echo_servers(&hosts).await;
+    let site = Site::with_access(2, &Access::Loopback).await;
+    let (urls, _servers) = echo_servers(&site).await;
     assert_eq!(
         echo(&urls[1], &[]).await["host"],
         2,
         "no host has the group"
     );
-    hosts.create([7], 1).await;
+    site.create([7], 1).await;
     let forwarded = async |headers: &[(&str, &str)]| {
         until(async || echo(&urls[1], headers).await, |it| it["host"] == 1).await
     };
@@ -91,21 +91,21 @@ async fn a_forwarded_request_keeps_its_path_body_and_token_and_never_gets_the_to
 
 #[cluster_test(host = "only a host has many groups")]
 async fn requests_follow_a_group_to_a_host_that_still_runs_it() {
-    let hosts = Hosts::with_access(3, &Access::Loopback).await;
-    let (urls, _servers) = echo_servers(&hosts).await;
-    hosts.create([7], 2).await;
+    let site = Site::with_access(3, &Access::Loopback).await;
+    let (urls, _servers) = echo_servers(&site).await;
+    site.create([7], 2).await;
     let host = async || echo(&urls[2], &[]).await["host"].as_u64();
     let first = until(host, |id| matches!(id, Some(1 | 2))).await.unwrap();
-    let node = hosts.host(first.try_into().unwrap()).node(GROUP);
+    let node = site.host(first).node(GROUP);
     node.unwrap().shutdown().await.unwrap();
     until(host, |id| *id == Some(3 - first)).await;
 }
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_request_that_cannot_reach_its_replica_goes_to_the_next_one_with_its_body() {
-    let hosts = Hosts::with_access(3, &Access::Loopback).await;
-    let (urls, mut servers) = echo_servers(&hosts).await;
-    hosts.create([7], 2).await;
+    let site = Site::with_access(3, &Access::Loopback).await;
+    let (urls, mut servers) = echo_servers(&site).await;
+    site.create([7], 2).await;
     let knows_all = async || {
         let request = Request::get(format!("{}/raft/hosts", urls[2]))
             .header("authorization", "Bearer secret of the hosts");
@@ -127,10 +127,10 @@ async fn a_request_that_cannot_reach_its_replica_goes_to_the_next_one_with_its_b
 
 #[cluster_test(host = "only a host has many groups")]
 async fn without_a_directory_a_group_is_missing_only_if_every_host_says_so() {
-    let mut hosts = Hosts::start(2).await;
-    hosts.create([7], 1).await;
-    let options = AdminOptions::new(Access::Loopback).others(&hosts.urls[..1]);
-    let admin = HostAdmin::new(hosts.host(2).clone(), options);
+    let mut site = Site::with_hosts(2).await;
+    site.create([7], 1).await;
+    let options = AdminOptions::new(Access::Loopback).others([site.url(1)]);
+    let admin = HostAdmin::new(site.host(2).clone(), options);
     assert_eq!(admin.absence(GROUP).await.status(), 503);
     until(
         async || admin.absence(GroupId::new(8)).await,
@@ -142,19 +142,18 @@ async fn without_a_directory_a_group_is_missing_only_if_every_host_says_so() {
         |it| it.message.ends_with("ask host 1"),
     )
     .await;
-    hosts.stop(1).await;
+    site.stop(&[1]).await;
     assert_eq!(admin.absence(GROUP).await.code, "unavailable");
 }
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_host_announces_itself_to_a_lone_node_that_knows_no_url() {
-    let hosts = Hosts::start(1).await;
-    hosts.create([7], 1).await;
-    let lone = in_memory(&hosts.network, 2, 0, Last::default()).group(GROUP);
+    let site = Site::with_hosts(1).await;
+    site.create([7], 1).await;
+    let lone = in_memory(&site.network, 2, 0, Last::default()).group(GROUP);
     let lone = lone.cluster(ClusterId::from_name("orders")).start().await;
     let add = MembershipChange::new().add_learner(2, "b:1");
-    hosts
-        .host(1)
+    site.host(1)
         .node(GROUP)
         .unwrap()
         .change_membership(add)
@@ -166,7 +165,7 @@ async fn a_host_announces_itself_to_a_lone_node_that_knows_no_url() {
     let _lone = serve(listener, router(lone.unwrap(), options(&url)));
     let _host = serve(
         of_host,
-        host_router(hosts.host(1).clone(), options(&host_url).others([&url])),
+        host_router(site.host(1).clone(), options(&host_url).others([&url])),
     );
     for url in [
         format!("{url}/cluster"),
@@ -178,8 +177,8 @@ async fn a_host_announces_itself_to_a_lone_node_that_knows_no_url() {
 }
 
 /// Announces epoch 5 of [`GROUP`] in the name of this lone node.
-async fn announce(hosts: &Hosts, url: &str, node: u64) {
-    let cluster = hosts.host(1).identity().cluster.to_string();
+async fn announce(site: &Site, url: &str, node: u64) {
+    let cluster = site.host(1).identity().cluster.to_string();
     let news =
         json!({"from": node, "cluster": cluster, "group": 7, "known": {}, "recovery_epoch": 5});
     let request = post_json(&format!("{url}/nodes"), &news.to_string());
@@ -188,12 +187,12 @@ async fn announce(hosts: &Hosts, url: &str, node: u64) {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_recovered_copy_of_a_member_leaves_the_group_ready_while_all_voters_run() {
-    let hosts = Hosts::start(2).await;
-    hosts.create([7], 2).await;
-    announce(&hosts, &hosts.urls[0], 2).await;
+    let site = Site::with_hosts(2).await;
+    site.create([7], 2).await;
+    announce(&site, site.url(1), 2).await;
     // The announcement counts for longer than this waits.
     until(
-        async || hosts.get(1, "/groups/7/readyz").await.0,
+        async || site.get(1, "/groups/7/readyz").await.0,
         |it| *it == 200,
     )
     .await;
@@ -201,18 +200,18 @@ async fn a_recovered_copy_of_a_member_leaves_the_group_ready_while_all_voters_ru
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_recovered_copy_of_a_host_does_not_replace_its_url() {
-    let hosts = Hosts::start(2).await;
-    hosts.create([7], 2).await;
+    let site = Site::with_hosts(2).await;
+    site.create([7], 2).await;
     let (_listener, url) = listen("http", "/raft").await;
-    let cluster = hosts.host(1).identity().cluster.to_string();
+    let cluster = site.host(1).identity().cluster.to_string();
     let known = json!({"2": {"url": url, "since": u64::MAX / 2, "is_host": true}});
     let news = json!({"from": 2, "cluster": cluster, "known": known, "recovered": {"7": 5}});
-    let request = post_json(&format!("{}/nodes", hosts.urls[0]), &news.to_string());
+    let request = post_json(&format!("{}/nodes", site.url(1)), &news.to_string());
     let answer = text_of(HttpClient::new().send(request).await.unwrap()).await;
     let answer: Value = serde_json::from_str(&answer).unwrap();
-    assert_eq!(answer["known"]["2"]["url"], hosts.urls[1]);
+    assert_eq!(answer["known"]["2"]["url"], site.url(2));
     until(
-        async || hosts.get(1, "/groups/7/readyz").await.0,
+        async || site.get(1, "/groups/7/readyz").await.0,
         |it| *it == 200,
     )
     .await;
@@ -220,19 +219,19 @@ async fn a_recovered_copy_of_a_host_does_not_replace_its_url() {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_fenced_replica_takes_no_scheduled_backup() {
-    let (hosts, place) = (Hosts::start(1).await, tempfile::tempdir().unwrap());
-    hosts.create([7], 1).await;
+    let (site, place) = (Site::with_hosts(1).await, tempfile::tempdir().unwrap());
+    site.create([7], 1).await;
     let mut backups = BackupConfig::default();
     backups.directory = Some(place.path().into());
     backups.every = raft_core::units::HumanDuration(std::time::Duration::from_secs(1));
     let admin = HostAdmin::new(
-        hosts.host(1).clone(),
+        site.host(1).clone(),
         AdminOptions::new(Access::Loopback).backups(backups),
     );
     let (listener, url) = listen("http", "/raft").await;
     let _server = serve(listener, admin.router());
     let events = async || {
-        announce(&hosts, &url, 2).await;
+        announce(&site, &url, 2).await;
         fetch(&HttpClient::new(), &format!("{url}/host")).await.1
     };
     until(events, |it| {
@@ -247,12 +246,12 @@ async fn a_fenced_replica_takes_no_scheduled_backup() {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn the_backup_of_a_hosted_group_names_its_id_and_label() {
-    let (hosts, place) = (Hosts::start(1).await, tempfile::tempdir().unwrap());
-    hosts.create([7, 8], 1).await;
+    let (site, place) = (Site::with_hosts(1).await, tempfile::tempdir().unwrap());
+    site.create([7, 8], 1).await;
     let run = async |words| {
         let mut command = raftctl(words);
         command
-            .env("RAFT_NODES", &hosts.urls[0])
+            .env("RAFT_NODES", site.url(1))
             .current_dir(place.path());
         output_of(command).await
     };
@@ -277,9 +276,9 @@ async fn the_backup_of_a_hosted_group_names_its_id_and_label() {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn the_dashboard_of_hosts_uses_only_metrics_that_a_host_has() {
-    let hosts = Hosts::in_zones(&[""; 2]).await;
-    hosts.create([7], 2).await;
-    let (_, metrics) = hosts.get(1, "/metrics").await;
+    let site = Site::in_zones(&[""; 2]).await;
+    site.create([7], 2).await;
+    let (_, metrics) = site.get(1, "/metrics").await;
     let dashboard = include_str!("../../grafana/hosts.json");
     serde_json::from_str::<Value>(dashboard).unwrap();
     assert!(!dashboard.contains("$group"));

@@ -12,20 +12,20 @@ use tokio::time::interval;
 
 use super::browser::Browser;
 use crate::common::{until, voters};
-use crate::hosts::Hosts;
+use crate::site::Site;
 
 pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
     let label = r#"<b>bold</b> & {"id":1"#;
-    let mut hosts = Handle::current().block_on(async {
-        let hosts = Hosts::steady(3).await;
-        hosts.create(1..=3, 3).await;
-        hosts.create(4..=60, 1).await;
-        let create = hosts.host(1).create(GroupId::new(u64::MAX), voters(1));
+    let mut site = Handle::current().block_on(async {
+        let site = Site::steady(3).await;
+        site.create(1..=3, 3).await;
+        site.create(4..=60, 1).await;
+        let create = site.host(1).create(GroupId::new(u64::MAX), voters(1));
         create.label(label).await.unwrap();
-        hosts
+        site
     });
     // Most groups have no replica on this host.
-    browser.open(&hosts.urls[1]);
+    browser.open(site.url(2));
     browser.sees("#progress", "3 of 3 hosts answer, and lead 61 groups");
     browser.click("#next");
     let first = "#groups tbody tr:first-child";
@@ -39,7 +39,7 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
     browser.click("button[data-action=drain][data-host='2']");
     browser.answer(&[]);
     browser.sees("#hosts tbody tr:nth-child(2)", "drained");
-    Handle::current().block_on(hosts.stop(3));
+    Handle::current().block_on(site.stop(&[3]));
     browser.sees("#hosts tr.down", "does not answer");
     browser.click("button[data-state=behind][data-host='1']");
     browser.sees("#groups tbody tr:last-child", "shard 3");
@@ -54,12 +54,12 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
 
 pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
     let runtime = Handle::current();
-    let mut hosts = runtime.block_on(Hosts::in_zones(&["east", "west", "<i>north", "east"]));
-    let directory = hosts.admin(1).directory().unwrap().clone();
+    let mut site = runtime.block_on(Site::in_zones(&["east", "west", "<i>north", "east"]));
+    let directory = site.admin(1).directory().unwrap().clone();
     let name = "<b>acme</b>";
     let acme = runtime.block_on(directory.get_or_create(name)).unwrap();
     // Host 2 is alone in its zone, so it has a replica.
-    let replica = async || hosts.host(2).node(GroupId::new(acme.id));
+    let replica = async || site.host(2).node(GroupId::new(acme.id));
     let node = runtime.block_on(until(replica, Option::is_some)).unwrap();
     let writer = runtime.spawn(async move {
         let mut ticks = interval(Duration::from_millis(100));
@@ -71,7 +71,7 @@ pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
                 .await;
         }
     });
-    browser.open(&hosts.urls[0]);
+    browser.open(site.url(1));
     browser.sees("#health", "healthy, can lose 1 more host or any zone");
     browser.sees("#backups", "No backups are scheduled");
     browser.sees("#zones", "<i>north");
@@ -81,9 +81,9 @@ pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
     browser.click("#largest button");
     browser.sees("#groups tbody", &format!("{name}available"));
 
-    runtime.block_on(hosts.create_on(3, [7], &Membership::of_voters([(3, "c:1")]).unwrap()));
+    runtime.block_on(site.create_on(3, [7], &Membership::of_voters([(3, "c:1")]).unwrap()));
     browser.sees("#zones tr.faulty", "1 group without a quorum");
-    runtime.block_on(hosts.stop(3));
+    runtime.block_on(site.stop(&[3]));
     browser.sees(
         "#health",
         "zone <i>north is down · PARTLY UNAVAILABLE: 1 group",
@@ -99,14 +99,14 @@ pub(super) fn zones_moves_and_lost_groups_are_shown(browser: &Browser) {
     browser.sees("#moves tr.faulty", "the group has no quorum");
     browser.assert_is_readable();
 
-    runtime.block_on(hosts.stop(1));
-    browser.sees("#others", &format!("host 2 at {}", hosts.urls[1]));
+    runtime.block_on(site.stop(&[1]));
+    browser.sees("#others", &format!("host 2 at {}", site.url(2)));
 }
 
 pub(super) fn restoring_names_are_marked(browser: &Browser) {
-    let hosts = Handle::current().block_on(async {
-        let hosts = Hosts::in_zones(&[""]).await;
-        let directory = hosts.admin(1).directory().unwrap();
+    let site = Handle::current().block_on(async {
+        let site = Site::in_zones(&[""]).await;
+        let directory = site.admin(1).directory().unwrap();
         for name in ["acme", "globex"] {
             directory.get_or_create(name).await.unwrap();
         }
@@ -130,10 +130,10 @@ pub(super) fn restoring_names_are_marked(browser: &Browser) {
                 .is_ok()
         };
         until(reserve, |it| *it).await;
-        hosts
+        site
     });
 
-    browser.open(&hosts.urls[0]);
+    browser.open(site.url(1));
     browser.sees(
         "#health",
         "a restore is unfinished · PARTLY UNAVAILABLE: 2 groups",

@@ -15,9 +15,9 @@ use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use tokio::net::TcpSocket;
 
-use super::site::Site;
 use crate::common::{output_of, raftctl, says, until};
 use crate::host_directories::{create, write};
+use crate::site::Site;
 
 /// Three hosts with the folder `saved`: two tenants, the pinned group 0, and the destroyed group 9.
 async fn backed_up() -> Site {
@@ -147,7 +147,7 @@ async fn empty_hosts_that_cannot_reserve_groups_are_restored_with_a_warning() {
 
 #[tokio::test]
 async fn a_backup_of_the_first_format_is_restored_onto_one_host_of_a_different_cluster() {
-    let mut site = Site::new();
+    let mut site = Site::on_files();
     site.name = "drill";
     site.start(&[1]).await;
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/cluster-backup-1");
@@ -300,7 +300,7 @@ pub(super) async fn await_file(site: &Site, folder: &str, text: &str) {
 
 #[tokio::test]
 async fn scheduled_backups_restore_a_cluster_and_on_request_a_destroyed_tenant() {
-    let mut site = Site::new();
+    let mut site = Site::on_files();
     scheduled(&mut site);
     site.start(&[1]).await;
     for (name, state) in [
@@ -337,7 +337,7 @@ async fn scheduled_backups_restore_a_cluster_and_on_request_a_destroyed_tenant()
 
 #[tokio::test]
 async fn the_events_of_hosts_give_the_reason_for_a_failed_backup() {
-    let mut site = Site::new();
+    let mut site = Site::on_files();
     scheduled(&mut site);
     fs::create_dir(site.place.path("saved")).unwrap();
     fs::write(site.place.path("saved/g3"), "").unwrap();

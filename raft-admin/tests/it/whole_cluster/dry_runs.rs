@@ -1,6 +1,6 @@
 //! Each command that needs `--yes` also takes `--dry-run`.
 
-use super::site::Site;
+use crate::site::Site;
 
 #[tokio::test]
 async fn a_dry_run_succeeds_and_changes_nothing() {

@@ -2,8 +2,8 @@
 
 #![cfg(target_os = "linux")]
 
-use super::site::Site;
 use crate::common::until;
+use crate::site::Site;
 
 #[tokio::test]
 async fn a_full_cluster_admits_hosts_and_moves_its_groups_there() {
@@ -27,8 +27,8 @@ async fn a_full_cluster_admits_hosts_and_moves_its_groups_there() {
 
 #[tokio::test]
 async fn a_move_waits_if_the_files_of_the_state_do_not_fit() {
-    let mut site = Site::new();
-    site.state_bytes = 1 << 60;
+    let mut site = Site::on_files();
+    site.state_bytes = Some(1 << 60);
     site.start(&[1, 2, 3]).await;
     site.directory().ready().await.unwrap();
     site.set("a", "small").await;

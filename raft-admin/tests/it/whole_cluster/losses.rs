@@ -4,8 +4,8 @@ use std::fs;
 
 use raft_core::id::GroupId;
 
-use super::site::Site;
 use crate::common::until;
+use crate::site::Site;
 
 #[tokio::test]
 async fn a_loss_after_a_rebuild_of_the_cluster_directory_is_cleared() {

@@ -14,5 +14,5 @@ mod one_cluster;
 mod panics;
 mod restores;
 mod roster;
-mod site;
+mod tenants;
 mod without_directory;

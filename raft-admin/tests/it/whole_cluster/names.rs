@@ -3,7 +3,7 @@
 use raft_core::id::GroupId;
 use raft_core::internal::stores::LOST_RECORD;
 
-use super::site::Site;
+use crate::site::Site;
 
 #[tokio::test]
 async fn a_group_is_created_by_its_name() {

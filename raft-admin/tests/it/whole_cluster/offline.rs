@@ -9,7 +9,8 @@ use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::store::WatermarkRecord;
 use serde_json::json;
 
-use crate::host_directories::{Place, create, stop, write};
+use crate::host_directories::{create, stop, write};
+use crate::place::Place;
 
 /// Creates a group on the first `count` hosts, each of which applies a write.
 async fn fill(hosts: &[Host], group: u64, count: usize) {

@@ -3,8 +3,8 @@
 use raft_core::Membership;
 use raft_core::id::GroupId;
 
-use super::site::Site;
 use crate::common::address;
+use crate::site::Site;
 
 #[tokio::test]
 async fn a_rival_is_not_taken_for_the_tenant_and_can_be_discarded() {
@@ -145,10 +145,10 @@ async fn a_rejected_removal_leaves_every_host_active_and_a_retired_one_is_not_re
 async fn a_group_is_not_called_absent_without_the_cluster_directory() {
     let site = Site::with_tenants(&[1], &[]).await;
     let unknown = GroupId::new(7);
-    assert_eq!(site.admin().absence(unknown).await.status(), 404);
+    assert_eq!(site.admin(1).absence(unknown).await.status(), 404);
 
     let directory = site.directory().report().await.group.unwrap();
     site.host(1).erase(GroupId::new(directory)).await.unwrap();
     site.comes_to("status", 1, "hosts rebuild").await;
-    assert_eq!(site.admin().absence(unknown).await.status(), 503);
+    assert_eq!(site.admin(1).absence(unknown).await.status(), 503);
 }

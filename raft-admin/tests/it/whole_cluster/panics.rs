@@ -4,15 +4,15 @@ use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::node::ProposeOptions;
 
-use super::site::Site;
 use crate::common::until;
 use crate::host_directories::{create, write};
+use crate::site::Site;
 
 const FATAL: &str = "divide by zero";
 
 /// Three hosts with a backup of two tenants in the folder `saved`. After that, `acme` has committed [`FATAL`].
 async fn with_stopped_tenant() -> Site {
-    let mut site = Site::new();
+    let mut site = Site::on_files();
     site.panics_at = Some(FATAL);
     site.start(&[1, 2, 3]).await;
     site.directory().ready().await.unwrap();
@@ -87,7 +87,7 @@ async fn a_stopped_group_is_restored_from_a_single_file() {
 
 #[tokio::test]
 async fn a_stopped_group_without_a_name_keeps_its_replicas_because_its_id_cannot_be_used_again() {
-    let mut site = Site::new();
+    let mut site = Site::on_files();
     site.panics_at = Some(FATAL);
     site.start(&[1, 2]).await;
     create(site.host(1), 7, 2).await;

@@ -7,13 +7,13 @@ use raft_core::units::HumanDuration;
 use serde_json::Value;
 
 use super::backups::{await_file, delete, scheduled};
-use super::site::Site;
 use crate::common::until;
 use crate::host_directories::write;
+use crate::site::Site;
 
 /// One host with a schedule, which has saved these tenants. The state of each is `old NAME`.
 async fn with_schedule(names: &[&str]) -> Site {
-    let mut site = Site::new();
+    let mut site = Site::on_files();
     scheduled(&mut site);
     site.start(&[1]).await;
 

@@ -1,7 +1,7 @@
 //! Hosts join and leave a cluster with a directory.
 
-use super::site::Site;
 use crate::host_directories::create;
+use crate::site::Site;
 
 const TENANTS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 

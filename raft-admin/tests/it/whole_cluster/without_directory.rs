@@ -9,14 +9,14 @@ use serde_json::json;
 
 use crate::common::{says, until};
 use crate::group::Group;
-use crate::host_commands::{comes_to, json_of, run};
-use crate::hosts::Hosts;
+use crate::host_commands::json_of;
+use crate::site::Site;
 
 #[cluster_test(host = "only a host has many groups")]
 async fn settings_change_in_every_replica_of_the_selected_groups() {
-    let hosts = Hosts::steady(2).await;
-    hosts.create(1..=3, 2).await;
-    let run = async |words| run(&hosts, 2, words).await;
+    let site = Site::steady(2).await;
+    site.create(1..=3, 2).await;
+    let run = async |words| site.raftctl(2, words).await;
 
     says(
         &run("settings reads_max=7 --dry-run").await,
@@ -36,8 +36,7 @@ async fn settings_change_in_every_replica_of_the_selected_groups() {
     );
     for id in [1, 2] {
         let has_it = |group| {
-            hosts
-                .host(id)
+            site.host(id)
                 .node(GroupId::new(group))
                 .unwrap()
                 .config()
@@ -61,18 +60,18 @@ async fn settings_change_in_every_replica_of_the_selected_groups() {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_silent_host_fails_a_command_for_all_groups_but_not_the_debug_bundle() {
-    let mut hosts = Hosts::start(2).await;
-    hosts.create([1], 1).await;
-    hosts.create([2], 2).await;
-    hosts.stop(2).await;
-    hosts.await_ids(1, "state=leaderless", &[2]).await;
-    says(&run(&hosts, 1, "verify --groups 1").await, 0, "1 of 1");
+    let mut site = Site::with_hosts(2).await;
+    site.create([1], 1).await;
+    site.create([2], 2).await;
+    site.stop(&[2]).await;
+    site.await_ids(1, "state=leaderless", &[2]).await;
+    says(&site.raftctl(1, "verify --groups 1").await, 0, "1 of 1");
     says(
-        &run(&hosts, 1, "verify --within 1s").await,
+        &site.raftctl(1, "verify --within 1s").await,
         1,
         "group 2: no leader answers",
     );
-    let output = run(&hosts, 1, "debug -").await;
+    let output = site.raftctl(1, "debug -").await;
     says(&output, 0, "raftctl_version");
     let bundle = json_of(&output);
     assert!(bundle["groups"][0]["replicas"].is_null() && bundle["metrics"]["1"].is_array());
@@ -90,21 +89,19 @@ async fn a_dry_run_for_a_single_group_does_not_become_real() {
 
 #[cluster_test(host = "only a host has many groups")]
 async fn a_replacement_corrects_the_address_that_an_earlier_run_has_left() {
-    let hosts = Hosts::start(3).await;
-    hosts.create(1..=4, 2).await;
+    let site = Site::with_hosts(3).await;
+    site.create(1..=4, 2).await;
     // The network in memory ignores addresses.
-    hosts.network.isolate(3);
+    site.network.isolate(3);
     let addresses = async |text| {
-        hosts
-            .get(1, "/groups")
+        site.get(1, "/groups")
             .await
             .1
             .to_string()
             .matches(text)
             .count()
     };
-    comes_to(
-        &hosts,
+    site.await_output(
         1,
         "replace 2 3 typo:1 --within 1s",
         1,
@@ -113,9 +110,9 @@ async fn a_replacement_corrects_the_address_that_an_earlier_run_has_left() {
     .await;
     let heal = async {
         until(async || addresses("typo:1").await, |count| *count == 0).await;
-        hosts.network.heal();
+        site.network.heal();
     };
-    let (corrected, ()) = tokio::join!(run(&hosts, 1, "replace 2 3 c:1"), heal);
+    let (corrected, ()) = tokio::join!(site.raftctl(1, "replace 2 3 c:1"), heal);
     says(&corrected, 0, "to host 3: 4");
 }
 
@@ -123,13 +120,12 @@ async fn a_replacement_corrects_the_address_that_an_earlier_run_has_left() {
 async fn a_replacement_ends_with_the_reason_why_the_new_host_declines() {
     let mut limits = HostLimits::default();
     limits.groups_max = 3;
-    let hosts = Hosts::with_limits(3, limits).await;
-    hosts.create(1..=3, 2).await;
-    hosts
-        .create_on(3, 4..=6, &Membership::of_voters([(3, "c:1")]).unwrap())
+    let site = Site::with_limits(3, limits).await;
+    site.create(1..=3, 2).await;
+    site.create_on(3, 4..=6, &Membership::of_voters([(3, "c:1")]).unwrap())
         .await;
     let replace = "replace 2 3 --within 1s --concurrency 1";
-    says(&run(&hosts, 1, replace).await, 1, "not begun");
-    assert_eq!(hosts.ids(1, "member=3").await.len(), 1);
-    comes_to(&hosts, 1, replace, 1, "raise groups_max").await;
+    says(&site.raftctl(1, replace).await, 1, "not begun");
+    assert_eq!(site.ids(1, "member=3").await.len(), 1);
+    site.await_output(1, replace, 1, "raise groups_max").await;
 }
