@@ -70,6 +70,8 @@ fn routes(queues: Queues) -> Router {
 /// The files of nodes that a test starts itself, because it needs more than a [`crate::testing::TestCluster`] offers.
 type Cluster = crate::testing::Site;
 
+/// A host of the deprecated [`Service::host`], run by [`Service::serve`]. Unlike in a `TestCluster`, it can have a real
+/// transport and its own access rule, and it reloads its file at SIGHUP.
 struct Server {
     queues: Queues,
     stop: oneshot::Sender<()>,
