@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
+use raft_core::internal::stores::remove_directory;
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     DirectoryLock, HostStore, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, StoreError,
@@ -19,7 +20,7 @@ use crate::config::RocksdbConfig;
 use crate::database::{self, Database};
 use crate::salvage::CorruptCopy;
 use crate::transaction::stable_records;
-use crate::verified::{TORN, remove_directory};
+use crate::verified::TORN;
 
 /// Opens the stores in `directory` with default settings; creates them if it is new.
 ///

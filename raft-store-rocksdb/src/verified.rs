@@ -23,6 +23,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use raft_core::internal::stores::remove_directory;
 use raft_core::store::{StoreError, create_directory, publish};
 
 /// Checks the list of tables and the write-ahead logs of the database in `directory`, and cuts off torn
@@ -81,14 +82,6 @@ fn cut_off(database: &Path, ends: &[Broken]) -> Result<(), StoreError> {
         cut(torn).map_err(StoreError::io(place, "truncate a torn write"))?;
     }
     Ok(())
-}
-
-/// Removes a directory with everything in it, if it exists.
-pub(crate) fn remove_directory(path: &Path) -> Result<(), StoreError> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done.map_err(StoreError::io(path.display().to_string(), "remove")),
-    }
 }
 
 /// The directory beside the database that keeps the ends that were last cut off.

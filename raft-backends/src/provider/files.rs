@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub(crate) use raft_core::internal::stores::{exists, place, rename};
 use raft_core::store::{DirectoryPerGroup, StoreError, sync_directory};
 
 pub(crate) const LOCK: &str = "lock";
@@ -122,11 +123,6 @@ pub(crate) fn names_in(directory: &Path) -> Result<Vec<String>, StoreError> {
     Ok(names)
 }
 
-pub(crate) fn exists(path: &Path) -> Result<bool, StoreError> {
-    path.try_exists()
-        .map_err(StoreError::io(place(path), "look for"))
-}
-
 /// Durably creates an empty file.
 pub(crate) fn create_empty(directory: &Path, name: &str) -> Result<(), StoreError> {
     let path = directory.join(name);
@@ -134,18 +130,4 @@ pub(crate) fn create_empty(directory: &Path, name: &str) -> Result<(), StoreErro
         .and_then(|file| file.sync_all())
         .map_err(StoreError::io(place(&path), "create"))?;
     sync_directory(directory)
-}
-
-/// Durably moves a file or a folder.
-pub(crate) fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
-    fs::rename(from, to).map_err(StoreError::io(place(from), "move"))?;
-    [to, from]
-        .into_iter()
-        .filter_map(Path::parent)
-        .try_for_each(sync_directory)
-}
-
-/// The name of a path in errors.
-pub(crate) fn place(path: &Path) -> String {
-    path.display().to_string()
 }

@@ -48,6 +48,7 @@ pub use crate::node::workers::trial::{Trial, TrialRequest, Tried};
 pub use crate::sessions::reply::Reply;
 pub use crate::sessions::request::{Call, Once, Request, Sequence};
 pub use crate::store::marks::{Found, MARK_BYTES, encode_mark, marks_head};
+pub use crate::store::support::scratch::{make_scratch, scratch_parent};
 
 /// Recovers stores as the start of a node does.
 ///

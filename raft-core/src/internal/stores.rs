@@ -19,6 +19,7 @@ pub use crate::store::support::directory::{lock_host_directory, share_host_direc
 pub use crate::store::support::directory_format::{
     MIGRATED_FILE, UNFINISHED_FILE, host_format_files, record_format,
 };
+pub use crate::store::support::paths::{exists, place, remove_directory, rename};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 
 /// Appends the checksum that all [records](crate::store::records) have.

@@ -9,7 +9,6 @@ use std::{fmt, io};
 use super::chain::{Candidates, Chain, name};
 use super::error::RecoverError;
 use super::remains::{Remains, view};
-use super::scan::place;
 use super::snapshots::Snapshots;
 use super::strays::fill_gaps;
 use super::survey::verify;
@@ -19,6 +18,7 @@ use crate::hard_state::{HardState, Identity};
 use crate::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::store::rng::entropy;
+use crate::store::support::paths::place;
 use crate::store::walk::for_each_entry;
 use crate::store::{
     MigrationMarker, ReadOnlyStores, SnapshotStore, StableRecord, StoreError, Stores,

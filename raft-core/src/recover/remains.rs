@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::chain::{Candidates, Chain};
-use super::scan::{Records, list, place};
+use super::scan::{Records, list};
 use super::snapshots::Snapshots;
 use super::strays::{extend_end, fill_gaps};
 use crate::former_incarnations::FormerIncarnations;
 use crate::hard_state::{HardState, Identity};
 use crate::id::{GroupId, LogIndex};
 use crate::store::salvage::unless_corrupt;
+use crate::store::support::paths::place;
 use crate::store::walk::for_each_entry;
 use crate::store::{
     DirectoryLock, ReadOnlyHostStore, ReadOnlyStores, StableRecord, StoreError, WatermarkRecord,

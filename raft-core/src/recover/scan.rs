@@ -15,6 +15,7 @@ use crate::hard_state::{HardState, Identity};
 use crate::id::GroupId;
 use crate::store::error::is_unreadable;
 use crate::store::salvage::Salvage;
+use crate::store::support::paths::place;
 use crate::store::support::records;
 use crate::store::{LogBounds, StableRecord, StoreError};
 
@@ -215,10 +216,6 @@ pub(super) fn list(
     }
     paths.sort();
     Ok(paths)
-}
-
-pub(super) fn place(path: &Path) -> String {
-    path.display().to_string()
 }
 
 #[cfg(test)]

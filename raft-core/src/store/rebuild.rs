@@ -35,6 +35,7 @@ use crate::codec::{self, CodecError};
 use crate::former_incarnations::FormerIncarnations;
 use crate::remedy::without_remedy;
 use crate::snapshot::SnapshotMeta;
+use crate::store::support::paths::exists;
 
 /// The rebuild of a store on files in one directory. For authors of such stores; everybody else calls the
 /// `rebuild` function of a store crate.
@@ -362,11 +363,6 @@ fn move_to(path: &Path, directory: &Path) -> Result<(), StoreError> {
     fs::rename(path, directory.join(name)).map_err(StoreError::io(place, "move"))?;
     sync_directory(directory)?;
     sync_directory(path.parent().unwrap_or(Path::new(".")))
-}
-
-fn exists(path: &Path) -> Result<bool, StoreError> {
-    let place = path.display().to_string();
-    path.try_exists().map_err(StoreError::io(place, "look for"))
 }
 
 #[cfg(test)]

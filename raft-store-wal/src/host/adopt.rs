@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use raft_core::Identity;
 use raft_core::id::GroupId;
+use raft_core::internal::stores::remove_directory;
 use raft_core::store::{
     DirectoryLock, LogBounds, MigrationMarker, ReadOnlySnapshots, SnapshotStore, StableKey,
     StableRecord, StoreError, records,
@@ -15,7 +16,7 @@ use raft_core::store::{
 use raft_storage_common::{Paths, mark_as_host};
 
 use super::frames::Restatement;
-use super::rewrite::{Rewrite, remove_directory, rename, replace};
+use super::rewrite::{Rewrite, rename, replace};
 use super::snapshot_files::directory_of;
 use crate::config::WalConfig;
 use crate::directory::snapshots_of;

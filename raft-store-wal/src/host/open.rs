@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use raft_core::internal::stores::remove_directory;
 use raft_core::internal::stores::{WriteSize, lock_host_directory, with_reserve};
 use raft_core::store::{DirectoryLock, StoreError, SyncCounter, Watermark, WatermarkRecord};
 use raft_storage_common::{
@@ -14,7 +15,7 @@ use super::frames::CommitStart;
 use super::log::Log;
 use super::rebuild::rebuild;
 use super::replay::{Replayed, replay};
-use super::rewrite::{abandon, finish_replacing, remove_directory};
+use super::rewrite::{abandon, finish_replacing};
 use super::snapshot_files::SnapshotFiles;
 use super::store::WalHostStore;
 use crate::config::WalConfig;

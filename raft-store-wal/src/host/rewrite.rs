@@ -7,13 +7,14 @@
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
+use std::mem;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::{fs, io, mem};
 
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
-use raft_core::store::{StoreError, create_directory, publish, sync_directory};
+use raft_core::internal::stores::{self, remove_directory};
+use raft_core::store::{StoreError, create_directory, publish};
 use raft_storage_common::exists;
 
 use super::frames::{CommitStart, Frames};
@@ -135,17 +136,5 @@ pub(super) fn finish_replacing(main: &Path) -> Result<(), StoreError> {
 /// Renames durably, and creates the directory around `to`.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
     to.parent().map_or(Ok(()), create_directory)?;
-    fs::rename(from, to).map_err(StoreError::io(from.display().to_string(), "move"))?;
-    [to, from]
-        .into_iter()
-        .filter_map(Path::parent)
-        .try_for_each(sync_directory)
-}
-
-/// Removes a directory with its files, if it exists. A crash may bring it back.
-pub(super) fn remove_directory(path: &Path) -> Result<(), StoreError> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(StoreError::io(path.display().to_string(), "remove")),
-    }
+    stores::rename(from, to)
 }

@@ -8,13 +8,14 @@
 //! | 4. the files in `new` move into their places | moves the others |
 //! | 5. `rebuilding` is removed | removes the rest |
 
+use std::fs;
 use std::path::Path;
-use std::{fs, io};
 
 use raft_core::id::GroupId;
 use raft_core::internal::stores::{
     LOST_RECORD, former_incarnations, name_for_damaged, unless_corrupt, without_remedy,
 };
+use raft_core::internal::stores::{remove_directory, rename};
 use raft_core::store::records::StableRecords;
 use raft_core::store::{
     HostStore, StableRecord, StoreError, create_directory, publish, sync_directory,
@@ -39,11 +40,11 @@ pub(crate) fn begin<S: HostStore>(
     let reason = without_remedy(reason);
     name_for_damaged(directory)?;
     let unfinished = directory.join(REBUILDING).with_extension("tmp");
-    remove(&unfinished)?;
+    remove_directory(&unfinished)?;
     let new = unfinished.join("new");
     if let Err(error) = create(&new).and_then(|store| fill(store, &new, old, reason)) {
         // The copy may have failed for lack of space.
-        remove(&unfinished)?;
+        remove_directory(&unfinished)?;
         return Err(error);
     }
     old.loss.prepare_aside(&unfinished.join("old"), reason)?;
@@ -148,29 +149,20 @@ pub(crate) fn finish<F: Format>(directory: &Path) -> Result<(), StoreError> {
     };
     let (old, new) = (rebuilding.join("old"), rebuilding.join("new"));
     if exists(&old)? {
-        names().try_for_each(|name| rename(&directory.join(name), &old.join(name)))?;
-        rename(&old, &directory.join(name_for_damaged(directory)?))?;
+        names().try_for_each(|name| rename_if_there(&directory.join(name), &old.join(name)))?;
+        rename_if_there(&old, &directory.join(name_for_damaged(directory)?))?;
     }
-    names().try_for_each(|name| rename(&new.join(name), &directory.join(name)))?;
+    names().try_for_each(|name| rename_if_there(&new.join(name), &directory.join(name)))?;
     // A killed process may have made the last move without its fsync.
     sync_directory(directory)?;
-    remove(&rebuilding)?;
+    remove_directory(&rebuilding)?;
     sync_directory(directory)
 }
 
 /// Moves a file or a directory durably, if it exists.
-fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
+fn rename_if_there(from: &Path, to: &Path) -> Result<(), StoreError> {
     if !exists(from)? {
         return Ok(());
     }
-    fs::rename(from, to).map_err(StoreError::io(from.display().to_string(), "move"))?;
-    let mut parents = [to, from].into_iter().filter_map(Path::parent);
-    parents.try_for_each(sync_directory)
-}
-
-fn remove(path: &Path) -> Result<(), StoreError> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done.map_err(StoreError::io(path.display().to_string(), "remove")),
-    }
+    rename(from, to)
 }
