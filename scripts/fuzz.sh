@@ -40,8 +40,8 @@ cargo fetch --quiet --locked --manifest-path fuzz/Cargo.toml ||
   fail "fuzz/Cargo.lock is out of date: run 'cargo fetch --manifest-path fuzz/Cargo.toml' and commit it"
 
 # Some targets create and sync files for every input.
-memory=/dev/shm
-[ -w "$memory" ] || memory="${TMPDIR:-/tmp}"
+memory="${TMPDIR:-/dev/shm}"
+[ -w "$memory" ] || memory=/tmp
 scratch="$(mktemp -d "$memory/raft-fuzz.XXXXXX")"
 trap 'rm -rf "$scratch"' EXIT
 

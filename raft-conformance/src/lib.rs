@@ -188,6 +188,7 @@
 pub mod cluster;
 mod contract;
 mod deprecated;
+mod environment;
 mod registered;
 pub mod state_machine;
 mod store;

@@ -13,6 +13,10 @@
 
 use std::panic::{self, AssertUnwindSafe};
 
+use raft_core::internal::sim::scratch_parent;
+
+use crate::environment::{is_unsuitable, lack_of_room};
+
 const CONTRACTS: [&str; 2] = [include_str!("stores.txt"), include_str!("transports.txt")];
 
 /// Runs the property of this name. If it panics, panics again with the explanation.
@@ -22,11 +26,16 @@ const CONTRACTS: [&str; 2] = [include_str!("stores.txt"), include_str!("transpor
 pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
     let failure = match panic::catch_unwind(AssertUnwindSafe(property)) {
         Ok(outcome) => return outcome,
+        Err(failure) if is_unsuitable(failure.as_ref()) => panic::resume_unwind(failure),
         Err(failure) => failure,
     };
-    match explanation(name) {
-        Some(explanation) => panic!("{explanation}"),
-        None => panic::resume_unwind(failure),
+
+    let Some(explanation) = explanation(name) else {
+        panic::resume_unwind(failure)
+    };
+    match lack_of_room(&scratch_parent()) {
+        Some(advice) => panic!("{advice}\nIf it fails there too: {explanation}"),
+        None => panic!("{explanation}"),
     }
 }
 

@@ -5,20 +5,26 @@ use std::sync::Arc;
 
 use raft_core::entry::{Entry, Proposal};
 use raft_core::id::{ChainLink, LogId, LogIndex, Term};
+use raft_core::internal::sim::make_scratch;
 use raft_core::membership::Membership;
 use raft_core::snapshot::SnapshotHeader;
 use raft_core::store::Stores;
 use raft_core::time::ClusterTime;
 use tempfile::TempDir;
 
-/// An empty directory, in memory if the system has a place for that. So no test depends on a real disk, and the
-/// writes of a killed process outlive it all the same.
+use crate::environment::unsuitable;
+
+/// An empty directory below `TMPDIR`. If that is not set, the directory is in `/dev/shm` if 2 GiB are free there, because an
+/// fsync in memory takes no time, and otherwise in the system's temporary directory.
 ///
 /// # Panics
-/// If there is no temporary directory.
+/// If it cannot be created.
 pub fn directory() -> TempDir {
-    let made = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new());
-    made.expect("a directory")
+    make_scratch(TempDir::new_in).unwrap_or_else(|error| {
+        unsuitable(&format!(
+            "cannot create a temporary directory: {error}. Set TMPDIR to a directory that this user may write"
+        ))
+    })
 }
 
 /// Stores a snapshot that ends with `last`.

@@ -12,6 +12,7 @@ use std::{fs, io};
 
 use raft_core::checkpoint::StateDirectory;
 use raft_core::id::NodeId;
+use raft_core::internal::sim::make_scratch;
 use tempfile::TempDir;
 
 use super::probe::{Moment, Probe, copy};
@@ -58,10 +59,8 @@ const WRITABLE: &str = "the temporary directory can be read and written";
 
 impl Root {
     pub(crate) fn new() -> Self {
-        // In memory if possible, so that fsyncs cost nothing.
-        let root = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new());
         Self {
-            root: root.expect(WRITABLE),
+            root: make_scratch(TempDir::new_in).expect(WRITABLE),
             made: Cell::new(0),
         }
     }

@@ -10,12 +10,13 @@ mod opened;
 
 use std::fs;
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::sim::make_scratch;
 use raft_core::internal::stores::unnamed_loss;
-use raft_core::store::{StoreError, free_bytes};
+use raft_core::store::StoreError;
 use raft_core::units::ByteSize;
 use raft_store_wal::WalConfig;
 use raft_store_wal::simulated::on_device;
@@ -77,7 +78,7 @@ const ONE_REJECTED_OVERWRITE_IN: u64 = 100;
 impl Wal {
     pub(crate) fn new(seed: u64, server: NodeId) -> Result<Self, Broken> {
         let mut chance = Chance::new(seed, 2_000 + server.get());
-        let scratch = scratch_directory().map_err(failed)?;
+        let scratch = make_scratch(TempDir::new_in).map_err(failed)?;
         let path = scratch.path().join("data");
         let device = SimDevice::new(path.join("raft.wal"), Chance::new(chance.number(), 0));
         let segment = 16 << 10 << chance.below(3);
@@ -286,15 +287,6 @@ fn contents_of(disks: &[(GroupId, Disk)]) -> Result<Replicas, Broken> {
         .iter()
         .map(|(group, disk)| Ok((*group, Contents::of(disk.durable()).map_err(failed)?)));
     each.collect()
-}
-
-/// The WAL still fsyncs its directory and its watermark, which takes no time in memory.
-fn scratch_directory() -> std::io::Result<TempDir> {
-    let memory = Path::new("/dev/shm");
-    match free_bytes(memory) {
-        Ok(Some(free)) if free > 1 << 30 => TempDir::new_in(memory).or_else(|_| TempDir::new()),
-        _ => TempDir::new(),
-    }
 }
 
 fn failed(error: impl std::error::Error) -> Broken {

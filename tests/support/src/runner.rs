@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::process::{self, Command, Stdio};
 use std::{env, thread};
 
+use raft_core::internal::sim::make_scratch;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
@@ -127,7 +128,7 @@ impl ClusterTest {
 
     /// Returns the output of a run that fails.
     fn run_child(&self, variant: Variant) -> Result<(), String> {
-        let scratch = scratch_directory();
+        let scratch = make_scratch(TempDir::new_in).unwrap();
         let mut log = tempfile::NamedTempFile::new_in(&scratch).unwrap();
         let output = log.reopen().unwrap();
         let mut child = Command::new(env::current_exe().unwrap())
@@ -162,18 +163,6 @@ fn exit_with_parent() {
         process::exit(1);
     };
     thread::Builder::new().spawn(watch).unwrap();
-}
-
-/// A directory in memory, so that no test depends on the speed of a disk. In a container that file system is often so
-/// small that every node would report a full disk.
-fn scratch_directory() -> TempDir {
-    const MEMORY: &str = "/dev/shm";
-    const FREE_BYTES_MIN: u64 = 2 << 30;
-    let free_bytes = raft_core::store::free_bytes(MEMORY.as_ref()).unwrap_or_default();
-    match free_bytes >= Some(FREE_BYTES_MIN) {
-        true => TempDir::new_in(MEMORY).unwrap(),
-        false => TempDir::new().unwrap(),
-    }
 }
 
 #[cfg(test)]

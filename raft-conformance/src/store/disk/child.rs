@@ -5,7 +5,6 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::{panic, thread};
 
@@ -14,7 +13,9 @@ use raft_core::store::{StableKey, StoreError, Stores};
 use super::Open;
 use super::image::Disk;
 use super::script::{Script, Told};
+use super::shim::Shim;
 use super::trace::{Record, parse};
+use crate::environment::unsuitable;
 use crate::store::entries_after;
 use crate::store::history::{Call, History, State};
 use crate::store::kill::Order;
@@ -24,7 +25,7 @@ use crate::store::medium::{Crash, Files};
 pub(super) struct Bench {
     test: String,
     pub(super) base: PathBuf,
-    shim: PathBuf,
+    shim: Arc<Shim>,
     pub(super) script: Arc<Script>,
 }
 
@@ -81,11 +82,10 @@ pub(super) struct Failure {
 }
 
 impl Bench {
-    /// Compiles the shim into `base`.
+    /// Compiles the shim. The stores will be below `base`.
     pub(super) fn new(test: &str, base: &Path) -> Self {
         let base = fs::canonicalize(base).expect("the directory is there");
-        let shim = base.join("shim.so");
-        compile(&base, &shim);
+        let shim = Arc::new(Shim::compile(&base));
         Self {
             test: test.to_owned(),
             base,
@@ -123,7 +123,7 @@ impl Bench {
         Self {
             test: self.test.clone(),
             base,
-            shim: self.shim.clone(),
+            shim: Arc::clone(&self.shim),
             script: Arc::clone(&self.script),
         }
     }
@@ -168,7 +168,7 @@ impl Bench {
         let mut disk = Disk::holding(directory);
         let mut command = Order::new(SEED, directory).command(&self.test);
         command
-            .env("LD_PRELOAD", &self.shim)
+            .env("LD_PRELOAD", self.shim.path())
             .env("RAFT_DISK_WATCHED", directory)
             .env("RAFT_DISK_TRACE", &trace)
             .env(TOLD, &told)
@@ -186,7 +186,16 @@ impl Bench {
             run.died = Some(format!("{}\n{said}\n{errors}", output.status));
         }
 
-        for record in parse(&fs::read(&trace).expect("the shim was loaded")) {
+        let records = fs::read(&trace).unwrap_or_else(|error| {
+            unsuitable(&format!(
+                "LD_PRELOAD has not loaded {} into the test's program ({}: {error}). Link the tests dynamically, and set \
+                 TMPDIR to a directory from which programs may run. The child said: {}",
+                self.shim.path().display(),
+                trace.display(),
+                String::from_utf8_lossy(&output.stderr)
+            ))
+        });
+        for record in parse(&records) {
             run.take(&mut disk, &record);
         }
         run.disk = disk;
@@ -359,29 +368,6 @@ fn more(state: &State) -> [Call; 3] {
     let entries = entries_after(last, last.id.term.get() + 1, 3);
     let vote = Call::Set(StableKey::HardState, b"after the restart".to_vec());
     [vote, Call::Append(entries), Call::Sync]
-}
-
-/// Compiles with the C compiler that `CC` names.
-fn compile(base: &Path, shim: &Path) {
-    let source = base.join("shim.c");
-    fs::write(&source, include_str!("shim.c")).expect("the shim's source is written");
-    let compiler = env::var("CC").unwrap_or_else(|_| "cc".to_owned());
-    let mut words = compiler.split_whitespace();
-    let mut command = Command::new(words.next().unwrap_or("cc"));
-    command
-        .args(words)
-        .args(["-std=gnu11", "-shared", "-fPIC", "-pthread", "-o"])
-        .args([shim, &source])
-        .stdin(Stdio::null());
-    let output = command.output();
-    let output = output.unwrap_or_else(|error| {
-        unreachable!("the disk suite needs a C compiler, and `{compiler}` does not start: {error}; install one, or name it by CC")
-    });
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success(),
-        "`{compiler}` does not compile the shim:\n{errors}"
-    );
 }
 
 /// The number of children that work at the same time.

@@ -37,6 +37,7 @@ mod image;
 mod plan;
 mod power;
 mod script;
+mod shim;
 mod trace;
 
 use std::path::Path;

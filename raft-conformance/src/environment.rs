@@ -1,0 +1,38 @@
+//! Tells a problem of the machine that runs the suites from a fault of the backend.
+
+use std::any::Any;
+use std::path::Path;
+
+use raft_core::store::free_bytes;
+
+const PREFIX: &str = "the test environment is unsuitable, which says nothing about the backend: ";
+/// The largest properties write about a quarter of this, and several run at once.
+const FREE_BYTES_WANTED: u64 = 512 << 20;
+
+/// Fails the test for a reason that is not the backend's fault. `problem` also says what to do.
+#[track_caller]
+#[expect(clippy::panic, reason = "a property that cannot run panics")]
+pub(crate) fn unsuitable(problem: &str) -> ! {
+    panic!("{PREFIX}{problem}")
+}
+
+/// Whether this is a panic of [`unsuitable`].
+pub(crate) fn is_unsuitable(panic: &(dyn Any + Send)) -> bool {
+    panic
+        .downcast_ref::<String>()
+        .is_some_and(|message| message.starts_with(PREFIX))
+}
+
+/// Advice for a failed property, if it may have filled the disk of `directory`.
+pub(crate) fn lack_of_room(directory: &Path) -> Option<String> {
+    let free = free_bytes(directory).ok()??;
+    (free < FREE_BYTES_WANTED).then(|| {
+        format!(
+            "The test environment may be the cause: {} has only {} MiB free. Set TMPDIR to a directory with at least {} MiB, \
+             and repeat the test.",
+            directory.display(),
+            free >> 20,
+            FREE_BYTES_WANTED >> 20
+        )
+    })
+}
