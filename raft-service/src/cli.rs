@@ -1,7 +1,6 @@
 //! The command line of a service.
 
 use std::ffi::OsString;
-use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -11,9 +10,11 @@ use raft_admin::terminal::say;
 use serde::de::DeserializeOwned;
 
 use crate::config::Members;
-use crate::dev::DevOptions;
+use crate::dev::{DevOptions, dev};
 use crate::logging::{Log, LogFormat};
-use crate::service::Service;
+use crate::server::Runtime;
+use crate::service::{Parts, Service};
+use crate::untyped::{Application, Boxed};
 
 /// One node of a replicated service.
 #[derive(Parser)]
@@ -59,57 +60,74 @@ impl<A: DeserializeOwned> Service<A> {
     /// ```
     ///
     /// The exit code is 0 after a signal to stop, 1 after an error, and 2 for an invalid command line.
-    pub async fn run(mut self) -> ExitCode {
-        let own = concat!("(raft-service ", env!("CARGO_PKG_VERSION"), ")");
-        let (name, version) = (self.parts.name, self.parts.version.unwrap_or(own));
+    pub async fn run(self) -> ExitCode {
+        run(self.parts, Application::of(&self.open)).await
+    }
+}
 
+fn run(mut parts: Parts, application: Application<'_>) -> Boxed<'_, ExitCode> {
+    Box::pin(async move {
+        let name = parts.name;
         let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
         if is_for_raftctl(&arguments) {
             return run_raftctl(name).await;
         }
 
-        let parser = Options::command()
-            .name(name)
-            .version(version)
-            .after_help(raftctl_help(name));
-        let options = Options::from_arg_matches(&parser.get_matches());
-        let Options {
-            mut file,
-            mut command,
-        } = options.unwrap_or_else(|error| error.exit());
-
-        // A node whose file has this name must not start with empty, temporary data.
-        if arguments == ["dev"] && Path::new("dev").is_file() {
-            file = Some("dev".into());
-            command = None;
-        }
-        if !matches!(command, Some(Command::Serve { .. })) {
-            // Files for `NAME FILE` have never had to name other nodes, and `check` accepts whatever runs.
-            self.parts.members = Members::Optional;
-        }
-        let command = command.unwrap_or_else(|| Command::Serve {
-            config: file.unwrap_or_default(),
-            log_format: LogFormat::Text,
-        });
-
-        let (log, done) = match command {
+        let (log, done) = match parse(&mut parts, &arguments) {
             Command::Dev(options) => {
                 let log = Log::start(LogFormat::Text);
-                (log, Box::pin(self.dev(options)).await)
+                (log, dev(parts, application, options).await)
             }
             Command::Serve { config, log_format } => {
-                self.parts.prints_url = true;
+                parts.prints_url = true;
                 let log = Log::start(log_format);
-                (log, self.serve(&config, pending()).await)
+                let runtime = Runtime {
+                    parts: &parts,
+                    application,
+                };
+                (log, runtime.serve(&config, None).await)
             }
             Command::Check { config } => {
                 let log = Log::start(LogFormat::Text);
+                let runtime = Runtime {
+                    parts: &parts,
+                    application,
+                };
                 let valid = |()| say(format_args!("{} is valid", config.display()));
-                (log, self.check(&config).map(valid))
+                (log, runtime.check(&config).map(valid))
             }
         };
         log.finish(name, done.map(|()| ExitCode::SUCCESS))
+    })
+}
+
+/// Ends the process if the command line is invalid, or asks for the help or the version.
+fn parse(parts: &mut Parts, arguments: &[OsString]) -> Command {
+    let own = concat!("(raft-service ", env!("CARGO_PKG_VERSION"), ")");
+    let parser = Options::command()
+        .name(parts.name)
+        .version(parts.version.unwrap_or(own))
+        .after_help(raftctl_help(parts.name));
+    let options = Options::from_arg_matches(&parser.get_matches());
+    let Options {
+        mut file,
+        mut command,
+    } = options.unwrap_or_else(|error| error.exit());
+
+    // A node whose file has this name must not start with empty, temporary data.
+    if arguments == ["dev"] && Path::new("dev").is_file() {
+        file = Some("dev".into());
+        command = None;
     }
+    if !matches!(command, Some(Command::Serve { .. })) {
+        // Files for `NAME FILE` have never had to name other nodes, and `check` accepts whatever runs.
+        parts.members = Members::Optional;
+    }
+
+    command.unwrap_or_else(|| Command::Serve {
+        config: file.unwrap_or_default(),
+        log_format: LogFormat::Text,
+    })
 }
 
 fn is_for_raftctl(arguments: &[OsString]) -> bool {

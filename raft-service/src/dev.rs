@@ -1,6 +1,5 @@
 //! The command `dev`: one node or host on the loopback address, without a configuration file.
 
-use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
@@ -10,7 +9,9 @@ use raft_backends::StoreKind;
 use raft_core::Network;
 use serde::de::DeserializeOwned;
 
-use crate::service::{Open, Service};
+use crate::server::Runtime;
+use crate::service::{Parts, Service};
+use crate::untyped::{Application, Boxed};
 
 /// The flags of [`Service::dev`], for a program with its own `clap` command line.
 #[derive(Args, Clone, Debug)]
@@ -34,7 +35,17 @@ impl<A: DeserializeOwned> Service<A> {
     ///
     /// # Errors
     /// As [`Service::serve`].
-    pub async fn dev(mut self, options: DevOptions) -> Result<(), Failure> {
+    pub async fn dev(self, options: DevOptions) -> Result<(), Failure> {
+        dev(self.parts, Application::of(&self.open), options).await
+    }
+}
+
+pub(crate) fn dev(
+    mut parts: Parts,
+    application: Application<'_>,
+    options: DevOptions,
+) -> Boxed<'_, Result<(), Failure>> {
+    Box::pin(async move {
         let http = free_address(options.port)?;
 
         let temporary;
@@ -47,13 +58,23 @@ impl<A: DeserializeOwned> Service<A> {
             temporary.path()
         };
 
-        let is_host = matches!(self.open, Open::Host(_));
-        self.parts.dev_config = Some(config_text(self.parts.name, http, directory, is_host)?);
-        self.parts.prints_url = true;
-        self.transport(|config| Ok(Box::new(Network::new().transport(config.id))))
-            .serve(Path::new("dev"), pending())
-            .await
-    }
+        parts.dev_config = Some(config_text(
+            parts.name,
+            http,
+            directory,
+            application.is_host(),
+        )?);
+        parts.prints_url = true;
+        parts.transport = Some(Box::new(|config| {
+            Ok(Box::new(Network::new().transport(config.id)))
+        }));
+
+        let runtime = Runtime {
+            parts: &parts,
+            application,
+        };
+        runtime.serve(Path::new("dev"), None).await
+    })
 }
 
 fn free_address(port: u16) -> Result<SocketAddr, Failure> {

@@ -102,6 +102,7 @@ pub mod session;
 mod shape;
 mod submission;
 pub mod testing;
+mod untyped;
 
 pub use app::App;
 pub use config::ServiceConfig;

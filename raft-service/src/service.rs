@@ -21,6 +21,7 @@ use crate::host_app::HostApp;
 use crate::replica::SESSION_LIMITS;
 use crate::routing::Routing;
 use crate::shape::Shape;
+use crate::untyped::Open;
 
 /// A replicated service, ready to [run](Service::run) as the whole program, or to [start](Service::start) within yours. `A`
 /// is the type of the section `[app]` in its configuration.
@@ -30,17 +31,10 @@ use crate::shape::Shape;
 /// when the node has [stopped](raft_core::Node::stopped), or it keeps the data directory in use.
 #[must_use = "a service does nothing until it runs"]
 pub struct Service<A = NoSettings> {
-    pub(crate) open: Open<A>,
+    pub(crate) open: Open<'static, A>,
     pub(crate) parts: Parts,
 }
 
-/// The application, which also decides what the service runs.
-pub(crate) enum Open<A> {
-    Node(OpenApp<A, App>),
-    Host(OpenApp<A, HostApp>),
-}
-
-pub(crate) type OpenApp<A, T> = Box<dyn Fn(&ServiceConfig, &A) -> Result<T, Failure> + Send + Sync>;
 type Make<T> = Box<dyn Fn(&ServiceConfig) -> T + Send + Sync>;
 pub(crate) type Permission = Arc<dyn Fn(&Request) -> Option<Right> + Send + Sync>;
 type ReadText = Box<dyn Fn(&Path) -> Result<String, Failure> + Send + Sync>;
@@ -154,7 +148,7 @@ impl<A> Service<A> {
         name: &'static str,
         open: impl Fn(&ServiceConfig, &A) -> Result<App, Failure> + Send + Sync + 'static,
     ) -> Self {
-        Self::of(name, Open::Node(Box::new(open)))
+        Self::of(name, Open::Node(Arc::new(open)))
     }
 
     /// As [`Service::open`], for a [host](raft_core::host) with many groups. The file lists hosts as `[peers.N]`, and has
@@ -163,30 +157,11 @@ impl<A> Service<A> {
         name: &'static str,
         open: impl Fn(&ServiceConfig, &A) -> Result<HostApp, Failure> + Send + Sync + 'static,
     ) -> Self {
-        Self::of(name, Open::Host(Box::new(open)))
+        Self::of(name, Open::Host(Arc::new(open)))
     }
 
-    fn of(name: &'static str, open: Open<A>) -> Self {
-        let parts = Parts {
-            name,
-            version: None,
-            build: None,
-            state_type: "",
-            stores: None,
-            host_store: None,
-            transport: None,
-            access: None,
-            permission: Arc::new(permission_by_method),
-            routing: None,
-            configuration: None,
-            admin: Box::new(|options| options),
-            sessions: SESSION_LIMITS,
-            shape: None,
-            members: Members::Required,
-            prints_url: false,
-            is_under_test: false,
-            dev_config: None,
-        };
+    fn of(name: &'static str, open: Open<'static, A>) -> Self {
+        let parts = Parts::new(name);
         Self { open, parts }
     }
 
@@ -327,6 +302,29 @@ impl<A> Service<A> {
 }
 
 impl Parts {
+    fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            version: None,
+            build: None,
+            state_type: "",
+            stores: None,
+            host_store: None,
+            transport: None,
+            access: None,
+            permission: Arc::new(permission_by_method),
+            routing: None,
+            configuration: None,
+            admin: Box::new(|options| options),
+            sessions: SESSION_LIMITS,
+            shape: None,
+            members: Members::Required,
+            prints_url: false,
+            is_under_test: false,
+            dev_config: None,
+        }
+    }
+
     /// Rejects the parts of the other kind of service.
     pub(crate) fn check(&self, members: Members) -> Result<(), Failure> {
         let is_host = members == Members::Hosts;

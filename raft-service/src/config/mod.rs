@@ -4,6 +4,7 @@ mod first_release;
 mod paths;
 mod server_config;
 mod service_config;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -11,5 +12,6 @@ pub use raft_backends::{
     Address, BackendConfig, InvalidAddress, StoreConfig, StoreKind, TlsSection, TransportKind,
 };
 pub use server_config::{NodeName, PeerConfig, ServerConfig};
-pub(crate) use service_config::{Members, read_text};
+pub(crate) use service_config::Members;
 pub use service_config::{NoSettings, ServiceConfig};
+pub(crate) use source::{Source, TakeApp, app_prefix, read_text, take_app};

@@ -1,6 +1,5 @@
 //! Reads the whole configuration of a service, from its file and its environment.
 
-use std::ffi::OsString;
 use std::fmt;
 use std::ops::Deref;
 use std::path::Path;
@@ -8,13 +7,14 @@ use std::path::Path;
 use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::PlacementConfig;
 use raft_admin::failure::{Failure, OrFail};
-use raft_backends::{Address, BackendConfig, TomlDocument, TomlError};
+use raft_backends::{Address, BackendConfig, TomlError};
 use raft_core::membership::Membership;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
 use super::server_config::{ServerConfig, is_of_this_machine};
+use super::source::{Source, TakeApp, read_text, take_app};
 use super::{first_release, paths};
 
 /// The configuration of one node of a service. It dereferences to the keys of [`ServerConfig`].
@@ -63,46 +63,15 @@ pub(crate) enum Members {
     Hosts,
 }
 
-/// The names and values of the environment variables that override keys.
-type Variables = [(String, String)];
-
-/// Takes the section `[app]`, whose type only the program knows, out of the file.
-type TakeApp<'a> = &'a mut dyn FnMut(&mut TomlDocument<'_>) -> Result<(), TomlError>;
-
 impl ServiceConfig {
     /// Reads and checks a file, with the environment variables of the service `name`. Also returns the section `[app]`.
     ///
     /// # Errors
     /// [`Failure`] names the file and the line, or the variable, and the fix.
     pub fn read<A: DeserializeOwned>(path: &Path, name: &str) -> Result<(Self, A), Failure> {
-        Self::read_for(path, &read_text(path)?, name, Members::Required)
-    }
-
-    pub(crate) fn read_for<A: DeserializeOwned>(
-        path: &Path,
-        text: &str,
-        name: &str,
-        members: Members,
-    ) -> Result<(Self, A), Failure> {
-        Self::read_with(path, text, &variables(name, std::env::vars_os())?, members)
-    }
-
-    /// Reads the text of the command `dev`. Only the variables for `[app]` count, because the others may lead to the addresses, the
-    /// data or the backups of a real cluster.
-    pub(crate) fn for_dev<A: DeserializeOwned>(
-        text: &str,
-        name: &str,
-        members: Members,
-    ) -> Result<(Self, A), Failure> {
-        let prefix = variable_prefix(name) + "APP__";
-        let mut variables = variables(name, std::env::vars_os())?;
-        variables.retain(|(variable, _)| variable.starts_with(&prefix));
-
-        Self::parse_with(text, &variables, members).map_err(|error| {
-            Failure::new(format!(
-                "{error}\n`dev` reads no file: set each key of [app] as a variable {prefix}KEY"
-            ))
-        })
+        let source = Source::with_environment(read_text(path)?, name)?;
+        let config = Self::of_file(path, &source, Members::Required, take_app::<A>)?;
+        Ok((config, source.app()?))
     }
 
     /// Reads and checks a text, without environment variables. Its paths stay as they are.
@@ -110,58 +79,42 @@ impl ServiceConfig {
     /// # Errors
     /// [`Failure`] names the line and the fix.
     pub fn parse<A: DeserializeOwned>(text: &str) -> Result<(Self, A), Failure> {
-        Self::parse_with(text, &[], Members::Required)
+        let source = Source::new(text.to_owned());
+        let config = Self::of(&source, Members::Required, take_app::<A>)?;
+        Ok((config, source.app()?))
     }
 
-    pub(crate) fn read_with<A: DeserializeOwned>(
+    /// As [`ServiceConfig::of`], with paths relative to the file.
+    pub(crate) fn of_file(
         path: &Path,
-        text: &str,
-        variables: &Variables,
+        source: &Source,
         members: Members,
-    ) -> Result<(Self, A), Failure> {
+        take_app: TakeApp,
+    ) -> Result<Self, Failure> {
         let name = path.display();
         let in_file = |error| Failure::new(format!("{name}: {error}"));
-        let (mut config, app) = Self::parse_with(text, variables, members).map_err(in_file)?;
-        if TomlDocument::parse(text).is_ok_and(|file| first_release::is_written_for_it(&file)) {
+        let mut config = Self::of(source, members, take_app).map_err(in_file)?;
+        if source.is_for_first_release() {
             tracing::warn!("{name} has deprecated keys: {}", first_release::NEW_KEYS);
-            return Ok((config, app));
+            return Ok(config);
         }
-        let (raft, base) = (
-            &mut config.server.raft,
-            path.parent().unwrap_or(Path::new("")),
-        );
+
+        let raft = &mut config.server.raft;
+        let base = path.parent().unwrap_or(Path::new(""));
         if config.founders.is_some() {
             paths::keep_in_working_directory(raft, base);
         }
         paths::resolve(raft, &mut config.backup, base).map_err(in_file)?;
-        Ok((config, app))
-    }
-
-    pub(super) fn parse_with<A: DeserializeOwned>(
-        text: &str,
-        variables: &Variables,
-        members: Members,
-    ) -> Result<(Self, A), Failure> {
-        let mut app = None;
-        let mut take_app = |file: &mut TomlDocument<'_>| {
-            app = Some(file.take_section("app")?);
-            Ok(())
-        };
-        let config = Self::checked(text, variables, members, &mut take_app)?;
-        Ok((
-            config,
-            app.expect("every valid file is given to `take_app`"),
-        ))
+        Ok(config)
     }
 
     /// Not generic, so that the parser of the whole file is compiled here, and not in each program.
-    fn checked(
-        text: &str,
-        variables: &Variables,
+    pub(crate) fn of(
+        source: &Source,
         members: Members,
-        take_app: TakeApp<'_>,
+        take_app: TakeApp,
     ) -> Result<Self, Failure> {
-        let read = Self::deserialize(text, variables, take_app);
+        let read = Self::deserialize(source, take_app);
         let (mut config, others) = read.map_err(|error| Failure::of(&error))?;
 
         if members == Members::Hosts {
@@ -224,17 +177,8 @@ impl ServiceConfig {
     }
 
     /// The unchecked configuration, and its `others`.
-    fn deserialize(
-        text: &str,
-        variables: &Variables,
-        take_app: TakeApp<'_>,
-    ) -> Result<(Self, Vec<Address>), TomlError> {
-        let mut file = TomlDocument::parse(text)?;
-        let is_first_release = first_release::is_written_for_it(&file);
-        for (name, value) in variables {
-            let path = name.split("__").skip(1).map(str::to_ascii_lowercase);
-            file.set(name, path, value);
-        }
+    fn deserialize(source: &Source, take_app: TakeApp) -> Result<(Self, Vec<Address>), TomlError> {
+        let mut file = source.document()?;
 
         let raw = file.clone().take_section("app")?;
         take_app(&mut file)?;
@@ -248,7 +192,7 @@ impl ServiceConfig {
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
 
-        let server = if is_first_release {
+        let server = if source.is_for_first_release() {
             file.finish().map(first_release::File::upgrade)?
         } else {
             file.finish()?
@@ -359,16 +303,10 @@ impl ServerConfig {
     /// # Errors
     /// [`Failure`] names the file, the line and the fix.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        Ok(
-            ServiceConfig::read_with::<NoSettings>(
-                path,
-                &read_text(path)?,
-                &[],
-                Members::Required,
-            )?
-            .0
-            .server,
-        )
+        let source = Source::new(read_text(path)?);
+        let config =
+            ServiceConfig::of_file(path, &source, Members::Required, take_app::<NoSettings>)?;
+        Ok(config.server)
     }
 
     /// Reads and checks a text.
@@ -378,45 +316,4 @@ impl ServerConfig {
     pub fn parse(text: &str) -> Result<Self, Failure> {
         Ok(ServiceConfig::parse::<NoSettings>(text)?.0.server)
     }
-}
-
-pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
-    let name = path.display();
-    let bytes = std::fs::read(path).or_fail(|| format!("cannot read {name}"))?;
-    let text = String::from_utf8(bytes)
-        .ok()
-        .filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| {
-        Failure::new(format!(
-            "{name} is in UTF-16 or a different encoding, or is not text: save it as UTF-8"
-        ))
-    })
-}
-
-/// The prefix of a service's variables. It has two underscores, because Kubernetes sets `NAME_PORT` and others.
-fn variable_prefix(service: &str) -> String {
-    service
-        .replace(|char: char| !char.is_ascii_alphanumeric(), "_")
-        .to_ascii_uppercase()
-        + "__"
-}
-
-/// The variables of a service.
-pub(super) fn variables(
-    service: &str,
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Vec<(String, String)>, Failure> {
-    let prefix = variable_prefix(service);
-    let mut variables = Vec::new();
-    for (name, value) in environment {
-        let name = name.to_string_lossy().into_owned();
-        if name.starts_with(&prefix) {
-            let not_text =
-                |_| Failure::new(format!("the environment variable {name} is not UTF-8"));
-            let value = value.into_string().map_err(not_text)?;
-            variables.push((name, value));
-        }
-    }
-    variables.sort();
-    Ok(variables)
 }

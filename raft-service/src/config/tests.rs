@@ -2,7 +2,7 @@
 
 use raft_core::Membership;
 
-use super::service_config::variables;
+use super::source::{Source, take_app, variables};
 use super::{Members, ServerConfig, ServiceConfig};
 
 const GOOD: &str = r#"
@@ -132,9 +132,14 @@ fn a_file_of_the_first_release_keeps_its_meaning() {
 
 fn with_variables(text: &str, set: &[(&str, &str)]) -> Result<(ServiceConfig, App), String> {
     let environment = set.iter().map(|(name, value)| (name.into(), value.into()));
-    let variables = variables("my-app", environment).unwrap();
-    ServiceConfig::parse_with(text, &variables, Members::Required)
-        .map_err(|error| error.to_string())
+    let source = Source {
+        text: text.to_owned(),
+        variables: variables("my-app", environment).unwrap(),
+    };
+
+    let config = ServiceConfig::of(&source, Members::Required, take_app::<App>)
+        .map_err(|error| error.to_string())?;
+    Ok((config, source.app().unwrap()))
 }
 
 #[derive(Debug, Default, serde::Deserialize)]

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use raft_core::StopReason;
@@ -14,8 +13,9 @@ use tokio::task::JoinSet;
 
 use super::link::{Hosted, Local, Stage};
 use super::target::Target;
+use crate::untyped::Boxed;
 
-pub(super) type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub(super) type Work = Boxed<'static, ()>;
 
 #[derive(Clone)]
 pub(super) struct LeaderTask {

@@ -6,24 +6,22 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use raft_admin::cluster::Directory;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::GroupId;
 use raft_core::typed::{DurableError, DurableStateMachine, TypedStateMachine};
-use tokio::time::timeout;
 
 use super::engine::Engine;
 use super::link::Link;
 use super::machines::{Opener, Opening};
+use super::names::Names;
 use super::one::Group;
 use super::state::{Machine, OnDisk, TypedState};
 use super::target::Target;
 use crate::replicas::Replicas;
 use crate::replicated::Replicated;
-use crate::request::note_failure;
 
 /// Finds and creates the [`Group`]s of a cluster of hosts by their names. The cluster places and moves their replicas.
 ///
@@ -34,8 +32,7 @@ use crate::request::note_failure;
 /// A name has 1 to 256 bytes, and no control characters. It is also the group's [label](GroupInfo::label). A host looks names up in its
 /// own copy of the directory, so for a moment it may return a group that a different host has destroyed.
 pub struct Groups<S> {
-    link: Arc<Link>,
-    timeout: Duration,
+    names: Names,
     state: PhantomData<fn() -> S>,
 }
 
@@ -82,15 +79,7 @@ impl<S> Groups<S> {
     /// # Errors
     /// A [`Problem`] with the status 404 if there is no such group, and 503 if the directory cannot tell.
     pub async fn get(&self, name: &str) -> Result<Group<S>, Problem> {
-        let replicas = self.replicas().await?;
-        let found = replicas.id_of(name, self.timeout);
-        let id = self.in_time(replicas.directory(), found).await?;
-        id.map(|id| self.by_id(id))
-            .ok_or_else(|| {
-                let text = format!("no group is named {name:?}: create it first");
-                Problem::new(StatusCode::NOT_FOUND, "no_group", &text)
-            })
-            .inspect_err(note_failure)
+        Ok(self.by_id(self.names.get(name).await?))
     }
 
     /// The group with this name, which is created if there is none. Concurrent calls on any hosts get the same group. This
@@ -100,22 +89,13 @@ impl<S> Groups<S> {
     /// A [`Problem`] with the status 400 for an invalid name, and 503 if the directory has no quorum or too few hosts run. The
     /// group may still be created then, and the call is safe to repeat.
     pub async fn get_or_create(&self, name: &str) -> Result<Group<S>, Problem> {
-        let replicas = self.replicas().await?;
-        let directory = replicas.directory();
-        let id = match directory.cached_id(name) {
-            Some(id) => id,
-            None => {
-                let created = self.in_time(directory, Box::pin(directory.get_or_create(name)));
-                GroupId::new(created.await?.id)
-            }
-        };
-        Ok(self.by_id(id))
+        Ok(self.by_id(self.names.get_or_create(name).await?))
     }
 
     /// The group with this id, such as one without a name. If there is none, the calls of the handle fail with the status 404.
     pub fn by_id(&self, id: GroupId) -> Group<S> {
         let mut target = Target::in_service(self.link(), id);
-        target.timeout = self.timeout;
+        target.timeout = self.names.timeout;
         Group::of(target)
     }
 
@@ -125,13 +105,7 @@ impl<S> Groups<S> {
     /// # Errors
     /// As [`Groups::get`]. After the status 503 the group may still be destroyed.
     pub async fn destroy(&self, name: &str) -> Result<(), Problem> {
-        let directory = self.directory().await?;
-        let destroyed = async {
-            // This host may still know an earlier group by the name.
-            directory.refresh().await?;
-            directory.destroy(self.get(name).await?.id()).await
-        };
-        self.in_time(&directory, Box::pin(destroyed)).await
+        self.names.destroy(name).await
     }
 
     /// The directory of the cluster, to list its groups and hosts, or to choose the id or the number of replicas of a group.
@@ -153,10 +127,9 @@ impl<S> Groups<S> {
     /// The same handle with a different [time limit](Group::with_timeout), which its groups inherit.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self {
-            timeout: timeout.min(Retry::TIMEOUT_MAX),
-            ..self.clone()
-        }
+        let mut groups = self.clone();
+        groups.names.timeout = timeout.min(Retry::TIMEOUT_MAX);
+        groups
     }
 
     fn opened_by(opener: Opener) -> Self {
@@ -165,53 +138,34 @@ impl<S> Groups<S> {
 
     pub(crate) fn of_link(link: Arc<Link>) -> Self {
         Self {
-            link,
-            timeout: Retry::TIMEOUT,
+            names: Names {
+                link,
+                timeout: Retry::TIMEOUT,
+            },
             state: PhantomData,
         }
     }
 
     #[doc(hidden)]
     pub fn with_engine(self, engine: Engine) -> Self {
-        self.link.engine.get_or_init(|| engine);
+        self.names.link.engine.get_or_init(|| engine);
         self
     }
 
     pub(crate) fn link(&self) -> Arc<Link> {
-        Arc::clone(&self.link)
+        Arc::clone(&self.names.link)
     }
 
     pub(crate) async fn replicas(&self) -> Result<Replicas, Problem> {
-        self.link
-            .replicas(Retry::within(self.timeout))
-            .await
-            .inspect_err(note_failure)
-    }
-
-    async fn in_time<T>(
-        &self,
-        directory: &Directory,
-        call: impl Future<Output = Result<T, Problem>>,
-    ) -> Result<T, Problem> {
-        if let Ok(answer) = timeout(self.timeout, call).await {
-            return answer.inspect_err(note_failure);
-        }
-        let problem = directory.report().await.problem;
-        let remedy = problem
-            .as_deref()
-            .unwrap_or("try again, and see `raftctl status`");
-        Err(Problem::unavailable(&format!(
-            "the directory has not answered in time: {remedy}"
-        )))
-        .inspect_err(note_failure)
+        self.names.replicas().await
     }
 }
 
 impl<S> Clone for Groups<S> {
     fn clone(&self) -> Self {
         Self {
-            link: self.link(),
-            ..*self
+            names: self.names.clone(),
+            state: PhantomData,
         }
     }
 }

@@ -9,6 +9,7 @@ mod leader;
 mod link;
 mod machines;
 mod many;
+mod names;
 mod one;
 mod outlived;
 mod remote;

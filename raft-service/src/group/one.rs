@@ -273,12 +273,7 @@ impl<S> Group<S> {
     /// # Errors
     /// A [`Problem`] if this host has no replica, or if the replica has not started within the timeout.
     pub async fn node(&self) -> Result<Node, Problem> {
-        let local = self
-            .target
-            .local(Retry::within(self.target.timeout))
-            .await
-            .inspect_err(note_failure)?;
-        Ok(local.replica.node().clone())
+        self.target.node().await.inspect_err(note_failure)
     }
 
     /// The same handle with a different time limit for each call, including its retries. Default 10 s; at most a day.

@@ -10,7 +10,7 @@ use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
-use raft_core::node::{ReadError, ReadMode, ReadPoint};
+use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, Proposer as _};
 use tokio::time::{Instant, sleep};
 
@@ -19,6 +19,7 @@ use super::remote;
 use crate::replicas::Replicas;
 use crate::request::note_effect;
 use crate::submission::{Failed, Submission, is_unknown, of_both};
+use crate::untyped::Boxed;
 
 /// A handle without its types.
 #[derive(Clone)]
@@ -60,7 +61,11 @@ impl Target {
     }
 
     /// Applies a command. A replica retries through elections by itself; this goes on when the replica is gone.
-    pub(super) async fn submit(&self, mut submission: Submission) -> Result<Bytes, Failed> {
+    pub(super) fn submit(&self, submission: Submission) -> Boxed<'_, Result<Bytes, Failed>> {
+        Box::pin(self.submit_with_retries(submission))
+    }
+
+    async fn submit_with_retries(&self, mut submission: Submission) -> Result<Bytes, Failed> {
         let began = Instant::now();
         let mut left = self.timeout;
         let mut earlier = None;
@@ -132,7 +137,14 @@ impl Target {
     }
 
     /// The local replica, once it is as recent as `mode` requires.
-    pub(super) async fn read_point(
+    pub(super) fn read_point(
+        &self,
+        mode: ReadMode,
+    ) -> Boxed<'_, Result<(Local, ReadPoint), Problem>> {
+        Box::pin(self.read_point_with_retries(mode))
+    }
+
+    async fn read_point_with_retries(
         &self,
         mut mode: ReadMode,
     ) -> Result<(Local, ReadPoint), Problem> {
@@ -194,8 +206,16 @@ impl Target {
         }
     }
 
+    /// The node of [`Self::local`].
+    pub(super) fn node(&self) -> Boxed<'_, Result<Node, Problem>> {
+        Box::pin(async {
+            let local = self.local(Retry::within(self.timeout)).await?;
+            Ok(local.replica.node().clone())
+        })
+    }
+
     /// The local replica. Waits while it is created, starts or is repaired.
-    pub(super) async fn local(&self, retry: Retry) -> Result<Local, Problem> {
+    async fn local(&self, retry: Retry) -> Result<Local, Problem> {
         loop {
             match self.place() {
                 Ok(Place::Here(local)) => return Ok(local),

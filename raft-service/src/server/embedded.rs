@@ -18,10 +18,11 @@ use tower_service::Service as _;
 
 use super::api::Api;
 use super::reload::{ReloadReply, Reloads};
-use super::run::{Front, Serving};
+use super::run::{Front, Runtime, Serving};
 use crate::config::ServiceConfig;
 use crate::group::Link;
-use crate::service::{Open, Service};
+use crate::service::{Parts, Service};
+use crate::untyped::{Application, Boxed};
 
 /// A service that runs in the background of your application. See [`Service::start`].
 ///
@@ -47,8 +48,18 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
     /// # Errors
     /// [`Failure`] if the file is invalid, or the node cannot start.
     pub async fn start(self, path: impl Into<PathBuf>) -> Result<Embedded, Failure> {
-        let path = path.into();
-        let is_host = matches!(self.open, Open::Host(_));
+        let application = Application::of(&self.open);
+        Embedded::start(self.parts, application, path.into()).await
+    }
+}
+
+impl Embedded {
+    fn start(
+        parts: Parts,
+        application: Application<'static>,
+        path: PathBuf,
+    ) -> Boxed<'static, Result<Self, Failure>> {
+        let is_host = application.is_host();
         let (publish, mut serving) = watch::channel(None);
         let (reloads, asked) = mpsc::channel(1);
         let (stop, mut told) = watch::channel(());
@@ -58,7 +69,11 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
             // Also ready when the handle is dropped.
             let told_to_stop = async { drop(told.changed().await) };
             let front = Front::Application(publish);
-            let served = self.supervise(&path, front, Reloads::Calls(asked), told_to_stop);
+            let runtime = Runtime {
+                parts: &parts,
+                application,
+            };
+            let served = runtime.supervise(&path, front, Reloads::Calls(asked), told_to_stop);
             let served = Box::pin(served).await;
             if let Err(failure) = &served {
                 tracing::error!("the service has stopped: {failure}");
@@ -66,27 +81,27 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
             end.send_replace(Some(served.map_err(|failure| failure.to_string())));
         });
 
-        let first = serving.wait_for(Option::is_some).await.map(|it| it.clone());
-        let Ok(Some(Serving { config, api, .. })) = first else {
-            result_of(ended).await?;
-            return Err(Failure::new(
-                "the application has stopped the node during its start",
-            ));
-        };
+        Box::pin(async move {
+            let first = serving.wait_for(Option::is_some).await.map(|it| it.clone());
+            let Ok(Some(Serving { config, api, .. })) = first else {
+                result_of(ended).await?;
+                return Err(Failure::new(
+                    "the application has stopped the node during its start",
+                ));
+            };
 
-        Ok(Embedded {
-            config,
-            api,
-            is_host,
-            serving,
-            reloads,
-            stop,
-            ended,
+            Ok(Self {
+                config,
+                api,
+                is_host,
+                serving,
+                reloads,
+                stop,
+                ended,
+            })
         })
     }
-}
 
-impl Embedded {
     /// The routes of the service with their permissions and forwarding, and the admin API below `/raft`. Merge them into your
     /// own router, at its root; they are its fallback. They respond with 503 while the node restarts, and after its stop.
     ///

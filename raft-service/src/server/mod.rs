@@ -19,6 +19,7 @@ mod tuning;
 mod upgrades;
 
 pub use embedded::Embedded;
+pub(crate) use run::Runtime;
 
 #[cfg(test)]
 #[cfg(all(unix, feature = "wal", feature = "tcp"))]

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 
-use super::upgrades::{snapshot_before_stop, watch_builds};
 use axum::Router;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::HttpLimits;
@@ -12,7 +11,7 @@ use raft_admin::signals::stop_signal;
 use raft_core::id::RecoveryEpoch;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::api::Api;
@@ -23,9 +22,17 @@ use super::reload::{Reload, Reloads};
 use super::repair::{End, StateRepairs, await_closed};
 use super::start::{Start, Started};
 use super::startup::{announce, credentials, history, prepare, warn_of};
-use crate::config::{Members, ServiceConfig, read_text};
+use super::upgrades::{snapshot_before_stop, watch_builds};
+use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
 use crate::group::{Attachment, Link};
-use crate::service::{Open, Service};
+use crate::service::{Parts, Service};
+use crate::untyped::{Application, Boxed};
+
+/// A [`Service`] without the type of its settings.
+pub(crate) struct Runtime<'a> {
+    pub(crate) parts: &'a Parts,
+    pub(crate) application: Application<'a>,
+}
 
 /// The owner of the HTTP port.
 pub(super) enum Front {
@@ -50,10 +57,9 @@ pub(super) struct Serving {
 }
 
 /// The contents of a configuration file.
-struct ConfigFile<A> {
+struct ConfigFile {
     config: ServiceConfig,
-    /// The section `[app]`.
-    settings: A,
+    source: Source,
 }
 
 /// The state that outlasts a restart.
@@ -76,19 +82,7 @@ impl<A: DeserializeOwned> Service<A> {
     /// # Errors
     /// [`Failure`] says what to correct.
     pub fn check(&self, path: &Path) -> Result<(), Failure> {
-        let config = self.read(path)?.config;
-        warn_of(&self.parts, &config);
-        let is_lone = matches!(self.open, Open::Node(_));
-        if is_lone && config.membership()?.is_none() && config.join.is_empty() {
-            tracing::warn!(
-                "the file names no other node, so node {} needs its data or must be added to a cluster; \
-                 `serve --config` accepts such a file only with `others = []`",
-                config.id
-            );
-        }
-        config.backup.check().map_err(|error| Failure::of(&error))?;
-        history(&self.parts, &config)?;
-        credentials(&config, true).map(drop)
+        self.runtime().check(path)
     }
 
     /// Runs a node until SIGINT, SIGTERM or `stop`, or until the node stops by itself. At SIGHUP it reads the file again,
@@ -98,22 +92,66 @@ impl<A: DeserializeOwned> Service<A> {
     /// # Errors
     /// [`Failure`] if the node cannot start, or stopped because going on was not safe.
     pub async fn serve(&self, path: &Path, stop: impl Future<Output = ()>) -> Result<(), Failure> {
-        // Signals are handled from the start, so that an early one does not interrupt the process half way.
-        let stop_signal = stop_signal().or_fail(|| "cannot install the SIGTERM handler".into())?;
-        let hangups = Hangups::take().or_fail(|| "cannot install the SIGHUP handler".into())?;
-        let told_to_stop = async {
-            tokio::select! {
-                () = stop_signal => {}
-                () = stop => {}
-            }
-        };
-        Box::pin(self.supervise(
-            path,
-            Front::Service,
-            Reloads::Hangups(hangups),
-            told_to_stop,
-        ))
-        .await
+        // `stop` may be bound to its thread, so it stays outside the boxed future.
+        let (tell, told) = oneshot::channel::<()>();
+        let mut served = self.runtime().serve(path, Some(told));
+        tokio::select! {
+            biased;
+            ended = &mut served => return ended,
+            () = stop => drop(tell),
+        }
+        served.await
+    }
+
+    fn runtime(&self) -> Runtime<'_> {
+        Runtime {
+            parts: &self.parts,
+            application: Application::of(&self.open),
+        }
+    }
+}
+
+impl<'a> Runtime<'a> {
+    pub(crate) fn check(&self, path: &Path) -> Result<(), Failure> {
+        let config = self.read(path)?.config;
+        warn_of(self.parts, &config);
+        let is_lone = !self.application.is_host();
+        if is_lone && config.membership()?.is_none() && config.join.is_empty() {
+            tracing::warn!(
+                "the file names no other node, so node {} needs its data or must be added to a cluster; \
+                 `serve --config` accepts such a file only with `others = []`",
+                config.id
+            );
+        }
+        config.backup.check().map_err(|error| Failure::of(&error))?;
+        history(self.parts, &config)?;
+        credentials(&config, true).map(drop)
+    }
+
+    /// Serves until a signal, or until the sender of `stop` is dropped.
+    pub(crate) fn serve(
+        self,
+        path: &'a Path,
+        stop: Option<oneshot::Receiver<()>>,
+    ) -> Boxed<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            // Signals are handled from the start, so that an early one does not interrupt the process half way.
+            let stop_signal =
+                stop_signal().or_fail(|| "cannot install the SIGTERM handler".into())?;
+            let hangups = Hangups::take().or_fail(|| "cannot install the SIGHUP handler".into())?;
+            let told_to_stop = async {
+                let Some(stop) = stop else {
+                    return stop_signal.await;
+                };
+                tokio::select! {
+                    () = stop_signal => {}
+                    _ = stop => {}
+                }
+            };
+
+            let reloads = Reloads::Hangups(hangups);
+            Box::pin(self.supervise(path, Front::Service, reloads, told_to_stop)).await
+        })
     }
 
     /// Serves until `told_to_stop` is ready. If the node ends by itself for a reason that can be repaired, this repairs it and
@@ -127,7 +165,7 @@ impl<A: DeserializeOwned> Service<A> {
     ) -> Result<(), Failure> {
         let mut told_to_stop = pin!(told_to_stop);
         let mut file = self.read(path)?;
-        warn_of(&self.parts, &file.config);
+        warn_of(self.parts, &file.config);
 
         let mut lasting = Lasting {
             path,
@@ -151,14 +189,14 @@ impl<A: DeserializeOwned> Service<A> {
                 if timeout(pause, told_to_stop.as_mut()).await.is_ok() {
                     return Ok(());
                 }
-                await_closed(&self.parts, &file.config).await;
+                await_closed(self.parts, &file.config).await;
                 continue;
             }
 
             if let End::LaterEpoch(later) = end {
                 lasting.epoch = later;
             }
-            end.repair(&self.parts, &file.config, &mut lasting.repairs)
+            end.repair(self.parts, &file.config, &mut lasting.repairs)
                 .await?;
             // The file may have changed since the start. If it cannot be used now, the former settings stay.
             file = self.read(path).unwrap_or(file);
@@ -168,11 +206,11 @@ impl<A: DeserializeOwned> Service<A> {
     /// Starts the node or host, and serves until it is told to stop, or ends by itself.
     async fn serve_once(
         &self,
-        ConfigFile { config, settings }: &ConfigFile<A>,
+        ConfigFile { config, source }: &ConfigFile,
         lasting: &mut Lasting<'_>,
         told_to_stop: impl Future<Output = ()>,
     ) -> Result<(), End> {
-        let parts = &self.parts;
+        let parts = self.parts;
         let credentials = prepare(config)?;
         let api = Api::new(parts, config, credentials, lasting.limits.clone());
 
@@ -195,7 +233,7 @@ impl<A: DeserializeOwned> Service<A> {
             routes,
             mut exchange,
             builds,
-        } = match Box::pin(start.run(&self.open, settings)).await {
+        } = match Box::pin(start.run(&self.application.open, source)).await {
             Err(End::Failed(failure)) => return Err(End::NotStarted(failure)),
             started => started?,
         };
@@ -241,31 +279,40 @@ impl<A: DeserializeOwned> Service<A> {
         instance.stop(cause, parts, config).await
     }
 
-    fn read(&self, path: &Path) -> Result<ConfigFile<A>, Failure> {
-        let parts = &self.parts;
-        let members = match self.open {
-            Open::Node(_) => parts.members,
-            Open::Host(_) => Members::Hosts,
+    fn read(&self, path: &Path) -> Result<ConfigFile, Failure> {
+        let parts = self.parts;
+        let take_app = self.application.take_app;
+        let members = if self.application.is_host() {
+            Members::Hosts
+        } else {
+            parts.members
         };
         parts.check(members)?;
 
         if let Some(text) = &parts.dev_config {
-            let (config, settings) = ServiceConfig::for_dev(text, parts.name, members)?;
-            return Ok(ConfigFile { config, settings });
+            let source = Source::for_dev(text.clone(), parts.name)?;
+            let config = ServiceConfig::of(&source, members, take_app).map_err(|error| {
+                Failure::new(format!(
+                    "{error}\n`dev` reads no file: set each key of [app] as a variable {}KEY",
+                    app_prefix(parts.name)
+                ))
+            })?;
+            return Ok(ConfigFile { config, source });
         }
 
         let text = parts.configuration.as_deref().unwrap_or(&read_text)(path)?;
-        let (config, settings) = if parts.is_under_test {
+        let source = if parts.is_under_test {
             // Environment variables may lead to the addresses, the data or the backups of a real cluster.
-            ServiceConfig::read_with(path, &text, &[], members)?
+            Source::new(text)
         } else {
-            ServiceConfig::read_for(path, &text, parts.name, members)?
+            Source::with_environment(text, parts.name)?
         };
+        let config = ServiceConfig::of_file(path, &source, members, take_app)?;
         if members != Members::Hosts {
             let in_file = |error| Failure::new(format!("{}: {error}", path.display()));
             config.check_lone().map_err(in_file)?;
         }
-        Ok(ConfigFile { config, settings })
+        Ok(ConfigFile { config, source })
     }
 }
 

@@ -20,12 +20,13 @@ use super::known_addresses::difference;
 use super::repair::{End, corrupt_state_or, corrupt_stores_or};
 use super::tuning::Tuning;
 use crate::app::App;
-use crate::config::ServiceConfig;
+use crate::config::{ServiceConfig, Source};
 use crate::group::{Attachment, Link, set_aside_outlived};
 use crate::host_app::HostApp;
 use crate::replica::Replica;
-use crate::service::{Open, Parts};
+use crate::service::Parts;
 use crate::shape::{Exchange, History, Program};
+use crate::untyped::Open;
 
 /// The things that one start needs.
 pub(super) struct Start<'a> {
@@ -51,7 +52,11 @@ pub(super) struct Started {
 
 impl Start<'_> {
     /// The application is opened after the stores, whose lock keeps other nodes out of the directory.
-    pub(super) async fn run<A>(mut self, open: &Open<A>, settings: &A) -> Result<Started, End> {
+    pub(super) async fn run(
+        mut self,
+        open: &Open<'_, Source>,
+        source: &Source,
+    ) -> Result<Started, End> {
         let config = self.config;
         config.backup.check().map_err(|error| Failure::of(&error))?;
         let transport = self.parts.bind_transport(config)?;
@@ -64,14 +69,14 @@ impl Start<'_> {
                 self.prepare_states()?;
                 let app = match self.bad_state.take() {
                     Some(fault) => Ok(App::stand_in(fault)),
-                    None => open(config, settings),
+                    None => open(config, source),
                 };
                 self.node(stores, transport, app, is_new).await
             }
             Open::Host(open) => {
                 let store = self.open_host_store()?;
                 self.prepare_states()?;
-                self.host(store, transport, open(config, settings), is_new)
+                self.host(store, transport, open(config, source), is_new)
                     .await
             }
         };

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,6 +11,7 @@ use serde::de::DeserializeOwned;
 
 use crate::server::Embedded;
 use crate::service::Service;
+use crate::untyped::Boxed;
 
 /// One version of your service, which stands for its executable in a [`TestCluster`](super::TestCluster).
 ///
@@ -22,7 +22,7 @@ pub struct Build {
     start: Arc<dyn Fn(PathBuf, Network) -> Starting + Send + Sync>,
 }
 
-type Starting = Pin<Box<dyn Future<Output = Result<Embedded, Failure>> + Send>>;
+type Starting = Boxed<'static, Result<Embedded, Failure>>;
 
 impl Build {
     /// `service` is called at each start of a node. It must make a new [`Group`](crate::Group) or [`Groups`](crate::Groups) each

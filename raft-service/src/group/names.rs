@@ -1,0 +1,93 @@
+//! Finds, creates and destroys groups by their names.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use raft_admin::cluster::Directory;
+use raft_admin::http::Retry;
+use raft_admin::server::Problem;
+use raft_core::id::GroupId;
+use tokio::time::timeout;
+
+use super::link::Link;
+use crate::replicas::Replicas;
+use crate::request::note_failure;
+use crate::untyped::Boxed;
+
+/// [`Groups`](super::Groups) without its types.
+#[derive(Clone)]
+pub(super) struct Names {
+    pub(super) link: Arc<Link>,
+    pub(super) timeout: Duration,
+}
+
+impl Names {
+    pub(super) fn get<'a>(&'a self, name: &'a str) -> Boxed<'a, Result<GroupId, Problem>> {
+        Box::pin(async move {
+            let replicas = self.replicas().await?;
+            let found = replicas.id_of(name, self.timeout);
+            let id = self.in_time(replicas.directory(), found).await?;
+            id.ok_or_else(|| {
+                let text = format!("no group is named {name:?}: create it first");
+                Problem::new(StatusCode::NOT_FOUND, "no_group", &text)
+            })
+            .inspect_err(note_failure)
+        })
+    }
+
+    pub(super) fn get_or_create<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> Boxed<'a, Result<GroupId, Problem>> {
+        Box::pin(async move {
+            let replicas = self.replicas().await?;
+            let directory = replicas.directory();
+            let id = match directory.cached_id(name) {
+                Some(id) => id,
+                None => {
+                    let created = self.in_time(directory, Box::pin(directory.get_or_create(name)));
+                    GroupId::new(created.await?.id)
+                }
+            };
+            Ok(id)
+        })
+    }
+
+    pub(super) fn destroy<'a>(&'a self, name: &'a str) -> Boxed<'a, Result<(), Problem>> {
+        Box::pin(async move {
+            let directory = self.replicas().await?.directory().clone();
+            let destroyed = async {
+                // This host may still know an earlier group by the name.
+                directory.refresh().await?;
+                directory.destroy(self.get(name).await?).await
+            };
+            self.in_time(&directory, Box::pin(destroyed)).await
+        })
+    }
+
+    pub(super) async fn replicas(&self) -> Result<Replicas, Problem> {
+        self.link
+            .replicas(Retry::within(self.timeout))
+            .await
+            .inspect_err(note_failure)
+    }
+
+    async fn in_time<T>(
+        &self,
+        directory: &Directory,
+        call: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        if let Ok(answer) = timeout(self.timeout, call).await {
+            return answer.inspect_err(note_failure);
+        }
+        let problem = directory.report().await.problem;
+        let remedy = problem
+            .as_deref()
+            .unwrap_or("try again, and see `raftctl status`");
+        Err(Problem::unavailable(&format!(
+            "the directory has not answered in time: {remedy}"
+        )))
+        .inspect_err(note_failure)
+    }
+}
