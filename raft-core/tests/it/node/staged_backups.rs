@@ -320,7 +320,7 @@ pub(super) async fn kill_at_each_step(index: LogIndex) {
     for rank in 0..3 {
         let mut step = sampled(usize::try_from(rank).unwrap(), 0);
         while kill_at(step, rank, index).await {
-            step += sampled(3, 1);
+            step += sampled(6, 1);
         }
         assert!(step >= 8, "rank {rank} took part in only {step} steps");
     }

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::io::{self, Write};
 
+use raft_test_support::sampled;
+
 use super::calm::SERVES;
 use super::command::Command;
 use super::commands::COMMANDS;
@@ -28,8 +30,7 @@ const FIXED: u64 = 1_000;
 /// `scripts/long.sh` sets new seeds every day.
 fn seeds() -> Vec<u64> {
     let Ok(text) = env::var("SCENARIO_SEEDS") else {
-        let is_long = env::var_os("RAFT_LONG").is_some();
-        return (FIXED..FIXED + if is_long { 5_000 } else { 200 }).collect();
+        return (FIXED..FIXED + sampled(50, 5_000)).collect();
     };
     let (from, to) = text.split_once("..").expect("SCENARIO_SEEDS is FROM..TO");
     let number = |text: &str| -> u64 { text.parse().expect("FROM and TO are numbers") };
@@ -60,9 +61,9 @@ fn report(seed: u64, scenario: &Performance) -> String {
 
 /// Runs the same scenarios every time, and stops at the first failure.
 #[test]
-fn the_first_thousand_scenarios_break_nothing() {
+fn the_first_scenarios_break_nothing() {
     let mut undrawn: BTreeSet<&str> = COMMANDS.iter().map(|(name, _)| *name).collect();
-    for seed in 0..FIXED {
+    for seed in 0..sampled(300, FIXED) {
         let scenario = tell(seed);
         let (failure, next) = (scenario.failure, seed + 1);
         assert_eq!(

@@ -94,8 +94,9 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
             let mut command = copy.test("raft-sim", "raft_sim");
             command.args([
                 "--exact",
-                "scenario::random::the_first_thousand_scenarios_break_nothing",
+                "scenario::random::the_first_scenarios_break_nothing",
             ]);
+            command.env("RAFT_LONG", "1");
             command
         }
         Finder::Story(name) => {

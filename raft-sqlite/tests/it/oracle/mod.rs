@@ -47,7 +47,7 @@ struct Member {
 
 #[test]
 fn members_agree_with_each_other_and_with_plain_sqlite() {
-    for seed in sampled(0..4, 0..300) {
+    for seed in sampled(0..2, 0..300) {
         compare(seed);
     }
 }
