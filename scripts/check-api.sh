@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Fails if a library crate no longer has the public API or the features of a commit in scripts/released.
+# Fails if a library crate no longer has the public API or the features of the latest release in scripts/released.
+# That release was checked against its predecessors. With --all, the working tree is compared with each of them too.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -147,6 +148,12 @@ compare_with_release() {
     fail "not compatible with the release $commit: ${broken[*]}. Keep the old item and deprecate it"
 }
 
+case "$*" in
+  "") releases="$(tail -n 1 scripts/released)" ;;
+  --all) releases="$(cat scripts/released)" ;;
+  *) fail "usage: scripts/check-api.sh [--all]" ;;
+esac
+
 need_toolchain
 need_rocksdb
 need_package jq jq
@@ -163,6 +170,6 @@ printf '#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec "%s" "$@"\n' "$(rustc --print sysroot)
 chmod +x "$scratch/rustdoc"
 
 describe "$scratch/current"
-while read -r -u 3 commit; do
+for commit in $releases; do
   compare_with_release
-done 3<scripts/released
+done

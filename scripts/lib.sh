@@ -187,6 +187,17 @@ choose_test_threads() {
   export NEXTEST_TEST_THREADS="${NEXTEST_TEST_THREADS:-$RUST_TEST_THREADS}"
 }
 
+# choose_steps [STEP...]: replaces the array `steps` by these, if any are named. Each is a function step_NAME of the caller, as is `usage`.
+choose_steps() {
+  local step
+  for step in "$@"; do
+    case "$step" in -h | --help) usage && exit ;; esac
+    declare -F "step_$step" >/dev/null || { usage >&2 && fail "there is no step '$step'"; }
+  done
+  # shellcheck disable=SC2034 # The caller reads it.
+  [ $# = 0 ] || steps=("$@")
+}
+
 say() {
   printf '\n[%s] %s\n' "$(date +%H:%M:%S)" "$*"
 }

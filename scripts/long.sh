@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers packages image diagnostics platforms rocksdb versions edits rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
+steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -13,6 +13,9 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
 
   advisories   known vulnerabilities and withdrawn versions of dependencies
   peers        the benchmark of other Raft libraries compiles
+  features     builds with only some features have no warnings; for a change of a manifest or of a cfg(feature)
+  api          the public API is compatible with every release
+  plain        the README's test command as a user runs it, without RocksDB and S3
   packages     the crates can be packaged, and used outside the checkout
   image        the Dockerfile's build command works on the files that Docker gets
   diagnostics  the compiler's errors name the traits of the manual
@@ -46,6 +49,25 @@ step_advisories() {
 # This program shares files with the benchmark, and is outside the workspace.
 step_peers() {
   cargo clippy --locked --manifest-path benches/peers/Cargo.toml --target-dir "$CARGO_TARGET_DIR/peers" -- -D warnings
+}
+
+# The gate checks the examples without any feature.
+step_features() {
+  local chosen package
+  for chosen in redb,tcp wal,sqlite quic; do
+    cargo clippy --locked -p raft-examples --no-default-features --features "$chosen" -- -D warnings
+  done
+  for package in raft-transport-tcp raft-backends raft-cluster raft-sim; do
+    cargo clippy --locked -p "$package" --no-default-features -- -D warnings
+  done
+}
+
+step_api() {
+  scripts/check-api.sh --all
+}
+
+step_plain() {
+  scripts/test.sh
 }
 
 step_packages() {
@@ -107,6 +129,7 @@ step_complete() {
   need_browser
   need_promtool
   RAFT_LONG=1 run_tests
+  RAFT_LONG=1 run_tests --run-ignored only -E 'package(raft-examples) & test(/^(bench|demo)::/)'
 }
 
 step_loom() {
@@ -154,11 +177,7 @@ step_fuzz() {
   scripts/fuzz.sh
 }
 
-for step in "$@"; do
-  case "$step" in -h | --help) usage && exit ;; esac
-  declare -F "step_$step" >/dev/null || { usage >&2 && fail "there is no step '$step'"; }
-done
-[ $# = 0 ] || steps=("$@")
+choose_steps "$@"
 
 exec </dev/null
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/raft-target}"

@@ -2,7 +2,8 @@
 # Runs the tests of every crate except raft-store-rocksdb, documentation examples included, with fixed seeds.
 # Installs nothing. Uses cargo-nextest if it is installed.
 #
-# With arguments it runs `cargo test` with them: scripts/test.sh -p raft-core elections
+# With arguments it runs `cargo test` with them, and compiles incrementally: scripts/test.sh -p raft-core elections
+# With RAFT_ALL_FEATURES=1, as in the gate, it also tests RocksDB and S3, and installs what RocksDB needs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -35,16 +36,23 @@ for argument in "$@"; do
   previous="$argument"
 done
 options=(--locked)
-if [ "${#packages[@]}" = 0 ]; then
-  packages=(raft-examples raft-admin)
-  # The default members lack raft-sqlite.
-  [[ " $* " == *" --workspace "* ]] || options+=(--workspace --exclude '*rocksdb*')
-fi
-features=""
-for package in "${packages[@]}"; do features+="$(features_of "$package")"; done
-options+=(--features "$features")
-
 left_out="Left out: RocksDB, which .ci/run tests, and the long checks of scripts/long.sh."
+if [ -n "${RAFT_ALL_FEATURES:-}" ]; then
+  need_rocksdb
+  left_out="Left out: the long checks of scripts/long.sh."
+  options+=(--all-features)
+  [ "${#packages[@]}" != 0 ] || [[ " $* " == *" --workspace "* ]] || options+=(--workspace)
+else
+  if [ "${#packages[@]}" = 0 ]; then
+    packages=(raft-examples raft-admin)
+    # The default members lack raft-sqlite.
+    [[ " $* " == *" --workspace "* ]] || options+=(--workspace --exclude '*rocksdb*')
+  fi
+  features=""
+  for package in "${packages[@]}"; do features+="$(features_of "$package")"; done
+  options+=(--features "$features")
+fi
+
 skipped=()
 if ! command -v chromedriver >/dev/null; then
   skipped=(${separator:+"$separator"} --skip in_a_browser::)
@@ -81,7 +89,7 @@ trap 'rm -rf "$outputs"' EXIT
 
 # The Bash of macOS takes an empty array for an unset variable, hence the long expansions.
 if [ $# != 0 ]; then
-  cargo test "${options[@]}" "$@" ${skipped[@]+"${skipped[@]}"}
+  RAFT_EDITING=1 cargo test "${options[@]}" "$@" ${skipped[@]+"${skipped[@]}"}
 else
   cargo test "${options[@]}" --no-run
   # The documentation examples use one core, so they run beside the other tests.
