@@ -47,7 +47,12 @@ impl SnapshotCost {
     #[inline]
     pub(crate) fn is_due(&self, config: &Config, id: NodeId, entries: u64, bytes: u64) -> bool {
         let reaches = |amount, threshold| match threshold {
-            Threshold::Auto { minimum } => amount >= minimum && self.is_covered(id, bytes),
+            Threshold::Auto { minimum } => {
+                // The first comparison spares most calls the rest.
+                amount >= minimum / 2
+                    && amount >= part_of(id, minimum)
+                    && self.is_covered(id, bytes)
+            }
             Threshold::Exact(limit) => amount >= limit,
         };
 
@@ -56,9 +61,7 @@ impl SnapshotCost {
 
     fn is_covered(&self, id: NodeId, bytes: u64) -> bool {
         let logged = bytes.max(u64::from(self.commits) * SECTOR_BYTES);
-        // Members with consecutive ids wait for different amounts, so a quorum rarely writes snapshots at the same time.
-        let tenths = 6 + id.get() % 5;
-        logged >= self.bytes / 10 * tenths
+        logged >= part_of(id, self.bytes)
     }
 
     pub(crate) fn note_commit(&mut self) {
@@ -85,6 +88,12 @@ impl SnapshotCost {
             ..Self::default()
         };
     }
+}
+
+/// Between 60 and 100 % of `amount`. Members with consecutive ids wait for different parts, so a quorum rarely writes and
+/// checks snapshots at the same time (rule 312).
+fn part_of(id: NodeId, amount: u64) -> u64 {
+    amount - amount / 10 * (4 - id.get() % 5)
 }
 
 impl Hash for SnapshotCost {
@@ -114,6 +123,17 @@ mod tests {
             assert!(cost.is_due(&config, NodeId::new(id), 1, mib * MIB));
         }
         assert!(!measured(MIB).is_due(&config, NODE, 99_998, 254 * MIB));
+    }
+
+    #[test]
+    fn by_default_the_first_snapshots_of_the_members_are_at_different_entries() {
+        let unknown = SnapshotCost::default();
+        let config = Config::default();
+
+        for (id, entries) in [(1, 70_002), (2, 80_001), (3, 90_000), (4, 99_999)] {
+            assert!(!unknown.is_due(&config, NodeId::new(id), entries - 1, MIB));
+            assert!(unknown.is_due(&config, NodeId::new(id), entries, MIB));
+        }
     }
 
     #[test]
