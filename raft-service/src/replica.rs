@@ -14,6 +14,7 @@ use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
 use raft_core::consensus::RoleName;
 use raft_core::id::Term;
+use raft_core::internal::program::decode_response;
 use raft_core::node::{
     Applied, Node, Outcome, ProposeError, ProposeOptions, ReadError, ReadMode, ReadPoint,
     StopReason,
@@ -419,9 +420,8 @@ pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
 }
 
 pub(crate) fn decode<T: serde::de::DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
-    let unknown =
-        |error: CodecError| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", &error);
-    codec::decode_response(response).map_err(unknown)
+    decode_response(response)
+        .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "unknown", &error))
 }
 
 pub(crate) const SESSION_LIMITS: SessionLimits = SessionLimits {

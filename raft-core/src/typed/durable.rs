@@ -11,7 +11,8 @@ use serde::de::DeserializeOwned;
 use super::node::TypedCommands;
 use super::panic::naming_command;
 use super::records::{Records, StoredKeys};
-use super::{EntryMeta, command_versions, decode_committed, encode_response};
+use super::response::encode_response;
+use super::{EntryMeta, command_versions, decode_committed};
 use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::sessions::{DurableSessions, RecordsOf, SessionRecord, Sessions};
@@ -207,7 +208,7 @@ impl<M: DurableStateMachine> Batch<'_, M> {
     /// those of the sessions that have changed.
     ///
     /// # Errors
-    /// The first error of `apply`, or a response that cannot be encoded. Do not commit, and return the error.
+    /// The first error of `apply`. Do not commit, and return the error.
     pub fn run(
         self,
         mut apply: impl FnMut(EntryMeta, M::Command) -> Result<M::Response, DurableError>,
@@ -215,7 +216,7 @@ impl<M: DurableStateMachine> Batch<'_, M> {
         let mut responses = Vec::with_capacity(self.commands.len());
         for ((at, command), entry) in self.commands.into_iter().zip(self.entries) {
             let response = naming_command::<M::Command, _>(entry, || apply(at, command))?;
-            responses.push(encode_response(&response)?);
+            responses.push(encode_response(entry.id, &response));
         }
         Ok((self.finish)(responses)?)
     }

@@ -6,7 +6,7 @@
 //!
 //! Both sides encode with [`crate::codec`], which is compact and not self-describing. So a command or a
 //! response cannot contain a `serde_json::Value`, or use serde's `skip_serializing_if`, `flatten`, `untagged`
-//! or `tag`. Such a command is rejected before it is proposed. Commands and responses may be as large as
+//! or `tag`, except within `raft_service::ByName`. Such a command is rejected before it is proposed. Commands and responses may be as large as
 //! entries; for commands above 1 MiB, set [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
 //!
 //! A command's encoding is stored in the log, and read again after an upgrade: add variants to an enum at
@@ -74,6 +74,7 @@ mod host;
 mod node;
 mod panic;
 mod records;
+pub(crate) mod response;
 mod session;
 
 pub use crate::deprecated::typed::*;
@@ -90,8 +91,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::panic::naming_command;
+use self::response::encode_response;
 use crate::codec::{self, CONTROL_BYTES_MAX};
 use crate::id::LogId;
+use crate::machine_error::not_understood;
 use crate::membership::Membership;
 use crate::sessions::{is_of_a_session, refuse_sessions};
 use crate::shape::TypeShape;
@@ -192,8 +195,11 @@ pub struct EntryMeta {
 ///
 /// A committed command that cannot be decoded stops the node, because a replica that skipped it would
 /// diverge. This happens if a later version of the program has added a command without a new
-/// [version](TypedStateMachine::COMMAND_VERSION). A log or a snapshot with [sessions](crate::sessions)
-/// stops the node too, unless the machine is in [`Sessions`](crate::sessions::Sessions); the error says so.
+/// [version](TypedStateMachine::COMMAND_VERSION). Under a service of `raft-service`, the node waits for an
+/// upgrade instead. A log or a snapshot with [sessions](crate::sessions) stops the node, unless the machine
+/// is in [`Sessions`](crate::sessions::Sessions); the error says so.
+///
+/// A response that cannot be encoded fails only its request, with [`TypedError::UnencodableResponse`].
 #[derive(Clone, Debug)]
 pub struct TypedAdapter<M>(pub M);
 
@@ -203,7 +209,7 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
         for committed in batch {
             let (at, command) = decode_committed(committed)?;
             let response = naming_command::<M::Command, _>(committed, || self.0.apply(at, command));
-            responses.push(encode_response(&response)?);
+            responses.push(encode_response(committed.id, &response));
         }
         Ok(responses)
     }
@@ -227,13 +233,19 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
     /// Checks only whether there are sessions, which need a machine in `Sessions`.
     fn restore_check(&self) -> Option<RestoreCheck> {
         let machine = self.0.restore_check();
-        Some(RestoreCheck::new(move |meta, from| {
+        let convert_backup = machine
+            .as_ref()
+            .and_then(|check| check.capabilities.convert_backup.clone());
+
+        let mut check = RestoreCheck::new(move |meta, from| {
             let mut from = refuse_sessions(from)?;
             match &machine {
                 Some(check) => check.check(meta, &mut from),
                 None => Ok(()),
             }
-        }))
+        });
+        check.capabilities.convert_backup = convert_backup;
+        Some(check)
     }
 
     /// A command that cannot be decoded is unknown.
@@ -283,12 +295,6 @@ fn decode_committed<C: DeserializeOwned>(
         Err(_) if is_of_a_session(&committed.command) => Err(StateMachineError::new(format!(
             "entry {id} is a command of a session: wrap the state machine in Sessions, and start again"
         ))),
-        Err(error) => Err(StateMachineError::new(error)),
+        Err(error) => Err(not_understood(format!("entry {id}: {error}"))),
     }
-}
-
-/// The command is committed, so a limit on its response would stop every member.
-fn encode_response(response: &impl Serialize) -> Result<Bytes, StateMachineError> {
-    let encoded = codec::encode_within("response", response, usize::MAX);
-    Ok(encoded.map_err(StateMachineError::new)?.into())
 }

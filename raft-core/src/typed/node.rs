@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::response::decode_response;
 use super::{TypedAdapter, TypedStateMachine};
 use crate::codec::{self, CodecError};
 use crate::id::{LogId, NodeId};
@@ -64,6 +65,12 @@ pub enum TypedError {
     /// The session has no response.
     #[error(transparent)]
     Session(#[from] SessionError),
+    /// The command was applied, and the state machine could not encode its response. A retry gets the same error.
+    #[error(
+        "the command was applied, and its response cannot be encoded: the nodes' logs have the cause. If the type needs \
+         the names of its fields, as serde's `flatten` does, wrap it in `raft_service::ByName`"
+    )]
+    UnencodableResponse,
 }
 
 impl<M: TypedStateMachine> TypedCommands for TypedAdapter<M> {
@@ -126,7 +133,7 @@ impl<S: TypedCommands> TypedNode<S> {
     ) -> Result<(LogId, S::Response), TypedError> {
         let proposal = proposal::<S>(command)?;
         let applied = self.node.propose_with(proposal, options).await?;
-        Ok((applied.id, codec::decode_response(&applied.response)?))
+        Ok((applied.id, decode_response(&applied.response)?))
     }
 
     pub(crate) fn of(node: Node) -> Self {
@@ -169,7 +176,7 @@ impl TypedError {
             }
             // There was a response, so the command was applied. But the caller cannot read the response,
             // and so does not know it.
-            Self::Codec(_) => Outcome::Unknown,
+            Self::Codec(_) | Self::UnencodableResponse => Outcome::Unknown,
             Self::Propose(error) => error.outcome(),
             Self::Session(error) => error.outcome(),
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::TypedNode;
 use super::node::{TypedCommands, TypedError, proposal};
-use crate::codec;
+use super::response::decode_response;
 use crate::node::Node;
 use crate::sessions::{Proposer, SessionClient, SessionError, SessionLimits, Sessions};
 
@@ -58,7 +58,7 @@ impl<S: TypedCommands, P: Proposer> TypedSession<S, P> {
         within: Duration,
     ) -> Result<S::Response, TypedError> {
         let response = self.client.execute(proposal::<S>(command)?, within).await?;
-        Ok(codec::decode_response(&response)?)
+        decode_response(&response)
     }
 
     /// Ends the session. See [`SessionClient::close`].
