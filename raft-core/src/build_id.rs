@@ -11,4 +11,9 @@ impl BuildId {
     pub fn of(bytes: &[u8]) -> Self {
         Self(xxhash_rust::xxh3::xxh3_64(bytes))
     }
+
+    /// A shorter number that differs between builds too.
+    pub(crate) fn short(self) -> u32 {
+        crc32c::crc32c(&self.0.to_le_bytes())
+    }
 }

@@ -28,6 +28,13 @@ struct Unloadable {
     cause: String,
 }
 
+/// Marks the error of a machine whose program is too old for an entry, however often it is wrapped afterwards.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+struct NotUnderstood {
+    cause: String,
+}
+
 /// A cause may quote a value of any size, and is repeated in every report of the node.
 const CAUSE_CHARS_MAX: usize = 1_000;
 
@@ -70,6 +77,11 @@ impl StateMachineError {
         self.0.is::<Unloadable>()
     }
 
+    /// The text that was given to [`not_understood`]. `None` for any other error.
+    pub(crate) fn not_understood_cause(&self) -> Option<&str> {
+        cause_of_type::<NotUnderstood>(self).map(|marker| marker.cause.as_str())
+    }
+
     /// Whether this error, or one of its causes, was made by [`StateMachineError::corrupt`].
     pub fn is_corruption(&self) -> bool {
         self.corrupt_paths().is_some()
@@ -83,10 +95,24 @@ impl StateMachineError {
 
 /// As [`StateMachineError::corrupt_paths`], for an error that may have such a one among its causes.
 pub fn corrupt_paths(error: &dyn Error) -> Option<&[PathBuf]> {
+    cause_of_type::<Corruption>(error).map(|corruption| corruption.paths.as_slice())
+}
+
+/// The error by which `apply` says that this program cannot understand an entry, although a newer one may. `cause` names the
+/// entry and what the program lacks. No effect of that entry may be durable.
+///
+/// Under a service the replica waits for an upgrade, and never calls its machine again. Any other node stops.
+#[cold]
+pub fn not_understood(cause: impl fmt::Display) -> StateMachineError {
+    let cause = cause.to_string().chars().take(CAUSE_CHARS_MAX).collect();
+    StateMachineError::new(NotUnderstood { cause })
+}
+
+fn cause_of_type<T: Error + 'static>(error: &dyn Error) -> Option<&T> {
     let mut error = error.source()?;
     loop {
-        if let Some(corruption) = error.downcast_ref::<Corruption>() {
-            return Some(&corruption.paths);
+        if let Some(cause) = error.downcast_ref::<T>() {
+            return Some(cause);
         }
         error = match error.downcast_ref::<io::Error>() {
             // Its `source` skips the error that it wraps.

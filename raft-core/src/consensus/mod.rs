@@ -185,6 +185,11 @@ impl Raft {
         self.state.command_version > self.state.log.command_version()
     }
 
+    /// The latest version of the commands in the log.
+    pub(crate) fn log_command_version(&self) -> u16 {
+        self.state.log.command_version()
+    }
+
     /// Sets the versions that count for members that this node has not heard as their leader.
     pub(crate) fn set_last_versions(&mut self, versions: Arc<BTreeMap<NodeId, u16>>) {
         self.state.last_versions = Some(versions);

@@ -38,7 +38,7 @@ pub enum EntryKind<'a> {
 pub enum VerificationEntry {
     /// Every member digests the state that it has at this entry.
     Digest {
-        /// If set, members that run a different build give no digest.
+        /// The leader's build, which only release 0.1.4 writes. Its members give no digest if they run a different one.
         build: Option<BuildId>,
     },
     /// The leader has compared the digests.

@@ -12,7 +12,7 @@ use crate::id::{GroupId, NodeId};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Finding {
-    /// It leads, and no quorum can store a write.
+    /// It leads, and no quorum can store a write, or no voter can answer clients.
     Unavailable,
     /// It leads, and the group loses its quorum if one more voter fails.
     NoTolerance,
@@ -38,6 +38,10 @@ pub enum Finding {
     Conflict,
     /// Its state does not load from its own snapshot, so it keeps its log and gives no backups.
     UnloadableSnapshot,
+    /// Its program cannot understand a committed entry, so it serves nothing until its host is upgraded.
+    Outdated,
+    /// It leads, and a verification has found states that differ and that still serve. This is only a warning.
+    Disputed,
 }
 
 /// The health verdict of one replica. It is empty unless the replica runs.
@@ -107,5 +111,7 @@ impl Finding {
         Self::SlowMachine,
         Self::Conflict,
         Self::UnloadableSnapshot,
+        Self::Outdated,
+        Self::Disputed,
     ];
 }

@@ -5,7 +5,7 @@ use crate::node::{Node, Verification};
 
 pub use crate::build_id::BuildId;
 pub use crate::consensus::health::verdict::{
-    Evidence, Fault, LAG_MAX, SILENT_MILLIS, SLOW_MACHINE_MILLIS, commits, spare_voters,
+    Evidence, Fault, LAG_MAX, SILENT_MILLIS, SLOW_MACHINE_MILLIS, commits, serves, spare_voters,
 };
 pub use crate::entry::kind::EntryKind;
 pub use crate::host::builder::{host_with_ledger, with_internal_machines};

@@ -8,8 +8,12 @@ use crate::node::Node;
 use crate::node::requests::request::Request;
 use crate::state_machine::CommandVersions;
 
+pub use crate::machine_error::not_understood;
 pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};
-pub use crate::shape::{Comparison, Mismatch, TypeShape, VariantId, Variants};
+pub use crate::shape::{
+    Comparison, Gaps, Mismatch, RealSamples, TypeReader, TypeShape, VariantId, Variants,
+};
+pub use crate::typed::response::decode_response;
 
 /// The shapes of a typed machine's commands and responses. `None` if they are bytes.
 pub fn shapes_of(machine: &CommandVersions) -> Option<[TypeShape; 2]> {
@@ -24,6 +28,13 @@ pub fn hooks_of_node(node: &Node) -> &HookSlot {
 /// The hooks of all replicas of a host.
 pub fn hooks_of_host(host: &Host) -> &HookSlot {
     host.hooks()
+}
+
+/// Whether a replica whose log has commands of this version could run on the host `receiver`, as far as the service of `host`
+/// knows.
+pub fn can_run_on(host: &Host, receiver: NodeId, command_version: u16) -> bool {
+    let hooks = host.hooks().get();
+    receiver == host.id() || hooks.is_none_or(|hooks| hooks.can_run_on(receiver, command_version))
 }
 
 /// Sends up to 1 MiB to the [hooks](ProgramHooks::hear) of a member of the node's group. It may be lost.

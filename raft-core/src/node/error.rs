@@ -323,6 +323,11 @@ pub enum ReadError {
     /// This node's state is corrupt or lost, and the node waits for that of the leader.
     #[error("this node's state is being repaired: read at a different member, or try again later")]
     Repairing,
+    /// This node's program cannot understand a committed entry. Only a node that `raft-service` runs waits there.
+    #[error(
+        "this node waits for an upgrade: read at a different member, and start the program that its status names"
+    )]
+    Outdated,
 }
 
 /// The reason why a [subscription](super::Node::subscribe) has ended. It has returned every command before that point.

@@ -11,22 +11,40 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::error::ProposeError;
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 
 /// The calls that a replica makes to its service. None may block.
 pub trait ProgramHooks: Send + Sync {
     /// A member has sent an announcement. Called on the event loop.
     fn hear(&self, from: NodeId, announcement: Vec<u8>);
 
-    /// Called for each command before it is proposed, on the caller's thread. `None` lets it pass at once.
+    /// Called for each command of `group` before it is proposed, on the caller's thread. `None` lets it pass at once.
     ///
     /// `version` decodes the command, and returns `None` if it is unknown. `within` is the caller's time limit.
-    fn admit(
+    fn admit_to(
         &self,
+        _group: GroupId,
         payload: &Bytes,
         version: &dyn Fn() -> Option<u16>,
         within: Option<Duration>,
-    ) -> Option<Admission>;
+    ) -> Option<Admission> {
+        self.admit(payload, version, within)
+    }
+
+    /// As [`ProgramHooks::admit_to`], for hooks that treat all groups alike.
+    fn admit(
+        &self,
+        _payload: &Bytes,
+        _version: &dyn Fn() -> Option<u16>,
+        _within: Option<Duration>,
+    ) -> Option<Admission> {
+        None
+    }
+
+    /// Whether the program of a different process knows the commands of a log with this version.
+    fn can_run_on(&self, _process: NodeId, _command_version: u16) -> bool {
+        true
+    }
 
     /// The command version that each other process has last announced. Called on the event loop.
     fn last_versions(&self) -> Arc<LastVersions>;

@@ -34,12 +34,19 @@ pub struct Status {
     /// The size of the session tables. `None` if the machine has no [sessions](crate::sessions).
     pub sessions: Option<SessionUsage>,
     /// The members that have [diverged](super::Agreement::Diverged), as far as this node knows. A member leaves the list
-    /// when it agrees in a later [verification](super::Node::verify), which it requests after each start and each restore.
+    /// when it agrees in a later [verification](super::Node::verify), which it requests after each start, each restore
+    /// and, with backoff, after further commands.
     pub diverged: Vec<NodeId>,
     /// As [`Status::diverged`], for the members whose state is [disputed](super::Agreement::Disputed).
     pub disputed: Vec<NodeId>,
     /// The members whose state has failed a check or is being replaced. Only a leader knows that of other members.
     pub corrupt: Vec<NodeId>,
+    /// Whether this node has no state at present, and so answers no client.
+    pub lacks_state: bool,
+    /// The members that wait for an upgrade. Only a leader knows that of other members.
+    pub outdated: Vec<NodeId>,
+    /// If this node waits for an upgrade: the committed entry that its program cannot understand, and the reason, for people.
+    pub unknown_entry: Option<String>,
     /// The reason why the state [does not load](crate::StateMachineError::unloadable) from its own snapshot, for people.
     /// `None` if that has not happened since the node started or last stored a snapshot.
     pub unloadable_snapshot: Option<String>,

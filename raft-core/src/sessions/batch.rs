@@ -11,6 +11,7 @@ use super::reply::{Answer, Reply};
 use super::request::{Once, Request, USAGE};
 use super::table::{Table, Verdict};
 use super::{Sequence, SessionId};
+use crate::machine_error::not_understood;
 use crate::node::SessionUsage;
 use crate::state_machine::{Committed, StateMachineError};
 use crate::time::ClusterTime;
@@ -104,7 +105,7 @@ impl Batch {
             Ok(Request::Close(session)) => done(table.close(session)),
             Ok(Request::Plain(command)) => Pending::Plain(self.push(committed, command)),
             Err(unknown) => {
-                return Err(StateMachineError::new(format!(
+                return Err(not_understood(format!(
                     "entry {}: {unknown}; upgrade before you start it on this data",
                     committed.id
                 )));

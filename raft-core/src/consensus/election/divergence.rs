@@ -1,4 +1,5 @@
-//! Keeps the leadership away from a member whose state differs from that of a majority, is in doubt, or is missing.
+//! Keeps the leadership away from a member whose state differs from that of a majority, is in doubt, or is missing, and
+//! from one that waits for an upgrade.
 //!
 //! Its log is intact, so it still votes and stores entries. It may also be the only running member with the newest
 //! entries. Then it has to win the election, and hands the leadership over as soon as a different voter has them.
@@ -30,7 +31,7 @@ impl NodeState {
     /// Whether this node's state must answer no client.
     #[inline]
     pub(crate) fn withholds_state(&self) -> bool {
-        self.apply.lacks_state() || self.has_diverged(self.id)
+        self.apply.is_halted() || self.has_diverged(self.id)
     }
 
     /// Whether this node, if it leads, should leave that to any voter that is able to.
@@ -54,17 +55,27 @@ impl Raft {
         self.state.apply.integrity
     }
 
-    /// Begins or ends the doubt about a state that is not missing.
+    /// Begins or ends the doubt about a state that is in use.
     pub(crate) fn set_in_doubt(&mut self, is_in_doubt: bool) {
-        if self.state.apply.lacks_state() {
+        if self.state.apply.is_halted() {
             return;
         }
 
-        self.state.apply.integrity = if is_in_doubt {
+        self.set_integrity(if is_in_doubt {
             Integrity::InDoubt
         } else {
             Integrity::Intact
-        };
+        });
+    }
+
+    /// The state machine has halted at an entry that it cannot understand, and ends no restore.
+    pub(crate) fn set_outdated(&mut self) {
+        self.state.apply.restoring = None;
+        self.set_integrity(Integrity::Outdated);
+    }
+
+    fn set_integrity(&mut self, integrity: Integrity) {
+        self.state.apply.integrity = integrity;
         // A leader learns of it by the reply to a heartbeat, and hands over with one of its own.
         self.end_delegation();
         self.settle_hosted();

@@ -22,7 +22,7 @@ use crate::membership::Priority;
 const TURNS_MAX: usize = 3;
 /// The number of election timeouts that a drained host leaves to the others.
 const DRAINED_TURNS: usize = 2;
-/// The number of election timeouts that a node whose state has diverged or is missing leaves to the others.
+/// The number of election timeouts that a node whose state answers no client leaves to the others.
 const DIVERGED_TURNS: u32 = 10;
 /// The number of election timeouts for which a voter of higher priority must have been ready before the
 /// leadership is transferred to it. This is also the shortest time between two attempts, so that the

@@ -15,10 +15,19 @@ impl Raft {
     #[inline]
     pub(crate) fn own_evidence(&self) -> Evidence {
         let state = &self.state;
+        let is_outdated = state.apply.is_outdated();
+        let reached = if is_outdated {
+            state.committed
+        } else {
+            state.apply.applied
+        };
+
         let mut evidence = Evidence {
-            lag: (state.relied_on.index.get()).saturating_sub(state.apply.applied.get()),
+            lag: (state.relied_on.index.get()).saturating_sub(reached.get()),
             has_diverged: state.has_diverged(state.id),
             is_corrupt: state.apply.lacks_state(),
+            lacks_state: state.apply.lacks_state(),
+            is_outdated,
             ..Evidence::default()
         };
         let membership = state.membership();
@@ -64,17 +73,22 @@ impl Raft {
                 lag: last.saturating_sub(progress.matched.get()),
                 must_catch_up: matches!(progress.state, Replication::Snapshot { .. }),
                 has_diverged: state.has_diverged(*id),
-                is_disputed: self.is_disputed(*id),
                 ..Evidence::default()
             };
             each(*id, evidence);
         }
     }
 
-    /// Whether the members' states differ, and no majority confirms that of `node`.
+    /// Whether a verification has found a state that differs, without taking it out of service.
     #[inline]
-    pub(crate) fn is_disputed(&self, node: NodeId) -> bool {
-        self.state.suspect(node).is_some_and(|it| !it.has_diverged)
+    pub(crate) fn has_dispute(&self) -> bool {
+        self.state.findings.as_ref().is_some_and(|findings| {
+            let mut members = findings
+                .suspects
+                .iter()
+                .filter_map(|it| self.suspect(it.node));
+            members.any(|suspect| !suspect.has_diverged)
+        })
     }
 
     /// Whether this node leads, or its log reaches both the entry `since` and the commit index of its leader's last
@@ -107,7 +121,7 @@ impl Raft {
         let state = &self.state;
         let end = state.hosting.as_ref().and_then(|it| it.backlog_end);
         end.is_some_and(|end| state.apply.applied < end.min(state.committed))
-            && !state.apply.lacks_state()
+            && !state.apply.is_halted()
     }
 
     /// Whether the last election has shown that too many voters have lost their data.

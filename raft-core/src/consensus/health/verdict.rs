@@ -40,10 +40,12 @@ pub enum Fault {
     NewDisk,
     /// Its state differs from the one on which a majority agrees.
     Diverged,
-    /// The members' states differ, and no majority confirms this one.
+    /// Its state differs from that of a different member. This is only a warning, which [`Evidence::fault`] never returns.
     Disputed,
     /// Its state has failed a check, or is missing. Its log and its vote are intact.
     Corrupt,
+    /// Its program cannot understand a committed entry. Its log and its vote are intact.
+    Outdated,
 }
 
 /// The known facts about one member. The default is a member against which nothing is known.
@@ -78,10 +80,14 @@ pub struct Evidence {
     pub has_new_disk: bool,
     /// A verification has found that its state differs from that of a majority.
     pub has_diverged: bool,
-    /// A verification has found a mismatch, and no majority that confirms its state.
+    /// A verification has found a mismatch, and has not taken its state out of service.
     pub is_disputed: bool,
     /// Its state has failed a check, or is missing.
     pub is_corrupt: bool,
+    /// Its state is missing. A leader knows that only of itself.
+    pub lacks_state: bool,
+    /// It waits for an upgrade.
+    pub is_outdated: bool,
 }
 
 impl Evidence {
@@ -96,13 +102,14 @@ impl Evidence {
             () if self.is_repairing => Fault::Repairing,
             () if self.has_old_disk => Fault::OldDisk,
             () if self.is_corrupt => Fault::Corrupt,
-            () if self.has_diverged => Fault::Diverged,
-            () if self.is_disputed => Fault::Disputed,
             () if self.is_probing => Fault::Probing,
             () if self.lacks_vote => Fault::NoVote,
             () if self.lag > LAG_MAX || self.must_catch_up => Fault::Behind(self.lag),
             () if self.api_is_silent => Fault::ApiSilent,
             () if self.has_new_disk => Fault::NewDisk,
+            // These come last, so that they vouch for the log and the vote.
+            () if self.is_outdated => Fault::Outdated,
+            () if self.has_diverged => Fault::Diverged,
             () => return None,
         })
     }
@@ -111,6 +118,10 @@ impl Evidence {
     fn counts(&self) -> bool {
         let has_no_vote = self.is_identified && self.lacks_vote;
         !has_no_vote && !matches!(self.fault(), Some(Fault::Silent(_) | Fault::GivenUp))
+    }
+
+    fn withholds_state(&self) -> bool {
+        self.lacks_state || self.is_outdated || self.has_diverged
     }
 }
 
@@ -144,9 +155,17 @@ pub fn commits<Id: Copy>(
         && spare_voters(voter_sets, |id| stores(evidence(id))).is_some()
 }
 
+/// Whether the leader answers clients, or can hand over to one of the `voters` that does (rule 310).
+pub fn serves(leader: Evidence, mut voters: impl Iterator<Item = Evidence>) -> bool {
+    // Such a leader may have no snapshot to send, and a voter whose state has failed a check takes no leadership.
+    let takes_over =
+        |it: Evidence| it.counts() && !it.withholds_state() && !it.is_corrupt && !it.must_catch_up;
+    !leader.withholds_state() || voters.any(takes_over)
+}
+
 impl Fault {
     /// The values of the label `fault` in the metrics.
-    pub const LABELS: [&str; 13] = [
+    pub const LABELS: [&str; 14] = [
         "silent",
         "given_up",
         "disk_full",
@@ -160,7 +179,13 @@ impl Fault {
         "diverged",
         "disputed",
         "corrupt",
+        "outdated",
     ];
+
+    /// Whether the member only answers no clients. It votes and stores entries as any other.
+    pub fn spares_quorum(self) -> bool {
+        matches!(self, Self::Diverged | Self::Outdated)
+    }
 
     /// The name of the fault for programs: one of [`Self::LABELS`].
     pub fn label(self) -> &'static str {
@@ -178,6 +203,7 @@ impl Fault {
             Self::Diverged => "diverged",
             Self::Disputed => "disputed",
             Self::Corrupt => "corrupt",
+            Self::Outdated => "outdated",
         }
     }
 }
@@ -199,6 +225,7 @@ impl fmt::Display for Fault {
             Self::Diverged => f.write_str("has a state that has diverged from the majority"),
             Self::Disputed => f.write_str("has a state that no majority confirms"),
             Self::Corrupt => f.write_str("has a corrupt state"),
+            Self::Outdated => f.write_str("waits for an upgrade"),
         }
     }
 }

@@ -160,7 +160,11 @@ impl Raft {
 
     fn settle_timers_and_cache(&mut self) {
         let state = &mut self.state;
-        let mut unneeded = state.apply.handed;
+        let mut unneeded = if state.apply.is_halted() {
+            state.committed
+        } else {
+            state.apply.handed
+        };
         match &self.role {
             Role::Leader(leader) => {
                 if leader.is_idle(state) {

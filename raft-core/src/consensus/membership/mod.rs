@@ -125,6 +125,9 @@ impl Leader {
         if !self.have_caught_up(state, &membership.joining()) {
             return;
         }
+        if !self.know_commands(state, &membership.joining()) {
+            return;
+        }
 
         // A leader that removes itself first transfers its leadership, so that the group does not wait for an
         // election.
@@ -251,6 +254,13 @@ impl Leader {
                 .is_none_or(|removed_at| state.now.since(removed_at) < patience)
         };
         self.peers.retain(|_, progress| stays(progress));
+    }
+
+    /// Whether every node of `joining` has told that its program knows the commands in the log (rule 308).
+    fn know_commands(&self, state: &NodeState, joining: &[NodeId]) -> bool {
+        let known = |node| self.peers.get(node)?.command_version;
+        let mut others = joining.iter().filter(|node| **node != state.id);
+        others.all(|node| known(node).unwrap_or(0) >= state.log.command_version())
     }
 
     /// Whether every node of `joining` has caught up: it has completed a round within an election timeout

@@ -6,7 +6,7 @@
 //! node with a full disk purges as much of its log as it can (`snapshot`).
 //!
 //! **Command versions.** New releases of a program can have new commands, and the members are upgraded one after
-//! another. A member that cannot apply an entry has to stop. So members tell their leader the latest version that
+//! another. A member that cannot apply an entry has to stop or wait. So members tell their leader the latest version that
 //! they know, and the leader accepts the first command of a new version only if every member knows it. After
 //! that, the log contains the version, and all commands up to that version are accepted. A member that is down counts
 //! with the version that it has last announced, if a service remembers that (rule 260).
@@ -112,7 +112,7 @@ impl Leader {
         }
         // Its response would be wrong, or would never come. A verification may still end the finding.
         if state.withholds_state()
-            && (state.apply.lacks_state() || matches!(command.payload(), Payload::Command(_)))
+            && (state.apply.is_halted() || matches!(command.payload(), Payload::Command(_)))
         {
             return Some(Refusal::NotLeader(None));
         }

@@ -39,14 +39,23 @@ impl ApplyQueue {
             .map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// The time at which the [lag](Self::lag) began. A machine without a state is not slow.
+    /// The time at which the [lag](Self::lag) began. A halted machine is not slow.
     pub(crate) fn behind_since(&self) -> Option<Timestamp> {
         let (since, through) = self.behind?;
-        (self.applied < through && !self.lacks_state()).then_some(since)
+        (self.applied < through && !self.is_halted()).then_some(since)
     }
 
     pub(crate) fn lacks_state(&self) -> bool {
         self.integrity == Integrity::Missing
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.integrity == Integrity::Outdated
+    }
+
+    /// Whether the state machine gets no entries, which stay in the log.
+    pub(crate) fn is_halted(&self) -> bool {
+        matches!(self.integrity, Integrity::Missing | Integrity::Outdated)
     }
 
     /// Whether a snapshot is being restored. Until that is done the node must not campaign (rule 104).
@@ -92,7 +101,7 @@ impl NodeState {
     pub(crate) fn pump_apply(&mut self, out: &mut Effects) {
         let through = self.until_jump(self.committed.min(self.log.durable()));
         while !self.apply.is_restoring() && self.apply.handed < through {
-            if self.apply.lacks_state() {
+            if self.apply.is_halted() {
                 return;
             }
 
@@ -138,7 +147,8 @@ impl NodeState {
     pub(crate) fn restore(&mut self, meta: SnapshotMeta, out: &mut Effects) {
         let last = meta.id().index;
         self.apply.handed = last;
-        self.apply.restoring = Some(last);
+        // An outdated machine would never end the restore, and the node may have to campaign.
+        self.apply.restoring = Some(last).filter(|_| !self.apply.is_outdated());
         out.push(Effect::Restore(meta));
     }
 

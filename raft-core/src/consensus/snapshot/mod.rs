@@ -64,9 +64,9 @@ impl NodeState {
         }
     }
 
-    /// Requests a snapshot, unless one is being taken or restored.
+    /// Requests a snapshot, unless one is being taken or restored, or the state machine can take none.
     pub(super) fn ask_for_snapshot(&mut self, out: &mut Effects) {
-        if self.compaction.is_taking || self.apply.is_restoring() {
+        if self.compaction.is_taking || self.apply.is_restoring() || self.apply.is_outdated() {
             return;
         }
         self.compaction.is_taking = true;

@@ -168,6 +168,8 @@ pub(crate) enum Integrity {
     InDoubt,
     /// The state machine lacks the state at the applied index. It gets no entries until it has restored a snapshot.
     Missing,
+    /// The program cannot understand an entry. Its state machine gets no further work until the process ends.
+    Outdated,
 }
 
 /// The newest snapshot, and whether another is being taken (`snapshot`).

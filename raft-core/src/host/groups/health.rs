@@ -8,7 +8,7 @@ use super::driver::Driver;
 use super::slots::Hosted;
 use super::state::Groups;
 use super::verdicts::Judged;
-use crate::consensus::health::verdict::{Evidence, SILENT_MILLIS, commits, spare_voters};
+use crate::consensus::health::verdict::{Evidence, SILENT_MILLIS, commits, serves, spare_voters};
 use crate::host::health::{Finding, HealthSums};
 use crate::host::link::notice::HostCondition;
 use crate::host::status::LinkState;
@@ -38,6 +38,7 @@ impl<D: Driver> Groups<D> {
 
         let is_slow = raft.has_slow_machine();
         judged.note(Finding::SlowMachine, is_slow);
+        judged.note(Finding::Outdated, own.is_outdated);
         // A leader's clients have no better replica.
         let lags = (is_slow || raft.has_backlog()) && leader != Some(self.id());
         hosted.replica.published.set_slow(lags && is_slow);
@@ -63,8 +64,7 @@ impl<D: Driver> Groups<D> {
         judged.note(Finding::OldDisk, own.has_old_disk);
 
         if leader == self.id() {
-            // A dispute leaves the replicas ready, or it would take the whole group out of service.
-            own.is_disputed = raft.is_disputed(leader);
+            judged.note(Finding::Disputed, raft.has_dispute());
             own.is_corrupt = hosted.replica.is_corrupt(leader);
             self.judge_members(hosted, own, &mut judged);
         } else if !raft.is_delegated(leader) {
@@ -82,6 +82,7 @@ impl<D: Driver> Groups<D> {
         }
         raft.evidence_of_peers(|peer, mut evidence| {
             evidence.is_corrupt = hosted.replica.is_corrupt(peer);
+            evidence.is_outdated = hosted.replica.is_outdated(peer);
             if self.verdicts.has_faulty_peer
                 && let Some(host) = self.verdicts.peers.get(&peer)
             {
@@ -108,10 +109,9 @@ impl<D: Driver> Groups<D> {
                 found.map(|(_, evidence)| *evidence).unwrap_or_default()
             };
             judged.note(Finding::Degraded, true);
-            judged.note(
-                Finding::Unavailable,
-                !commits(voter_sets(membership), evidence),
-            );
+            let works = commits(voter_sets(membership), evidence)
+                && serves(own, voter_sets(membership).flatten().map(evidence));
+            judged.note(Finding::Unavailable, !works);
             let faults = faulty
                 .iter()
                 .filter_map(|(id, it)| Some((*id, it.fault()?)));

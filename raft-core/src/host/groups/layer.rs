@@ -87,6 +87,10 @@ pub struct ReplicaView {
     pub unreliable: BTreeSet<NodeId>,
     /// As [`GroupSummary::size_bytes`](crate::host::GroupSummary::size_bytes).
     pub size_bytes: u64,
+    /// The latest version of the commands in its log.
+    pub command_version: u16,
+    /// On a leader: the members that wait for an upgrade.
+    pub outdated: Vec<NodeId>,
 }
 
 impl<D: Driver> Groups<D> {
@@ -187,6 +191,11 @@ impl<D: Driver> Groups<D> {
             is_revived: facts.is_revived,
             unreliable,
             size_bytes: raft.map_or(0, Raft::size_bytes),
+            command_version: raft.map_or(0, Raft::log_command_version),
+            outdated: slot
+                .hosted()
+                .map(|hosted| hosted.replica.outdated_members())
+                .unwrap_or_default(),
         })
     }
 

@@ -45,8 +45,9 @@ struct Stored {
 pub(super) struct Record {
     /// The end of the log when this build first started the replica. `None` before that, and in a first build.
     pub(super) foreign_through: Option<LogIndex>,
-    /// The first foreign command that this build has replayed.
-    pub(super) replayed_from: Option<LogIndex>,
+    /// The entry at which the group was verified under this build. Release 0.1.4 stores a different index here, and only beside
+    /// a verification that is due or done.
+    pub(super) verified_at: Option<LogIndex>,
     /// Whether the group needs a verification.
     pub(super) is_unverified: bool,
 }
@@ -216,7 +217,7 @@ impl Stored {
         self.records.retain(|_, record| record.is_unverified);
         for record in self.records.values_mut() {
             record.foreign_through = None;
-            record.replayed_from = None;
+            record.verified_at = None;
         }
     }
 

@@ -8,11 +8,11 @@ use crate::id::LogIndex;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BuildMessage {
     Question {
-        /// The first command that the sender has applied without knowing the receiver's build, if there is one.
+        /// Only release 0.1.4 uses this.
         applied_from: Option<LogIndex>,
     },
     Answer {
-        /// The sender's last foreign entry.
+        /// The sender's last foreign entry. Only release 0.1.4 uses it.
         foreign_through: LogIndex,
     },
     /// To the leader: the sender's log is new, and is about to be filled.

@@ -1,7 +1,6 @@
-//! One replica's records of the builds that have applied its commands.
+//! One replica's records of its build: its foreign entries, and the verification that they need.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,17 +16,10 @@ pub struct BuildTracker {
     ledger: Arc<BuildLedger>,
     group: GroupId,
     record: Record,
-    /// The process that has stored these entries has also compared the builds for them.
     log_end_at_start: LogIndex,
-    pub(crate) is_on_disk: bool,
+    is_on_disk: bool,
     /// The last applied command, if only memory has its effect.
     unsaved_command: Option<LogIndex>,
-    /// The last term in which the builds were compared. Once is enough, because a member that restarts compares them again.
-    compared_in: Option<Term>,
-    /// The first applied command for which no member was asked yet.
-    uncompared_from: Option<LogIndex>,
-    /// The members that have not told their build yet, each with the first command for which it matters.
-    pub(crate) awaited: BTreeMap<NodeId, LogIndex>,
     pub(crate) pending: Option<Box<PendingVerification>>,
     /// The timer of all repeated messages.
     pub(crate) resend: Backoff,
@@ -60,25 +52,25 @@ pub(crate) struct Backoff {
 impl BuildTracker {
     /// The tracker of a replica that starts with a log through `log_end`.
     pub(crate) fn open(ledger: Arc<BuildLedger>, group: GroupId, log_end: LogIndex) -> Box<Self> {
-        let mut tracker = Box::new(Self {
+        Box::new(Self {
             record: ledger.open_record(group, log_end),
             ledger,
             group,
             log_end_at_start: log_end,
             is_on_disk: false,
             unsaved_command: None,
-            compared_in: None,
-            uncompared_from: None,
-            awaited: BTreeMap::new(),
             pending: None,
             resend: Backoff::default(),
             local_rebuild: None,
-        });
+        })
+    }
 
-        if tracker.record.is_unverified {
-            tracker.require_verification(log_end);
+    /// The replica has opened its state machine.
+    pub(crate) fn begin(&mut self, is_on_disk: bool) {
+        self.is_on_disk = is_on_disk;
+        if self.record.is_unverified || (!is_on_disk && self.is_new_build()) {
+            self.require_verification(self.log_end_at_start);
         }
-        tracker
     }
 
     pub(crate) fn build(&self) -> BuildId {
@@ -93,51 +85,26 @@ impl BuildTracker {
             .unwrap_or_default()
     }
 
+    /// Whether a different build has run before, and the group was not verified since.
+    fn is_new_build(&self) -> bool {
+        self.record.verified_at.is_none() && self.foreign_through() > LogIndex::ZERO
+    }
+
     /// Whether there is nothing to send or to wait for.
     #[inline]
     pub(crate) fn is_idle(&self) -> bool {
-        self.uncompared_from.is_none()
-            && self.pending.is_none()
-            && self.resend.due.is_none()
-            && self.awaited.is_empty()
+        self.pending.is_none() && self.resend.due.is_none()
     }
 
-    /// The state machine has applied the commands in this range, while the replica was in `term`.
-    pub(crate) fn note_applied(
-        &mut self,
-        commands: RangeInclusive<LogIndex>,
-        term: Term,
-        log_end: LogIndex,
-    ) {
-        let (first, last) = commands.into_inner();
-        if !self.is_on_disk && self.unsaved_command.replace(last).is_none() {
+    /// The state machine has applied commands, the last of them at this index.
+    pub(crate) fn note_applied(&mut self, last: LogIndex) {
+        if self.is_on_disk {
+            if self.pending.is_none() && self.is_new_build() {
+                self.require_verification(last);
+            }
+        } else if self.unsaved_command.replace(last).is_none() {
             self.ledger.set_needs_snapshot(self.group, true);
         }
-
-        // The same replay by the same build has the same result, so it is verified only once.
-        let is_repeated = self.record.replayed_from.is_some_and(|from| from <= first);
-        if first <= self.foreign_through() && !is_repeated {
-            self.record.replayed_from = Some(first);
-            self.require_verification(log_end);
-        }
-
-        if last > self.log_end_at_start && self.compared_in != Some(term) {
-            self.uncompared_from
-                .get_or_insert(first.max(self.log_end_at_start.next()));
-        }
-    }
-
-    /// Begins to ask `members` about the commands that are not compared yet.
-    pub(crate) fn compare_with(&mut self, members: impl Iterator<Item = NodeId>, term: Term) {
-        let Some(first) = self.uncompared_from.take() else {
-            return;
-        };
-
-        for member in members {
-            self.awaited.entry(member).or_insert(first);
-        }
-        self.compared_in = Some(term);
-        self.resend = Backoff::default();
     }
 
     /// The replica has a snapshot that ends with the entry `through`.
@@ -164,10 +131,17 @@ impl BuildTracker {
         }
     }
 
-    /// Records that the states must be compared at an entry after `log_end`.
+    /// Records that the states must be compared at an entry after `log_end`, unless a verification is pending already.
     #[cold]
     pub(crate) fn require_verification(&mut self, log_end: LogIndex) {
-        self.pending.get_or_insert_default().after = log_end;
+        if self.pending.is_some() {
+            return;
+        }
+
+        self.pending = Some(Box::new(PendingVerification {
+            after: log_end,
+            ..PendingVerification::default()
+        }));
         self.record.is_unverified = true;
         self.ledger.set_record(self.group, self.record);
     }
@@ -190,10 +164,17 @@ impl BuildTracker {
 
     /// The states of all members were compared at the entry `at`.
     pub(crate) fn note_verified(&mut self, at: LogIndex) {
-        if self.pending.take_if(|pending| pending.after < at).is_some() {
-            self.record.is_unverified = false;
-            self.ledger.set_record(self.group, self.record);
+        let after = self.pending.as_ref().map(|pending| pending.after);
+        if at <= after.unwrap_or(self.log_end_at_start) {
+            return;
         }
+
+        self.pending = None;
+        self.record.is_unverified = false;
+        if self.is_new_build() {
+            self.record.verified_at = Some(at);
+        }
+        self.ledger.set_record(self.group, self.record);
     }
 
     /// The replica has stopped.
@@ -214,5 +195,34 @@ impl Backoff {
     pub(crate) fn restart(&mut self, now: Timestamp, first: Duration, factor_max: u32) {
         self.pause = (2 * self.pause).clamp(first, factor_max * first);
         self.due = Some(now + self.pause);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOG_END: LogIndex = LogIndex::new(9);
+
+    /// Starts a replica with a state on disk, after the process that had `former`.
+    fn start(former: &BuildLedger, build: &[u8]) -> Box<BuildTracker> {
+        let ledger = BuildLedger::decode(BuildId::of(build), &former.encode()).unwrap();
+        let mut tracker = BuildTracker::open(Arc::new(ledger), GroupId::new(7), LOG_END);
+        tracker.begin(true);
+        tracker
+    }
+
+    #[test]
+    fn a_state_on_disk_is_verified_once_after_its_first_command_under_a_new_build() {
+        let mut tracker = start(&BuildLedger::for_new_directory(BuildId::of(b"old")), b"new");
+        assert!(tracker.pending.is_none(), "an idle database stays closed");
+
+        tracker.note_applied(LOG_END.next());
+        let mut tracker = start(&tracker.ledger, b"new");
+        assert!(tracker.pending.is_some(), "a restart forgets nothing");
+
+        tracker.note_verified(LOG_END.plus(2));
+        tracker.note_applied(LOG_END.plus(3));
+        assert!(tracker.pending.is_none());
     }
 }

@@ -185,7 +185,8 @@ impl Node {
     fn ask_service(&self, command: &Bytes, options: ProposeOptions) -> Option<Admission> {
         let shared = &self.shared;
         let hooks = shared.host.hooks.get().filter(|_| !shared.is_internal)?;
-        hooks.admit(
+        hooks.admit_to(
+            shared.identity.group,
             command,
             &|| shared.command_versions.of(command),
             options.deadline,

@@ -6,10 +6,10 @@ use super::Replica;
 use crate::build_id::BuildId;
 use crate::id::{Incarnation, LogIndex, NodeId};
 use crate::node::builds::message::BuildMessage;
-use crate::node::builds::tracker::{Backoff, BuildTracker};
+use crate::node::builds::tracker::Backoff;
 use crate::node::peer_request::PeerRequest;
 use crate::node::verification::report::Agreement;
-use crate::node::verification::round::{Round, UNATTENDED_WITHIN, VerifyResult};
+use crate::node::verification::round::{Occasion, Round, UNATTENDED_WITHIN, VerifyResult};
 
 // The longest pauses, in election timeouts.
 const LONE_RESEND_TIMEOUTS: u32 = 4;
@@ -23,7 +23,7 @@ impl Replica {
     pub(super) fn continue_build_checks(&mut self) -> bool {
         self.review_builds();
 
-        let waits = self.waits_for_builds();
+        let waits = self.verifier().is_some();
         let Some(tracker) = &mut self.builds else {
             return false;
         };
@@ -49,7 +49,6 @@ impl Replica {
         let membership = self.raft.membership_in_force().1;
         let peers = || membership.members().keys().copied().filter(|id| *id != own);
 
-        tracker.awaited.retain(|id, _| membership.contains(*id));
         if let Some(pending) = tracker
             .pending
             .as_mut()
@@ -60,30 +59,16 @@ impl Replica {
             tracker.resend = Backoff::default();
         }
 
-        match leadership.leader {
-            None => {} // The work waits for a leader.
-            Some(leader) if leader != own => {
-                tracker.compare_with([leader].into_iter(), leadership.term);
+        if leadership.leader == Some(own) {
+            if peers().next().is_none() {
+                // A sole member differs from nobody.
+                tracker.note_verified(self.raft.last_index().next());
             }
-            Some(_) => {
-                tracker.compare_with(peers(), leadership.term);
-                if peers().next().is_none() {
-                    // A sole member differs from nobody.
-                    tracker.note_verified(self.raft.last_index().next());
-                }
-                tracker.queue_if_ready(peers(), self.now);
-            }
+            tracker.queue_if_ready(peers(), self.now);
         }
     }
 
-    /// Whether a message could bring progress. While a host is down, its groups need no timers.
-    fn waits_for_builds(&self) -> bool {
-        let asks =
-            |tracker: &BuildTracker| tracker.awaited.keys().any(|id| !self.raft.is_down(*id));
-        self.builds.as_deref().is_some_and(asks) || self.verifier().is_some()
-    }
-
-    /// The leader, if a verification is pending and could be queued.
+    /// The leader, if a verification is pending and could be queued. While a host is down, its groups need no timers.
     fn verifier(&self) -> Option<NodeId> {
         let pending = self.builds.as_ref()?.pending.as_ref()?;
         let members = self.raft.membership_in_force().1.members();
@@ -112,15 +97,12 @@ impl Replica {
         let polled = tracker.pending.as_ref().filter(|_| verifier == Some(own));
         let mut messages = Vec::new();
         for member in self.raft.membership_in_force().1.members().keys().copied() {
-            if member == own || self.raft.is_down(member) {
+            if member == own {
                 continue;
             }
 
-            let applied_from = tracker.awaited.get(&member).copied();
-            if applied_from.is_some()
-                || polled.is_some_and(|pending| !pending.same_build.contains(&member))
-            {
-                messages.push((member, BuildMessage::Question { applied_from }));
+            if polled.is_some_and(|pending| !pending.same_build.contains(&member)) {
+                messages.push((member, BuildMessage::Question { applied_from: None }));
             }
             if verifier == Some(member) {
                 messages.push((member, BuildMessage::Unverified));
@@ -133,7 +115,7 @@ impl Replica {
     }
 
     /// An append from `leader` begins beyond the end of this log. If the log is new, the leader learns so before the
-    /// rejection, which follows on the same lane. If only this message is lost, the replica replays and is verified.
+    /// rejection, which follows on the same lane. If only this message is lost, the replica replays the log.
     #[cold]
     pub(super) fn announce_new_log(&mut self, leader: NodeId) {
         if self.raft.last_index() <= LogIndex::FIRST || self.raft.is_repairing() {
@@ -156,27 +138,19 @@ impl Replica {
         };
         let builds_differ = build != tracker.build();
         let own_foreign = tracker.foreign_through();
+
+        // A member with a new disk has no foreign entries, and learns only in this way that the build is changing.
+        if builds_differ {
+            tracker.require_verification(log_end);
+        }
         tracker.note_build(from, build);
 
         match message {
-            // Both sides draw the same conclusion, so that it outlasts the loss of one.
-            BuildMessage::Question { applied_from } => {
-                if applied_from.is_some_and(|first| builds_differ || first <= own_foreign) {
-                    tracker.require_verification(log_end);
-                }
-                self.tell_build(
-                    from,
-                    BuildMessage::Answer {
-                        foreign_through: own_foreign,
-                    },
-                );
+            BuildMessage::Question { .. } => {
+                let foreign_through = own_foreign;
+                self.tell_build(from, BuildMessage::Answer { foreign_through });
             }
-            BuildMessage::Answer { foreign_through } => {
-                let applied_from = tracker.awaited.remove(&from);
-                if applied_from.is_some_and(|first| builds_differ || first <= foreign_through) {
-                    tracker.require_verification(log_end);
-                }
-            }
+            BuildMessage::Answer { .. } => {} // Only its build matters.
             // No snapshot can be taken during a restore, which may need this member to end.
             BuildMessage::NewLog if self.restoring.is_some() => {}
             BuildMessage::NewLog => {
@@ -184,7 +158,7 @@ impl Replica {
                 self.raft.set_replay_floor(from, incarnation, floor);
             }
             BuildMessage::Unverified => {
-                if leads && tracker.pending.is_none() {
+                if leads {
                     tracker.require_verification(log_end);
                 }
             }
@@ -194,14 +168,9 @@ impl Replica {
 
     /// The queued verification has its turn. `reply` is dropped if the verification does not begin.
     pub(super) fn verify_build(&mut self, reply: oneshot::Sender<VerifyResult>) {
-        let Some(tracker) = self
-            .builds
-            .as_ref()
-            .filter(|tracker| tracker.pending.is_some())
-        else {
+        if self.builds.as_ref().is_none_or(|it| it.pending.is_none()) {
             return;
-        };
-        let build = tracker.build();
+        }
         if !self.leads() || self.verifying().round.is_some() {
             return self.postpone_build_verification();
         }
@@ -209,9 +178,13 @@ impl Replica {
         log!(
             self,
             info,
-            "verifying the state, because different builds of the program have applied its commands"
+            "verifying the state, because the build of the program has changed"
         );
-        let round = Round::new(vec![reply], self.now + UNATTENDED_WITHIN, Some(build));
+        let round = Round::new(
+            vec![reply],
+            self.now + UNATTENDED_WITHIN,
+            Occasion::NewBuild,
+        );
         self.verifying().round = Some(Box::new(round));
     }
 
@@ -223,15 +196,8 @@ impl Replica {
         };
 
         let members = &verification.members;
-        if members.iter().all(|member| member.digest.is_none()) {
-            tracing::warn!(
-                group = %self.identity.group,
-                "different builds of the program have applied commands, and the states cannot be compared: {verification}"
-            );
-        } else if members
-            .iter()
-            .any(|member| member.agreement == Agreement::Unknown)
-        {
+        let has_digest = members.iter().any(|member| member.digest.is_some());
+        if has_digest && members.iter().any(|it| it.agreement == Agreement::Unknown) {
             return;
         }
 

@@ -48,6 +48,8 @@ pub(super) enum FollowUp {
     Delayed,
     /// Members may have moved.
     Addresses,
+    /// The machine has halted, and gives no further responses.
+    Outdated,
     Replaced(Box<Replaced>),
     Frozen(Option<Box<Frozen>>),
 }

@@ -44,10 +44,13 @@ impl Replica {
             })),
             Effect::Apply(entries) => self.give_to_machine(entries),
             Effect::Restore(meta) => {
-                self.restores += 1;
                 self.raft.forget_findings();
                 self.installed = meta.id().index;
-                self.output(Output::Apply(Job::Restore(meta)));
+                // Otherwise the snapshot is for the next program.
+                if self.unknown_entry().is_none() {
+                    self.restores += 1;
+                    self.output(Output::Apply(Job::Restore(meta)));
+                }
             }
             Effect::TakeSnapshot => self.core_asks_for_snapshot(),
             Effect::Accepted { indexes, .. } => {

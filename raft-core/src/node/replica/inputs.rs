@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Replica;
 use super::deferred::FollowUp;
 use crate::consensus::Event;
-use crate::id::{LogId, NodeId, Term};
+use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::message::{Body, Message};
 use crate::node::error::{SnapshotError, StopReason};
 use crate::node::events::NodeEvent;
@@ -221,14 +221,8 @@ impl Replica {
             self.publish_reads();
         }
 
-        if let Some(tracker) = &mut self.builds
-            && let Some(commands) = progress.commands.take()
-        {
-            tracker.note_applied(
-                commands,
-                self.raft.term_and_commit().0,
-                self.raft.last_index(),
-            );
+        if let Some(commands) = &progress.commands {
+            self.note_commands(*commands.end());
         }
 
         if progress.open_restore.is_some() || self.restoring.is_some() {
@@ -270,6 +264,17 @@ impl Replica {
         }
     }
 
+    /// The state machine has applied commands, the last of them at this index.
+    #[inline]
+    fn note_commands(&mut self, last: LogIndex) {
+        if let Some(tracker) = &mut self.builds {
+            tracker.note_applied(last);
+        }
+        if let Some(verifying) = &mut self.verifying {
+            verifying.remedies.changed_at = last;
+        }
+    }
+
     pub(super) fn follow_up(&mut self, follow_up: FollowUp) {
         match follow_up {
             FollowUp::TransferBegun => self.pending.administration.transfer_begun(),
@@ -281,6 +286,7 @@ impl Replica {
             }
             FollowUp::Delayed => self.snapshotting.delayed(),
             FollowUp::Addresses => self.record_address_changes(),
+            FollowUp::Outdated => self.pending.abandon_proposals(),
             FollowUp::Replaced(replaced) => self.on_replaced(*replaced),
             FollowUp::Frozen(frozen) => self.on_frozen(frozen),
         }

@@ -33,6 +33,7 @@ mod execute;
 mod hosted;
 mod inputs;
 mod lineage;
+mod outdated;
 pub(crate) mod output;
 mod peer_requests;
 pub(crate) mod peers;
@@ -107,7 +108,7 @@ pub struct Replica {
     /// The number of times that entries were to be removed from the log.
     removals: u64,
     snapshotting: Snapshotting,
-    /// `None` until there is a verification, a finding or a doubt about a state.
+    /// `None` until there is a verification, a finding, a doubt about a state or a wait for an upgrade.
     verifying: Option<Box<Verifying>>,
     /// `None` unless the process knows its build.
     pub(crate) builds: Option<Box<BuildTracker>>,

@@ -4,7 +4,8 @@
 //! |---|---|---|---|
 //! | has failed a check | yes | takes a snapshot, which runs the same check | if that passes, the member stops for its repair |
 //! | is missing | no | sends a snapshot | the member restores it |
-//! | has a finding, and may be new | unless it has diverged | verifies the group | agreement ends the finding |
+//! | has a finding, and may have changed | unless it has diverged | verifies the group | agreement ends the finding |
+//! | is halted at an unknown entry (`outdated`) | no | reports it | the operator upgrades the member |
 //!
 //! A leader that has diverged or is corrupt hands over first. If no member is better, they all stay as they are.
 
@@ -30,21 +31,30 @@ impl Replica {
     #[inline]
     pub(super) fn withheld_reason(&self) -> Option<ReadError> {
         self.verifying.as_ref()?;
-        if self.raft.integrity() == Integrity::Missing {
-            return Some(ReadError::Repairing);
+        match self.raft.integrity() {
+            Integrity::Missing => Some(ReadError::Repairing),
+            Integrity::Outdated => Some(ReadError::Outdated),
+            Integrity::Intact | Integrity::InDoubt => {
+                self.raft.has_diverged().then_some(ReadError::Diverged)
+            }
         }
-        self.raft.has_diverged().then_some(ReadError::Diverged)
     }
 
-    /// The reason why this replica gives no backups or snapshots, if there is one.
+    /// The reason why this replica takes no snapshots and gives no backups, if there is one.
     pub(super) fn snapshot_refusal(&self) -> Option<SnapshotError> {
+        let withheld = || Some(SnapshotError::Failed(self.withheld_reason()?.to_string()));
+        self.bad_state_refusal().or_else(withheld)
+    }
+
+    /// The reason why even the snapshots that this replica has stored must not spread, if there is one.
+    pub(super) fn bad_state_refusal(&self) -> Option<SnapshotError> {
         if let Some((error, _)) = &self.verifying.as_ref()?.remedies.failed_check {
             return Some(refusal_for(error));
         }
-        Some(match self.withheld_reason()? {
-            ReadError::Diverged => SnapshotError::Diverged,
-            reason => SnapshotError::Failed(reason.to_string()),
-        })
+        if self.raft.integrity() == Integrity::Missing {
+            return Some(SnapshotError::Failed(ReadError::Repairing.to_string()));
+        }
+        self.raft.has_diverged().then_some(SnapshotError::Diverged)
     }
 
     /// Whether the state of a member is known to have failed a check, or to be missing.
@@ -54,10 +64,13 @@ impl Replica {
             return false;
         };
         if node == self.identity.node {
-            return self.raft.integrity() != Integrity::Intact;
+            return matches!(
+                self.raft.integrity(),
+                Integrity::InDoubt | Integrity::Missing
+            );
         }
         let request = verifying.remedies.requests.get(&node);
-        request.is_some_and(|it| it.need != Need::Verification)
+        request.is_some_and(|it| matches!(it.need, Need::Check | Need::Snapshot))
     }
 
     /// Tells the readers after the findings or the integrity may have changed.
@@ -107,7 +120,7 @@ impl Replica {
     /// A snapshot or a backup has replaced the state.
     pub(super) fn note_new_state(&mut self) {
         if self.verifying.is_some() {
-            self.remedies().is_compared = false;
+            self.remedies().forget_comparisons();
             self.end_doubt();
             self.review_reads();
         }
@@ -131,13 +144,11 @@ impl Replica {
             self.remedies().asks_at = None;
             return false;
         };
-        // The first request waits too, because `Compared` may be on its way.
-        let next = now + self.raft.config().election_timeout;
-        if now < *self.remedies().asks_at.get_or_insert(next) {
+        let timeout = self.raft.config().election_timeout;
+        if !self.remedies().is_time_to_ask(need, now, timeout) {
             return false;
         }
 
-        self.remedies().asks_at = Some(next);
         if let Some(leader) = self.raft.leadership().leader {
             let base = self.applied.max(self.committed_foreign_end());
             self.tell_remedy(leader, RemedyMessage::Needs(need, base));
@@ -149,7 +160,8 @@ impl Replica {
         match self.raft.integrity() {
             Integrity::Missing => Some(Need::Snapshot),
             Integrity::InDoubt => Some(Need::Check),
-            Integrity::Intact if self.remedies().is_compared => None,
+            Integrity::Outdated => Some(Need::Upgrade),
+            Integrity::Intact if self.remedies().is_compared() => None,
             Integrity::Intact => self
                 .raft
                 .suspect(self.identity.node)
@@ -169,7 +181,7 @@ impl Replica {
                 }
             }
             RemedyMessage::Compared { agrees } => {
-                self.remedies().is_compared = true;
+                self.remedies().note_compared(agrees);
                 if agrees {
                     self.end_doubt();
                 }
@@ -195,6 +207,7 @@ impl Replica {
                     && !self.raft.sends_snapshot_to(member)
             }
             Need::Verification => self.verifying().round.is_none(),
+            Need::Upgrade => false, // Only the operator can help.
         };
         let now = self.now;
         let timeout = self.raft.config().election_timeout;
@@ -213,7 +226,8 @@ impl Replica {
                 request.work = Some(Work::Sending);
                 self.send_state(member, applied);
             }
-            Need::Verification => self.verify_unattended(),
+            Need::Verification => self.verifying().follows_up = true,
+            Need::Upgrade => {} // No attempt begins.
         }
     }
 

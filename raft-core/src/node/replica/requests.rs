@@ -9,7 +9,9 @@ use super::deferred::{FollowUp, Proposals, StatusWaiter};
 use super::output::Output;
 use crate::change::MembershipChange;
 use crate::config::Config;
-use crate::consensus::{ChangeRefusal, Conditions, Event, RoleName, TransferError, TransferTarget};
+use crate::consensus::{
+    ChangeRefusal, Conditions, Event, Integrity, RoleName, TransferError, TransferTarget,
+};
 use crate::entry::Proposal;
 use crate::id::NodeId;
 use crate::node::error::{ChangeMembershipError, ProposeError, StopReason};
@@ -168,6 +170,9 @@ impl Replica {
             diverged: self.suspects(true),
             disputed: self.suspects(false),
             corrupt,
+            lacks_state: self.raft.integrity() == Integrity::Missing,
+            outdated: self.outdated_members(),
+            unknown_entry: self.unknown_entry().map(str::to_owned),
             unloadable_snapshot: self.unloadable_snapshot().map(str::to_owned),
             disk_free: None,
             restore: self.restore_status(),

@@ -96,7 +96,7 @@ impl Replica {
 
     /// Sends the newest snapshot to a member, unless that would spread a diverged or corrupt state.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
-        match self.snapshot_refusal() {
+        match self.bad_state_refusal() {
             Some(refusal) => self.fail_delivery(&delivery, &refusal),
             None => self.output(Output::SendSnapshot(delivery)),
         }

@@ -20,7 +20,7 @@ use crate::node::results::ProposeResult;
 use crate::node::verification::Verifying;
 use crate::node::verification::digesting::{AppliedEntries, Digested};
 use crate::node::verification::message::{Answer, DigestMessage};
-use crate::node::verification::round::{Action, Round, UNATTENDED_WITHIN, VerifyResult};
+use crate::node::verification::round::{Action, Occasion, Round, UNATTENDED_WITHIN, VerifyResult};
 use crate::time::Timestamp;
 
 impl Replica {
@@ -29,12 +29,6 @@ impl Replica {
         let waiting = &mut self.verifying().waiting;
         waiting.retain(|(_, reply)| !reply.is_closed());
         waiting.push((within, reply));
-    }
-
-    /// Begins a verification for which no caller waits.
-    pub(super) fn verify_unattended(&mut self) {
-        let (reply, _result) = oneshot::channel();
-        self.verify(UNATTENDED_WITHIN, reply);
     }
 
     /// The time of the next scheduled verification.
@@ -94,30 +88,29 @@ impl Replica {
         if verifying.scheduled.is_some_and(|due| due <= self.now) {
             within.get_or_insert(UNATTENDED_WITHIN);
         }
-        if let Some(within) = within {
-            let callers = verifying.waiting.drain(..).map(|(_, reply)| reply);
-            verifying.round = Some(Box::new(Round::new(
-                callers.collect(),
-                self.now + within,
-                None,
-            )));
-        }
+
+        let follows_up = std::mem::take(&mut verifying.follows_up);
+        let (within, occasion) = match within {
+            Some(within) => (within, Occasion::Asked),
+            None if follows_up => (UNATTENDED_WITHIN, Occasion::FollowUp),
+            None => return,
+        };
+        let callers = verifying.waiting.drain(..).map(|(_, reply)| reply);
+        let round = Round::new(callers.collect(), self.now + within, occasion);
+        verifying.round = Some(Box::new(round));
     }
 
     fn end_round(&mut self, result: &VerifyResult) {
-        if self
-            .verifying()
-            .round
-            .as_ref()
-            .is_some_and(|round| round.build.is_some())
-        {
+        let occasion = self.verifying().round.as_ref().map(|round| round.occasion);
+        let is_asked = occasion == Some(Occasion::Asked);
+        if occasion == Some(Occasion::NewBuild) {
             self.end_build_verification(result);
         }
 
         let next = self.raft.config().verify_interval.map(|it| self.now + it);
         let now = self.now;
         let verifying = self.verifying();
-        if verifying.scheduled.is_some_and(|due| due <= now) {
+        if is_asked && verifying.scheduled.is_some_and(|due| due <= now) {
             verifying.scheduled = next;
         }
         for caller in verifying.round.take().into_iter().flat_map(|it| it.callers) {
@@ -128,12 +121,15 @@ impl Replica {
             Ok(verification) => verification,
             Err(error) => return log!(self, warn, %error, "failed to verify the state"),
         };
-        match verification.has_mismatch() {
-            true => {
-                tracing::error!(group = %self.identity.group, "the members' states differ: {verification}");
-            }
-            false => log!(self, info, "verified the state: {verification}"),
+        let group = self.identity.group;
+        if !verification.has_mismatch() {
+            log!(self, info, "verified the state: {verification}");
+        } else if is_asked {
+            tracing::error!(%group, "the members' states differ: {verification}");
+        } else {
+            tracing::warn!(%group, "the members' states may differ, and `raftctl verify` decides: {verification}");
         }
+
         self.tell_compared(verification);
         self.publish(NodeEvent::Verified(verification.clone()));
     }
@@ -163,10 +159,11 @@ impl Replica {
 
     fn answer_with_digest(&mut self, to: NodeId, at: LogId) {
         let applied = self.applied;
-        let reply = if self.raft.integrity() == Integrity::Missing {
-            DigestMessage::Answer(at, Answer::Missing("its state is being repaired".into()))
-        } else {
-            self.verifying().digesting.reply(at, applied)
+        let missing = |reason: &str| DigestMessage::Answer(at, Answer::Missing(reason.into()));
+        let reply = match self.raft.integrity() {
+            Integrity::Missing => missing("its state is being repaired"),
+            Integrity::Outdated => missing("it waits for an upgrade"),
+            Integrity::Intact | Integrity::InDoubt => self.verifying().digesting.reply(at, applied),
         };
         self.tell_peer(to, PeerRequest::Digest(reply));
     }
@@ -195,11 +192,16 @@ impl Replica {
     #[cold]
     pub(super) fn on_verification_applied(&mut self, applied: AppliedEntries) {
         if let Some(job) = applied.job {
+            self.verifying().remedies.digested_at = job.at.index;
             self.verifying().digesting.push(job);
         }
         if let Some(findings) = applied.findings {
             self.verifying().recorded = applied.recorded;
             self.on_findings(*findings);
+        }
+        if let Some(unknown_entry) = applied.unknown_entry {
+            self.await_upgrade(unknown_entry);
+            self.abandon_proposals();
         }
     }
 

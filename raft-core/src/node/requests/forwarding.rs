@@ -209,6 +209,18 @@ impl Forwarding {
         }
     }
 
+    /// Answers every caller, because only this node's state machine would answer for certain, and that has halted.
+    pub(crate) fn abandon(&mut self) {
+        for (responder, place) in std::mem::take(&mut self.slots).into_values() {
+            let error = place.map_or(ProposeError::ForwardLost, |appended| {
+                ProposeError::ResponseLost { appended }
+            });
+            responder.answer(Err(error));
+        }
+        self.placed.clear();
+        self.deadlines.clear();
+    }
+
     /// Answers every caller, because the node stops.
     pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         for (responder, _) in std::mem::take(&mut self.slots).into_values() {

@@ -167,6 +167,13 @@ impl PendingRequests {
         self.administration.give_up(|until| until <= now);
     }
 
+    /// Answers the callers of all proposals, because the state machine gives no further responses.
+    pub(crate) fn abandon_proposals(&mut self) {
+        self.proposals.abandon();
+        self.forwarding.abandon();
+        self.owed = OwedResponses::default();
+    }
+
     /// Answers every caller, because the node stops.
     pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         self.proposals.fail_all(reason);

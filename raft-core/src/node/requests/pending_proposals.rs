@@ -185,6 +185,16 @@ impl PendingProposals {
         }
     }
 
+    /// The state machine will answer none of the proposals in the log.
+    pub(crate) fn abandon(&mut self) {
+        for (appended, responder) in self.accepted.drain(..) {
+            if let Some(responder) = responder {
+                responder.answer(Err(ProposeError::ResponseLost { appended }));
+            }
+        }
+        self.deadlines.clear();
+    }
+
     /// Answers every caller, because the node stops.
     pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         let accepted = self

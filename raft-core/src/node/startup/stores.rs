@@ -42,6 +42,7 @@ use crate::node::builds::tracker::BuildTracker;
 use crate::node::error::{StartError, StopReason};
 use crate::node::restore::InitialState;
 use crate::node::workers::applier::{Applier, open};
+use crate::node::workers::jobs::Progress;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
 use crate::store::rng::entropy;
@@ -215,10 +216,13 @@ pub(crate) fn recover(
     let base_end = base.as_ref().map(|it| it.id().index);
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;
-    begin_with(&mut applier, state, kept.or(ahead))?;
-    if let Some(tracker) = &mut builds {
+    if let Some(tracker) = &builds {
         applier.build = Some(tracker.build());
-        tracker.is_on_disk = applier.is_on_disk().map_err(StartError::StateMachine)?;
+        applier.wait_at_unknown_entries();
+    }
+    begin_with(&mut applier, state, kept.or(ahead), builds.as_deref())?;
+    if let Some(tracker) = &mut builds {
+        tracker.begin(applier.is_on_disk().map_err(StartError::StateMachine)?);
     }
 
     if bounds.purged != stored.purged {
@@ -325,16 +329,20 @@ fn begin_with(
     applier: &mut Applier,
     base: Option<&SnapshotMeta>,
     kept: Option<LogId>,
+    builds: Option<&BuildTracker>,
 ) -> Result<(), StartError> {
-    match base {
-        Some(base) if kept.is_none_or(|id| id.index < base.id().index) => {
-            let snapshot = base.id();
-            let restored = applier.restore(base);
-            restored.map_err(|reason| StartError::Restore { snapshot, reason })?;
-            Ok(())
-        }
-        Some(_) | None => applier.tell_membership().map_err(StartError::StateMachine),
+    let Some(base) = base.filter(|base| kept.is_none_or(|id| id.index < base.id().index)) else {
+        return applier.tell_membership().map_err(StartError::StateMachine);
+    };
+    let snapshot = base.id();
+
+    let mut restored = applier.restore(base).map(drop);
+    // A build that has received a snapshot beyond its reach goes on waiting. One that finds it here is a rollback, and fails.
+    if builds.is_some_and(|tracker| tracker.foreign_through() < snapshot.index) {
+        restored =
+            restored.or_else(|reason| applier.halt_or_fail(reason, &mut Progress::default()));
     }
+    restored.map_err(|reason| StartError::Restore { snapshot, reason })
 }
 
 /// Checks the owner of the stores, and makes this node the owner of empty ones.

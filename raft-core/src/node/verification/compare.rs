@@ -14,18 +14,33 @@ pub(super) type Answers = BTreeMap<NodeId, (Incarnation, Answer)>;
 
 const SILENT: &str =
     "it has not answered in time: it is down, slow, or runs a release before 0.1.3";
-const OTHER_VERSION: &str = "its program computes a different version of the digest";
+const OTHER_VERSION: &str = "its digest differs, which proves nothing: it runs a different build, or computes a different version of the digest";
 const TOO_FEW: &str = "no majority of the voters has given a comparable digest";
 
-pub(super) fn compare(index: LogIndex, membership: &Membership, answers: &Answers) -> Verification {
+/// Unless the verification `decides`, a digest that differs from the majority's is only disputed (rule 309).
+pub(super) fn compare(
+    index: LogIndex,
+    membership: &Membership,
+    answers: &Answers,
+    decides: bool,
+) -> Verification {
     let ids = || membership.members().keys().copied();
     let digest_of = |id| match answers.get(&id)? {
         (_, Answer::Digest(digest)) => Some(*digest),
         (_, Answer::Corrupt(_) | Answer::Missing(_)) => None,
     };
     let digests = || ids().filter_map(digest_of);
-    let is_agreed = |digest: &Digest| has_majority(membership, |id| digest_of(id) == Some(*digest));
-    let agreed = digests().find(is_agreed);
+    // Equal sums show equal states, whichever programs have computed them.
+    let has_sum = |id, sum| digest_of(id).is_some_and(|digest| digest.sum == sum);
+    let is_agreed = |sum: &u128| has_majority(membership, |id| has_sum(id, *sum));
+    let agreed = digests().map(|digest| digest.sum).find(is_agreed);
+    let is_outvoted =
+        |own: &Digest| digests().any(|it| Some(it.sum) == agreed && own.contradicts(it));
+    let outvoted = if decides {
+        Agreement::Diverged
+    } else {
+        Agreement::Disputed
+    };
 
     let members = ids().map(|id| {
         let member = |agreement, detail: Option<&str>| VerifiedMember {
@@ -41,12 +56,10 @@ pub(super) fn compare(index: LogIndex, membership: &Membership, answers: &Answer
             (Answer::Missing(reason), _) => member(Agreement::Unknown, Some(reason)),
             (Answer::Corrupt(detail), Some(_)) => member(Agreement::Diverged, Some(detail)),
             (Answer::Corrupt(detail), None) => member(Agreement::Disputed, Some(detail)),
-            (Answer::Digest(own), Some(agreed)) if *own == agreed => {
+            (Answer::Digest(own), Some(agreed)) if own.sum == agreed => {
                 member(Agreement::Agrees, None)
             }
-            (Answer::Digest(own), Some(agreed)) if own.contradicts(agreed) => {
-                member(Agreement::Diverged, None)
-            }
+            (Answer::Digest(own), Some(_)) if is_outvoted(own) => member(outvoted, None),
             (Answer::Digest(_), Some(_)) => member(Agreement::Unknown, Some(OTHER_VERSION)),
             (Answer::Digest(own), None) if digests().any(|it| own.contradicts(it)) => {
                 member(Agreement::Disputed, None)
@@ -94,7 +107,7 @@ mod tests {
     use super::Agreement::{Agrees, Disputed, Diverged, Unknown};
     use super::*;
 
-    /// A letter is a digest, of a later version if it is a capital. `!` is corruption, and `-` silence.
+    /// A letter is a digest, of a different build if it is a capital. `!` is corruption, and `-` silence.
     fn answers(states: &str) -> Answers {
         let answers = (1..).zip(states.chars()).filter_map(|(id, state)| {
             let answer = match state {
@@ -103,7 +116,7 @@ mod tests {
                 _ => Answer::Digest(Digest {
                     command_version: 0,
                     version: state.is_uppercase().into(),
-                    sum: state.into(),
+                    sum: state.to_ascii_lowercase().into(),
                 }),
             };
             Some((NodeId::new(id), (Incarnation::new(7), answer)))
@@ -113,7 +126,7 @@ mod tests {
 
     fn compared(states: &str) -> Verification {
         let membership = Membership::of_voters([(1, "a"), (2, "b"), (3, "c")]).unwrap();
-        compare(LogIndex::new(9), &membership, &answers(states))
+        compare(LogIndex::new(9), &membership, &answers(states), true)
     }
 
     #[test]
@@ -124,6 +137,8 @@ mod tests {
             ("aa!", [Agrees, Agrees, Diverged]),
             ("aa-", [Agrees, Agrees, Unknown]),
             ("aaB", [Agrees, Agrees, Unknown]),
+            ("aaA", [Agrees, Agrees, Agrees]),
+            ("aAb", [Agrees, Agrees, Diverged]),
             ("aB-", [Unknown, Unknown, Unknown]),
             ("abc", [Disputed, Disputed, Disputed]),
             ("ab-aa", [Disputed, Disputed, Unknown]),

@@ -4,18 +4,21 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicBool;
 
 use super::message::{Answer, Digest, DigestMessage};
+use crate::build_id::BuildId;
 use crate::entry::Findings;
 use crate::id::{LogId, LogIndex};
 use crate::node::error::panic_message;
 use crate::state_machine::{DigestView, StateMachineError};
 
-/// The effects of the entries of verifications, among those that were applied together.
+/// The rare effects of entries that were applied together: those of verifications, and a halt.
 #[derive(Debug, Default)]
 pub struct AppliedEntries {
     pub(crate) job: Option<Box<DigestJob>>,
     pub(crate) findings: Option<Box<Findings>>,
     /// The last entry with findings.
     pub(crate) recorded: LogIndex,
+    /// Set if the applier has halted at an entry that its program cannot understand. With the reason, for people.
+    pub(crate) unknown_entry: Option<Box<str>>,
 }
 
 /// A state that is frozen for its digest.
@@ -23,6 +26,7 @@ pub struct AppliedEntries {
 pub struct DigestJob {
     pub(crate) at: LogId,
     pub(crate) command_version: u16,
+    pub(crate) build: Option<BuildId>,
     pub(crate) view: Result<Option<DigestView>, StateMachineError>,
 }
 
@@ -56,7 +60,7 @@ impl DigestJob {
                 .ok_or_else(|| StateMachineError::new(UNSUPPORTED))?;
             Ok(Digest {
                 command_version: self.command_version,
-                version: view.version,
+                version: view.version ^ self.build.map_or(0, BuildId::short),
                 sum: view.compute_until(stopping)?,
             })
         };

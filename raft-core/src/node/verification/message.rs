@@ -36,8 +36,10 @@ pub(crate) enum Need {
     Check,
     /// It lacks its state.
     Snapshot,
-    /// There is a finding against it, and its state may have been replaced since.
+    /// There is a finding against it, and its state may have changed since.
     Verification,
+    /// Its program cannot understand a committed entry. A leader of release 0.1.4 ignores this.
+    Upgrade,
 }
 
 /// A member's last word on its state at an entry. Add variants only at the end.
@@ -53,7 +55,7 @@ pub(crate) enum Answer {
 pub(crate) struct Digest {
     /// The latest command version of the program. A program with new commands usually has new parts of the state.
     pub(crate) command_version: u16,
-    /// The version of the view.
+    /// The version of the view, mixed with the build if the process knows that (rule 252).
     pub(crate) version: u32,
     pub(crate) sum: u128,
 }

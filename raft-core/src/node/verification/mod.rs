@@ -35,6 +35,8 @@ pub(crate) struct Verifying {
     pub(crate) round: Option<Box<Round>>,
     /// The callers of the next round, each with the time that it gives the members.
     pub(crate) waiting: Vec<(Duration, oneshot::Sender<VerifyResult>)>,
+    /// Whether a member with a finding has requested the next round.
+    pub(crate) follows_up: bool,
     /// The time of the next scheduled round. `None` unless this node leads.
     pub(crate) scheduled: Option<Timestamp>,
     pub(crate) digesting: Digesting,

@@ -16,8 +16,16 @@ use crate::time::Timestamp;
 pub(crate) struct Remedies {
     /// The check that this member's state has failed, with the applied index then.
     pub(crate) failed_check: Option<(StateMachineError, LogIndex)>,
-    /// Whether a verification has compared this member's state since its start and its last restore.
-    pub(crate) is_compared: bool,
+    /// The entry at which this member waits for an upgrade, and the reason, for people.
+    pub(crate) unknown_entry: Option<Box<str>>,
+    /// The last command that this member has applied.
+    pub(crate) changed_at: LogIndex,
+    /// The entry of its last digest.
+    pub(crate) digested_at: LogIndex,
+    /// The entry at which its state was last compared. `None` if it was not since its start and its last restore.
+    compared_at: Option<LogIndex>,
+    /// The number of those comparisons in a row in which it has not agreed.
+    mismatches: u32,
     /// The time at which this member next tells its need. `None` if it has none.
     pub(crate) asks_at: Option<Timestamp>,
     /// On a leader: the current request of each member.
@@ -48,6 +56,9 @@ const REQUEST_TIMEOUTS: u32 = 4;
 const ATTEMPTS_BEFORE_FALLBACK: u32 = 4;
 /// Each attempt reads a whole state, so the pause between two doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// A state that keeps changing and keeps differing is compared again after pauses that grow by this factor.
+const RECHECK_FACTOR: u32 = 4;
+const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 impl Remedies {
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
@@ -56,6 +67,48 @@ impl Remedies {
             .map(|it| it.expires)
             .chain(self.asks_at)
             .min()
+    }
+
+    /// Whether a verification has compared the state that this member has now.
+    pub(crate) fn is_compared(&self) -> bool {
+        self.compared_at.is_some_and(|at| at >= self.changed_at)
+    }
+
+    pub(crate) fn note_compared(&mut self, agrees: bool) {
+        self.compared_at = Some(self.digested_at);
+        self.asks_at = None;
+        self.mismatches = if agrees {
+            0
+        } else {
+            self.mismatches.saturating_add(1)
+        };
+    }
+
+    /// A different state has replaced the one that was compared.
+    pub(crate) fn forget_comparisons(&mut self) {
+        self.compared_at = None;
+        self.asks_at = None;
+        self.mismatches = 0;
+    }
+
+    /// Whether this member tells its need now. If so, it repeats that after an election timeout.
+    pub(crate) fn is_time_to_ask(&mut self, need: Need, now: Timestamp, timeout: Duration) -> bool {
+        let first_pause = match need {
+            Need::Upgrade => Duration::ZERO,
+            Need::Verification => timeout
+                .saturating_mul(RECHECK_FACTOR.saturating_pow(self.mismatches))
+                .min(RECHECK_PAUSE_MAX),
+            // `Compared` may be on its way.
+            Need::Check | Need::Snapshot => timeout,
+        };
+
+        // The pause of a different need may be longer.
+        let latest = now + first_pause.max(timeout);
+        let due = self.asks_at.unwrap_or(now + first_pause).min(latest);
+        let is_due = due <= now;
+
+        self.asks_at = Some(if is_due { now + timeout } else { due });
+        is_due
     }
 
     /// Records or renews a member's request.

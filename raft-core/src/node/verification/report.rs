@@ -40,7 +40,8 @@ pub enum Agreement {
     /// A majority of the voters agrees, and this state is different or corrupt. The member gives no backups or
     /// snapshots, and hands the leadership over.
     Diverged,
-    /// No majority agrees, and this state is corrupt or differs from a different member's. The member works as before.
+    /// This state is corrupt or differs from a different member's, and no majority agrees, or nobody has asked for the
+    /// verification. This is a warning: the member works as before.
     Disputed,
     /// The state was not compared. An earlier finding against the member still holds.
     #[serde(other)]

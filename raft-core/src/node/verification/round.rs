@@ -8,7 +8,6 @@ use tokio::sync::oneshot;
 use super::compare::{Answers, compare, findings};
 use super::message::DigestMessage;
 use super::report::Verification;
-use crate::build_id::BuildId;
 use crate::consensus::{Raft, RoleName};
 use crate::entry::kind::VerificationEntry;
 use crate::id::{Incarnation, LogId, NodeId};
@@ -23,13 +22,22 @@ pub type VerifyResult = Result<Verification, ProposeError>;
 #[derive(Debug)]
 pub(crate) struct Round {
     pub(crate) callers: Vec<oneshot::Sender<VerifyResult>>,
-    /// Set if only the members that run this build are compared.
-    pub(crate) build: Option<BuildId>,
+    pub(crate) occasion: Occasion,
     /// The time after which no answer is awaited.
     deadline: Timestamp,
     /// The time of the next proposal or question.
     due: Timestamp,
     stage: Stage,
+}
+
+/// The reason for a verification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// A caller or the schedule has asked for it. Only such a one takes a differing state out of service.
+    Asked,
+    /// A member has a finding, and its state may have changed.
+    FollowUp,
+    NewBuild,
 }
 
 #[derive(Debug)]
@@ -66,16 +74,16 @@ impl Round {
     pub(crate) fn new(
         callers: Vec<oneshot::Sender<VerifyResult>>,
         deadline: Timestamp,
-        build: Option<BuildId>,
+        occasion: Occasion,
     ) -> Self {
         let stage = Stage::Appending {
-            entry: VerificationEntry::Digest { build },
+            entry: VerificationEntry::Digest { build: None },
             outcome: None,
             result: None,
         };
         Self {
             callers,
-            build,
+            occasion,
             deadline,
             due: Timestamp::ZERO,
             stage,
@@ -164,7 +172,8 @@ impl Round {
             }
             // If this node no longer leads, the rejection of the entry tells the callers who does.
             Stage::Asking { at, answers, .. } => {
-                let verification = compare(at.index, membership, answers);
+                let decides = self.occasion == Occasion::Asked;
+                let verification = compare(at.index, membership, answers, decides);
                 let former = raft.findings().map(|it| it.suspects).unwrap_or_default();
                 Stage::Appending {
                     entry: VerificationEntry::Findings(findings(&verification, answers, &former)),

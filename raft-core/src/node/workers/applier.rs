@@ -8,6 +8,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 
 use super::jobs::{Frozen, Job, OpenRestore, Progress, Replaced};
+use super::outdated::decline;
 use super::replacing::make_snapshot;
 use super::spooling::Spooling;
 use super::trial::{SharedLog, Staged, Trial, TrialRequest};
@@ -36,7 +37,7 @@ pub struct Applier {
     pub(crate) snapshots: Arc<dyn SnapshotStore>,
     /// The log, from which the chunks of a backup are read.
     log: SharedLog,
-    gathering: Gathering,
+    pub(super) gathering: Gathering,
     /// Whether the machine has a directory for checkpoints.
     has_directory: bool,
     /// The trial that one of the current jobs has requested.
@@ -62,6 +63,10 @@ pub struct Applier {
     pub(crate) command_version: u16,
     /// The build of this process, if it is known.
     pub(crate) build: Option<BuildId>,
+    /// Whether an entry that the machine cannot understand only halts the applier (`outdated`).
+    pub(super) may_wait: bool,
+    /// The entry at which it has halted, and the reason, for people.
+    pub(crate) unknown_entry: Option<Box<str>>,
 }
 
 /// The position of the state machine's state. The header of its next snapshot says the same.
@@ -135,6 +140,8 @@ impl Applier {
             batch: Vec::new(),
             kept: None,
             build: None,
+            may_wait: false,
+            unknown_entry: None,
             command_version: 0,
         }
     }
@@ -192,28 +199,16 @@ impl Applier {
     pub fn perform(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<Progress, StopReason> {
         let mut progress = Progress::default();
         for job in jobs {
-            match job {
-                Job::Apply(entries) => self.take(&entries, &mut progress)?,
-                Job::End(entry) => self.take(&[entry], &mut progress)?,
-                Job::Restore(meta) => {
-                    self.flush(&mut progress)?;
-                    progress.through = Some(self.restore(&meta)?);
-                    progress.restored += 1;
-                    self.freeze_delayed(&mut progress)?;
-                }
-                Job::LocateState => progress.is_on_disk = Some(self.is_on_disk()?),
-                Job::PrepareTrial(request) => self.trial = Some(request),
-                Job::FreezeForMember(to) => self.freeze_for_member(*to, &mut progress)?,
-                Job::TakeSnapshot | Job::SnapshotForPurge => {
-                    self.is_for_purge = matches!(job, Job::SnapshotForPurge);
-                    self.is_delayed = true;
-                    self.freeze_delayed(&mut progress)?;
-                    progress.is_delayed = self.is_delayed;
-                }
+            if self.is_outdated() {
+                decline(job, &mut progress);
+            } else if let Err(reason) = self.do_job(job, &mut progress) {
+                self.halt_or_fail(reason, &mut progress)?;
             }
         }
 
-        self.flush(&mut progress)?;
+        if let Err(reason) = self.flush(&mut progress) {
+            self.halt_or_fail(reason, &mut progress)?;
+        }
         progress.time = self.position.time;
 
         if let Some(restore) = self.gathering.open {
@@ -224,6 +219,30 @@ impl Applier {
             }));
         }
         Ok(progress)
+    }
+
+    #[inline]
+    fn do_job(&mut self, job: Job, progress: &mut Progress) -> Result<(), StopReason> {
+        match job {
+            Job::Apply(entries) => self.take(&entries, progress)?,
+            Job::End(entry) => self.take(&[entry], progress)?,
+            Job::Restore(meta) => {
+                self.flush(progress)?;
+                progress.through = Some(self.restore(&meta)?);
+                progress.restored += 1;
+                self.freeze_delayed(progress)?;
+            }
+            Job::LocateState => progress.is_on_disk = Some(self.is_on_disk()?),
+            Job::PrepareTrial(request) => self.trial = Some(request),
+            Job::FreezeForMember(to) => self.freeze_for_member(*to, progress)?,
+            Job::TakeSnapshot | Job::SnapshotForPurge => {
+                self.is_for_purge = matches!(job, Job::SnapshotForPurge);
+                self.is_delayed = true;
+                self.freeze_delayed(progress)?;
+                progress.is_delayed = self.is_delayed;
+            }
+        }
+        Ok(())
     }
 
     #[cold]
@@ -510,7 +529,9 @@ impl Applier {
         progress.commands = Some(first..=last.id.index);
 
         let mut batch = std::mem::take(&mut self.batch);
-        let responses = self.call(|machine| machine.apply(&batch))?;
+        let responses = self
+            .call(|machine| machine.apply(&batch))
+            .inspect_err(|_| progress.through = batch.first().map(entry_before))?;
         if responses.len() != batch.len() {
             let text = format!(
                 "apply returned {} responses to {} commands; it must return one for each",
@@ -528,8 +549,8 @@ impl Applier {
     /// Takes the requested snapshot, unless it would end within a restoration.
     fn freeze_delayed(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
         if self.is_delayed && !self.is_overtaken && !self.gathering.is_open() {
-            self.is_delayed = false;
             self.flush(progress)?;
+            self.is_delayed = false;
             progress.frozen.push(self.freeze()?);
         }
         Ok(())
@@ -628,6 +649,11 @@ pub(crate) fn open(
     }
     let read = io::copy(&mut reader, &mut io::sink()).map(drop);
     read.map_err(|error| store_error(meta, "read", error))
+}
+
+/// The position before a command. It has the command's term, which is committed and so supersedes every earlier one too.
+fn entry_before(command: &Committed) -> LogId {
+    LogId::new(command.id.term, command.id.index.previous())
 }
 
 fn failed(error: StateMachineError) -> StopReason {

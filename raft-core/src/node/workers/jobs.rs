@@ -56,7 +56,7 @@ pub struct Progress {
     pub replaced: Vec<Replaced>,
     /// Whether the requested snapshot has to wait for the end of a restoration.
     pub is_delayed: bool,
-    /// Set if entries of a verification were applied.
+    /// Set if entries of a verification were applied, or if the applier has halted.
     pub verification: Option<Box<AppliedEntries>>,
     /// The answer to [`Job::LocateState`].
     pub is_on_disk: Option<bool>,

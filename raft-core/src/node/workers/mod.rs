@@ -8,6 +8,7 @@ pub(crate) mod jobs;
 pub(crate) mod loan;
 pub(crate) mod log_reader;
 pub(crate) mod log_writer;
+mod outdated;
 mod replacing;
 pub(crate) mod replay_start;
 pub(crate) mod snapshot_worker;

@@ -18,12 +18,11 @@ impl Applier {
         progress: &mut Progress,
     ) -> Result<(), StopReason> {
         match step {
-            // Two builds may have different digests of equal states (rule 252).
-            VerificationEntry::Digest { build: Some(build) } if self.build != Some(build) => {}
             VerificationEntry::Digest { .. } if !self.is_ahead() && !is_over(entry, batch) => {
                 let job = DigestJob {
                     at: entry.id(),
                     command_version: self.command_version,
+                    build: self.build,
                     view: self.call(|machine| Ok(catching_panic(|| machine.digest_view())))?,
                 };
                 progress.verification.get_or_insert_default().job = Some(Box::new(job));

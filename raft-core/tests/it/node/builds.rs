@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::consensus::TransferTarget;
 use raft_core::internal::cluster::{BuildId, BuildLedger, StateRepair, verify_build};
-use raft_core::node::{Agreement, Verification};
+use raft_core::node::{Agreement, ReadMode, Verification};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::DigestView;
 use raft_core::{Committed, SnapshotView, StateMachine, StateMachineError};
@@ -230,16 +230,43 @@ async fn the_same_build_needs_no_snapshot_and_no_verification() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_group_that_is_idle_during_an_orderly_upgrade_is_not_verified() {
+async fn an_idle_state_in_memory_is_verified_once_for_each_build() {
     let mut rollout = Rollout::of(Build::First).await;
     assert_eq!(rollout.ledgers[&1].groups_to_snapshot().len(), 1);
 
     rollout.upgrade(&[1, 2, 3], Build::Shouting).await;
     rollout.cluster.all_reach(&lines(0..3)).await;
     assert_eq!(rollout.ledgers[&1].groups_to_snapshot(), []);
+    assert!(rollout.only_verification().await.is_unanimous());
 
     rollout.write(3..5).await;
     assert!(rollout.verifies_nothing().await);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_rollout_onto_new_disks_is_verified() {
+    let mut rollout = Rollout::of(Build::First).await;
+    for node in [3, 2, 1] {
+        rollout.replace_disk(node, Build::Shouting).await;
+        rollout.cluster.all_reach(&lines(0..3)).await;
+        rollout.lead(node).await;
+    }
+
+    assert!(rollout.only_verification().await.is_unanimous());
+}
+
+#[cluster_test(start_paused = true)]
+async fn different_builds_may_agree_and_never_contradict_each_other() {
+    for (build, expected) in [
+        (Build::Shouting, Agreement::Agrees),
+        (Build::WithNewField, Agreement::Unknown),
+    ] {
+        let mut rollout = Rollout::of(Build::First).await;
+        rollout.upgrade(&[3], build).await;
+
+        let verification = succeeds(rollout.cluster.node(1).verify(QUIET)).await;
+        assert_eq!(verification.members[2].agreement, expected);
+    }
 }
 
 #[cluster_test(start_paused = true)]
@@ -249,7 +276,6 @@ async fn a_new_replica_gets_a_snapshot_in_place_of_the_commands_of_an_earlier_bu
 
     rollout.replace_disk(3, Build::Shouting).await;
     rollout.cluster.all_reach(&lines(0..3)).await;
-    assert!(rollout.verifies_nothing().await);
 }
 
 #[cluster_test(start_paused = true)]
@@ -292,12 +318,22 @@ async fn a_state_is_rebuilt_from_the_log_if_the_leader_takes_no_snapshot() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_replay_under_a_different_build_is_verified() {
+async fn a_replay_under_a_different_build_only_warns_until_somebody_asks() {
     let mut rollout = Rollout::of(Build::First).await;
     rollout.upgrade(&[1, 2], Build::Shouting).await;
     rollout.replay(3, Build::Shouting).await;
 
     let verification = rollout.only_verification().await;
+    assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
+
+    // The member's own request for a further comparison decides nothing either.
+    rollout.write(3..4).await;
+    assert!(rollout.verifies_nothing().await);
+    let disputed = rollout.cluster.node(3);
+    succeeds(disputed.read_barrier(ReadMode::Linearizable)).await;
+
+    let leader = rollout.cluster.node(rollout.cluster.leader().await);
+    let verification = succeeds(leader.verify(QUIET)).await;
     assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
 }
 
@@ -330,7 +366,7 @@ async fn a_write_among_mixed_builds_is_verified_after_the_upgrade_or_the_rollbac
         }
 
         let verification = rollout.only_verification().await;
-        assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
+        assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
     }
 }
 
@@ -344,7 +380,7 @@ async fn a_member_that_catches_up_with_the_commands_of_an_earlier_build_is_verif
 
     rollout.start(3, Build::Shouting).await;
     let verification = rollout.only_verification().await;
-    assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
+    assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
 }
 
 #[cluster_test(start_paused = true)]
@@ -357,7 +393,7 @@ async fn a_write_beside_a_release_without_builds_is_verified_after_its_upgrade()
 
     rollout.upgrade(&[3], Build::Shouting).await;
     let verification = rollout.only_verification().await;
-    assert_eq!(members_with(Agreement::Diverged, &verification), [3]);
+    assert_eq!(members_with(Agreement::Disputed, &verification), [3]);
 }
 
 #[cluster_test(start_paused = true)]

@@ -24,6 +24,7 @@ mod limits;
 mod membership;
 mod misuse;
 mod on_disk;
+mod outdated;
 mod published;
 mod reading;
 mod reads;
