@@ -19,7 +19,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Group {{ $labels.group }} of {{ $labels.job }} has a leader, but no quorum can store a write.
+          summary: Group {{ $labels.group }} of {{ $labels.job }} has a leader, but no quorum can store a write, or no voter can serve.
       - alert: RaftCannotLoseANode
         expr: min by (job, group) (raft_failure_tolerance) == 0
         for: 5m
@@ -53,11 +53,28 @@ groups:
           summary: Node {{ $labels.member }} is {{ $value }} entries behind.
       - alert: RaftStatesDiffer
         expr: >-
-          raft_member_fault{fault=~"diverged|disputed|corrupt"} == 1
-          or raft_host_member_faults{fault=~"diverged|disputed|corrupt"} > 0
+          raft_member_fault{fault=~"diverged|corrupt"} == 1
+          or raft_host_member_faults{fault=~"diverged|corrupt"} > 0
         labels: { severity: critical }
         annotations:
           summary: The state of node {{ $labels.member }} of {{ $labels.job }} is {{ $labels.fault }}. Run raftctl status.
+      - alert: RaftStatesAreDisputed
+        # The last condition is for a host of release 0.1.4 or earlier.
+        expr: >-
+          raft_member_fault{fault="disputed"} == 1
+          or raft_host_findings{finding="disputed"} > 0
+          or raft_host_member_faults{fault="disputed"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The states of some members of {{ $labels.job }} differ, and serve as before. Run raftctl status.
+      - alert: RaftMemberWaitsForUpgrade
+        expr: >-
+          raft_member_fault{fault="outdated"} == 1
+          or raft_host_findings{finding="outdated"} > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: A member of {{ $labels.job }} cannot understand an entry, and serves nothing until it is upgraded. Run raftctl status.
       - alert: RaftDiskIsFull
         expr: raft_disk_is_full == 1
         labels: { severity: critical }
@@ -160,7 +177,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups in which no quorum can store a write.
+          summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups in which no quorum can store a write, or no voter can serve.
       - alert: RaftHostGroupsCannotLoseAHost
         expr: raft_host_findings{finding="no_tolerance"} > 0
         for: 5m
@@ -168,7 +185,7 @@ groups:
         annotations:
           summary: Host {{ $labels.node }} of {{ $labels.job }} leads {{ $value }} groups that lose their quorum if one more voter fails.
       - alert: RaftHostIsUnreliable
-        expr: sum by (job, member, fault) (raft_host_member_faults{fault!~"diverged|disputed|corrupt"} > 0)
+        expr: sum by (job, member, fault) (raft_host_member_faults{fault!~"diverged|disputed|corrupt|outdated"} > 0)
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -40,7 +40,9 @@ pub mod group_name {
 
 #[cfg(feature = "server")]
 pub mod health {
-    pub use crate::health::advice::{SNAPSHOT_UNLOADABLE, TLS_REJECTED, days_of_old_certificate};
+    pub use crate::health::advice::{
+        SNAPSHOT_UNLOADABLE, TLS_REJECTED, UNKNOWN_ENTRY, days_of_old_certificate,
+    };
     pub use crate::health::conflicts::second_cluster;
     pub use crate::health::engines::compare_engines;
     pub use crate::health::foreign::mark_foreign_disks;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::replica::Api;
 use super::urls::Location;
 use crate::api::{About, EventReport, NodeView, now};
-use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, mark_foreign_disks};
+use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, UNKNOWN_ENTRY, mark_foreign_disks};
 
 /// The time that each node has to answer.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -24,11 +24,18 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
         Err(reason) => (None, Some(format!("the node has stopped: {reason}"))),
     };
     let mut events = api.lone().map(|it| it.recent.all()).unwrap_or_default();
+    let status = status.ok();
     let unloadable = status
-        .ok()
-        .and_then(|status| status.unloadable_snapshot)
+        .as_ref()
+        .and_then(|status| status.unloadable_snapshot.clone())
         .map(|reason| unloadable_snapshot(id, reason, &events));
-    for lasting in api.tls_rejection().into_iter().chain(unloadable) {
+    let unknown = status
+        .and_then(|status| status.unknown_entry)
+        .map(|reason| unknown_entry(id, reason, &events));
+    for lasting in [api.tls_rejection(), unloadable, unknown]
+        .into_iter()
+        .flatten()
+    {
         let earlier = events.partition_point(|event| event.at <= lasting.at);
         events.insert(earlier, lasting);
     }
@@ -51,6 +58,16 @@ fn unloadable_snapshot(node: u64, reason: String, recent: &[EventReport]) -> Eve
             .map_or_else(now, |event| event.at),
         node,
         kind: SNAPSHOT_UNLOADABLE.into(),
+        text: reason,
+    }
+}
+
+/// Takes the time of the oldest event, for the same reason.
+fn unknown_entry(node: u64, reason: String, recent: &[EventReport]) -> EventReport {
+    EventReport {
+        at: recent.first().map_or_else(now, |event| event.at),
+        node,
+        kind: UNKNOWN_ENTRY.into(),
         text: reason,
     }
 }

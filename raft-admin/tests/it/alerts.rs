@@ -75,7 +75,11 @@ RaftLeaderChangesOften raft_leader_changes_total{LONE} 0+1x120
 RaftMemberIsSilent raft_member_fault{LONE,member="2",fault="silent"} 1x120
 RaftMemberLags raft_member_fault{LONE,member="2",fault="behind"} 1x120
 RaftStatesDiffer raft_member_fault{LONE,member="2",fault="diverged"} 1x120
-RaftStatesDiffer raft_host_member_faults{HOST,member="2",fault="disputed"} 1x120
+RaftStatesDiffer raft_host_member_faults{HOST,member="2",fault="corrupt"} 1x120
+RaftStatesAreDisputed raft_member_fault{LONE,member="2",fault="disputed"} 1x120
+RaftStatesAreDisputed raft_host_findings{HOST,finding="disputed"} 1x120
+RaftMemberWaitsForUpgrade raft_member_fault{LONE,member="2",fault="outdated"} 1x120
+RaftMemberWaitsForUpgrade raft_host_findings{HOST,finding="outdated"} 1x120
 RaftDiskIsFull raft_disk_is_full{LONE} 1x120
 RaftDiskFillsUp raft_disk_free_bytes{LONE} 9000-10x120
 RaftDiskIsSlow raft_log_sync_seconds_bucket{LONE,le="0.1"} 0x120

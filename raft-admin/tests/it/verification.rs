@@ -45,7 +45,7 @@ async fn a_diverged_member_is_named_everywhere_until_it_agrees_again() {
     group
         .done("status", "node 3 has a state that has diverged")
         .await;
-    group.fails("can-stop 2", "diverged").await;
+    group.done("can-stop 2", "").await;
     has_fault(&group, 3, "diverged").await;
     serves(route(&group.urls[2], "/readyz"), "diverged").await;
     serves(route(&group.urls[2], "/backup"), "gives no backups").await;
@@ -56,19 +56,29 @@ async fn a_diverged_member_is_named_everywhere_until_it_agrees_again() {
     }
 
     succeeds(group.node(1).propose("the same")).await;
-    group.done("verify", EQUAL).await;
+    // The finding ends by itself.
     group.done("wait", "healthy").await;
 }
 
 #[cluster_test]
-async fn disputed_members_are_faults_and_stay_ready() {
+async fn a_dispute_only_warns() {
     let group = verified().await;
     group.machines[&2].set_state(b"two");
     group.machines[&3].set_state(b"three");
     group.fails("verify", "the states differ").await;
-    group.done("status", "no majority confirms").await;
+
+    group.done("status", "`raftctl verify").await;
+    group.done("wait", "no majority confirms").await;
     for (member, url) in (1..).zip(&group.urls) {
-        has_fault(&group, member, "disputed").await;
+        group.done(&format!("can-stop {member}"), "").await;
         serves(route(url, "/readyz"), "ready").await;
+    }
+
+    if is_hosted() {
+        let metrics = format!("{}/metrics", group.urls[0]);
+        serves(metrics, "finding=\"disputed\"} 1").await;
+        serves(format!("{}/hosts", group.urls[0]), "warning: ").await;
+    } else {
+        has_fault(&group, 2, "disputed").await;
     }
 }

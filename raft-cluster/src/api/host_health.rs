@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use raft_core::host::{Finding, GroupHealth, HostStatus};
 use raft_core::id::NodeId;
+use raft_core::internal::cluster::Fault;
 use serde::{Deserialize, Serialize};
 
 use super::node::millis;
@@ -92,6 +93,9 @@ pub struct GroupVerdict {
     pub tolerance: Option<u64>,
     /// On a leader: the members that the group cannot rely on.
     pub unreliable: Vec<u64>,
+    /// Those of them that only answer no clients, because they have diverged or wait for an upgrade.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub only_voting: Vec<u64>,
 }
 
 impl HostVerdict {
@@ -145,10 +149,14 @@ impl HostVerdict {
 
 impl GroupVerdict {
     pub(crate) fn of(health: &GroupHealth) -> Self {
+        let sparing = [Fault::Diverged, Fault::Outdated].map(Fault::label);
+        let only_voting = health.faults.iter().filter(|(_, it)| sparing.contains(it));
+
         Self {
             findings: health.findings.iter().map(name).collect(),
             tolerance: health.tolerance,
             unreliable: health.faults.iter().map(|(id, _)| id.get()).collect(),
+            only_voting: only_voting.map(|(id, _)| id.get()).collect(),
         }
     }
 

@@ -104,8 +104,9 @@ pub struct MemberReport {
 pub struct ProgressReport {
     /// The last entry through which the member's durable log equals the leader's.
     pub matched: u64,
-    /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. While a verification has a finding
-    /// against its state, `diverged` or `disputed` instead, and `corrupt` while its state fails a check or is being replaced.
+    /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. In place of `replicate`, it is `outdated` while
+    /// the member waits for an upgrade, and `diverged` or `disputed` while a verification has a finding against its state.
+    /// It is `corrupt` while its state fails a check or is being replaced, and `stateless` if the leader itself has none.
     pub state: String,
     /// The time since the leader last heard it.
     pub last_contact: u64,
@@ -174,18 +175,10 @@ impl NodeReport {
         };
         // The released types have no room for a field.
         for member in &mut report.members {
-            let id = NodeId::new(member.id);
-            match &mut member.progress {
-                Some(progress) if status.corrupt.contains(&id) => {
-                    progress.state = "corrupt".into();
-                }
-                Some(progress) if status.diverged.contains(&id) => {
-                    progress.state = "diverged".into();
-                }
-                Some(progress) if status.disputed.contains(&id) => {
-                    progress.state = "disputed".into();
-                }
-                Some(_) | None => {}
+            if let Some(progress) = &mut member.progress
+                && let Some(state) = state_in_doubt(status, NodeId::new(member.id), progress)
+            {
+                progress.state = state.into();
             }
         }
         report
@@ -234,6 +227,19 @@ impl NodeReport {
             ..Self::default()
         }
     }
+}
+
+/// The name of a problem with a member's state. One that spares the quorum must not hide a problem with the log.
+fn state_in_doubt(status: &Status, id: NodeId, progress: &ProgressReport) -> Option<&'static str> {
+    Some(match () {
+        () if id == status.raft.id && status.lacks_state => "stateless",
+        () if status.corrupt.contains(&id) => "corrupt",
+        () if matches!(progress.state.as_str(), "probe" | "snapshot") => return None,
+        () if status.outdated.contains(&id) => "outdated",
+        () if status.diverged.contains(&id) => "diverged",
+        () if status.disputed.contains(&id) => "disputed",
+        () => return None,
+    })
 }
 
 fn voter_sets(membership: &Membership) -> Vec<Vec<u64>> {

@@ -19,7 +19,7 @@ pub struct Health {
     pub tolerance: u64,
     /// The health in a few words: `healthy, can lose 1 more node`.
     pub summary: String,
-    /// The problems, each with its remedy.
+    /// The problems, each with its remedy. A line that begins with `warning:` does not affect the state.
     pub troubles: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ pub enum HealthState {
     Healthy,
     /// The group works, and an operator has to fix something.
     Degraded,
-    /// The group cannot commit anything.
+    /// The group cannot commit anything, or no voter can answer clients.
     Unavailable,
 }
 
@@ -48,6 +48,9 @@ pub const TLS_REJECTED: &str = "tls_reload_failed";
 
 /// As [`TLS_REJECTED`], for as long as the node's state does not load from its own snapshot.
 pub const SNAPSHOT_UNLOADABLE: &str = "snapshot_unloadable";
+
+/// As [`TLS_REJECTED`], for as long as the node waits for an upgrade. Its text names the entry.
+pub const UNKNOWN_ENTRY: &str = "unknown_entry";
 
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
 ///
@@ -122,9 +125,11 @@ fn trouble_of(
             "keep its data: it gets an intact state from a different member. If none has one, fix the cause that the node's log \
              names, and run `raftctl verify{group_flag}`"
         ),
-        Fault::Disputed => &format!(
-            "make the state machine deterministic, restore a backup of the best member, and run `raftctl verify{group_flag}`"
-        ),
+        Fault::Outdated => {
+            let event = view.and_then(|it| it.events.iter().find(|it| it.kind == UNKNOWN_ENTRY));
+            let reason = event.map_or("a committed entry".into(), |it| printable::line(&it.text));
+            &format!("keep its data, and start a program there that understands this: {reason}")
+        }
         // The group needs a learner only as a spare.
         _ if !member.voter => return None,
         Fault::GivenUp | Fault::DiskFull | Fault::DiskStalled | Fault::Repairing => return None,
@@ -150,6 +155,21 @@ fn trouble_of(
 
     let kind = if member.voter { "node" } else { "learner" };
     Some(format!("{kind} {id} ({address}) {fault}: {remedy}"))
+}
+
+/// The members whose state differs, and that serve as before.
+fn warning(verdict: &Verdict<'_>, group_flag: &str) -> Option<String> {
+    let members = verdict.leader.members.iter().map(|member| member.id);
+    let disputed = members.filter(|id| verdict.is_disputed(*id));
+    let each = Vec::from_iter(disputed.map(|id| format!("node {id} {}", Fault::Disputed)));
+
+    (!each.is_empty()).then(|| {
+        format!(
+            "warning: {}. A disputed state serves as before. If the state machine is deterministic and its digest has a fixed \
+             order, `raftctl verify{group_flag}` decides, and takes a member that differs from the majority out of service",
+            each.join("; ")
+        )
+    })
 }
 
 /// A membership change in progress. It blocks every other one.
@@ -260,11 +280,15 @@ impl Health {
         let given_up = nodes.iter().filter_map(|node| given_up(node, leader));
         troubles.extend(given_up);
 
-        let state = match troubles.is_empty() {
-            true => HealthState::Healthy,
-            false if !verdict.commits(&[]) => HealthState::Unavailable,
-            false => HealthState::Degraded,
+        let state = if troubles.is_empty() {
+            HealthState::Healthy
+        } else if verdict.commits(&[]) && verdict.serves() {
+            HealthState::Degraded
+        } else {
+            HealthState::Unavailable
         };
+
+        troubles.extend(warning(&verdict, &group_flag));
         Self::new(state, verdict.tolerance(&[]).unwrap_or(0), troubles)
     }
 
@@ -454,6 +478,50 @@ mod tests {
         }
         let unknown = ClusterReport::new(views(&[follower(2), follower(3)]));
         assert!(!unknown.can_stop(2).safe, "the leader does not answer");
+    }
+
+    /// A group in which node 1 leads, and the members have these states.
+    fn with_states(states: [&str; 3]) -> ClusterReport {
+        let mut leads = leader([0, 0]);
+        for (member, state) in leads.members.iter_mut().zip(states) {
+            member.progress.as_mut().unwrap().state = state.into();
+        }
+        ClusterReport::new(views(&[leads, follower(2), follower(3)]))
+    }
+
+    #[test]
+    fn a_group_works_only_if_a_member_serves_and_no_rollout_waits_for_one_that_only_votes() {
+        use HealthState::{Degraded, Healthy, Unavailable};
+
+        for (states, expected, may_stop) in [
+            (["disputed"; 3], Healthy, [true; 3]),
+            (["leader", "replicate", "diverged"], Degraded, [true; 3]),
+            (
+                ["leader", "outdated", "outdated"],
+                Degraded,
+                [false, true, true],
+            ),
+            (
+                ["leader", "outdated", "probe"],
+                Degraded,
+                [false, false, true],
+            ),
+            (["outdated"; 3], Unavailable, [true; 3]),
+            (["corrupt"; 3], Degraded, [false; 3]),
+            (["stateless", "corrupt", "corrupt"], Unavailable, [false; 3]),
+            (
+                ["diverged", "snapshot", "snapshot"],
+                Unavailable,
+                [false; 3],
+            ),
+        ] {
+            let group = with_states(states);
+            assert_eq!(group.health.state, expected, "{states:?}");
+            assert!(!group.health.troubles.is_empty(), "{states:?}");
+
+            let is_safe = [1, 2, 3].map(|id| group.can_stop(id).safe);
+            assert_eq!(is_safe, may_stop, "{states:?}");
+        }
     }
 
     #[test]

@@ -172,7 +172,7 @@ fn of_findings(
         let groups = some(verdict.count(*finding), "group")?;
         let text = match finding {
             Finding::Unavailable => {
-                format!("leads {groups} in which no quorum can store a write: fix the voters")
+                format!("leads {groups} in which no quorum can store a write, or no voter can serve: fix the voters")
             }
             Finding::Changing => {
                 format!("leads {groups} with a membership change in progress: wait for it")
@@ -200,12 +200,25 @@ fn of_findings(
             Finding::UnloadableSnapshot => format!(
                 "cannot load its own snapshots in {groups}, so logs grow and backups fail: fix the state's serialization"
             ),
+            Finding::Outdated => format!(
+                "waits for an upgrade in {groups}: keep its data, and start a program there that understands their entries"
+            ),
             // The summary, the members' faults and the replicas' states tell these.
             _ => return None,
         };
 
         Some(format!("host {id} {text}. See `groups --finding {}`", name(finding)))
     })
+}
+
+/// The groups whose states differ, and that serve as before.
+pub(super) fn warning(disputed_groups: usize) -> Option<String> {
+    let groups = some(disputed_groups, "group")?;
+    Some(format!(
+        "warning: the members' states are disputed in {groups}, and serve as before: see `groups --finding disputed`. If the \
+         state machine is deterministic and its digest has a fixed order, `raftctl verify` decides, and takes a member that \
+         differs from the majority out of service"
+    ))
 }
 
 fn remedy_for_old_disk(verdict: &HostVerdict) -> &'static str {
@@ -270,6 +283,7 @@ fn has_own_line(
     match fault {
         "disk_full" => host.disk_is_full,
         "disk_stalled" => host.disk_is_stalled || verdict.disk_waits >= SLOW_DISK_MILLIS,
+        "outdated" => verdict.count(Finding::Outdated) > 0,
         "no_vote" | "behind" => is_in_repair,
         "silent" | "probing" => lacks_replicas || lacks_link,
         _ => false,

@@ -138,6 +138,7 @@ fn serves(host: &Observation) -> Result<(), String> {
         () if host.disk_is_full => "the disk of this host is nearly full",
         () if host.ready > 0 => return Ok(()),
         () if host.verdict.given_up > 0 => "a recovery has given up the replicas of this host",
+        () if host.verdict.count(Finding::Outdated) > 0 => "this host waits for an upgrade",
         () if groups.leader + groups.follower > 0 => {
             "no replica on this host has its data and its vote"
         }

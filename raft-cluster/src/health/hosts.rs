@@ -9,7 +9,7 @@ use super::advice::HealthState;
 use super::conflicts::second_cluster;
 use super::connectivity::{broken_links, has_link, silences};
 use super::host_advice::{
-    as_member, counted, faults_of, last_copies, of_machine, troubles_of, without_leader,
+    as_member, counted, faults_of, last_copies, of_machine, troubles_of, warning, without_leader,
 };
 use super::migrations;
 use super::placement::{Placement, expected_hosts};
@@ -48,7 +48,8 @@ pub struct HostHealth {
     #[serde(default)]
     under_replicated_groups: usize,
     pub summary: String,
-    /// Each problem, with its remedy. Causes come before their effects.
+    /// Each problem, with its remedy. Causes come before their effects. A line that begins with `warning:` does not affect
+    /// the state.
     pub troubles: Vec<String>,
 }
 
@@ -167,7 +168,7 @@ impl HostHealth {
         let is_unavailable =
             has_outage || has_conflict || reserved > 0 || placement.serves_nothing();
 
-        let troubles = troubles(hosts, &placement, has_outage);
+        let mut troubles = troubles(hosts, &placement, has_outage);
         let (state, word) = match () {
             () if placement.serves_nothing() && !has_outage => {
                 (HealthState::Unavailable, "UNAVAILABLE")
@@ -176,6 +177,7 @@ impl HostHealth {
             () if troubles.is_empty() => (HealthState::Healthy, "healthy"),
             () => (HealthState::Degraded, "works"),
         };
+        troubles.extend(warning(sum_of(Finding::Disputed, &reports)));
 
         let tolerance = match is_unavailable {
             true => Some(0),

@@ -37,13 +37,17 @@ impl Listed {
     }
 
     /// Whether the group keeps its quorum without the host `id`.
-    /// `None` if a host of an older release has listed the group, without a verdict.
+    /// `None` if a host of an older release has listed the group, without a verdict, or if only the group's own verdict
+    /// can tell, because a member votes and does not serve.
     pub fn can_stop(&self, id: u64) -> Option<bool> {
         let leader = &self.report;
         if leader.state != "leader" {
             return Some(false);
         }
-        let verdict = leader.verdict.as_ref()?;
+        let verdict = leader
+            .verdict
+            .as_ref()
+            .filter(|it| it.only_voting.is_empty())?;
         let ready = self.ready.as_ref()?;
         let voters = leader.members.iter().filter(|it| it.voter).map(|it| it.id);
         // A replica knows of its new disk before its leader does, and a host that has just died lists nothing.

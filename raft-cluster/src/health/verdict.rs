@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use raft_core::consensus::RaftStatus;
-use raft_core::internal::cluster::{Evidence, commits, spare_voters};
+use raft_core::internal::cluster::{Evidence, commits, serves, spare_voters};
 pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +76,11 @@ impl<'a> Verdict<'a> {
         self.evidence.get(&id)?.fault()
     }
 
+    /// Whether a verification has found that the state of this member differs, without taking it out of service.
+    pub fn is_disputed(&self, id: u64) -> bool {
+        self.evidence.get(&id).is_some_and(|it| it.is_disputed)
+    }
+
     /// How many more voters may fail, whichever they are, once the nodes `removed` have left the group. `None` if the
     /// reliable voters do not form a quorum.
     pub fn tolerance(&self, removed: &[u64]) -> Option<u64> {
@@ -85,8 +90,44 @@ impl<'a> Verdict<'a> {
     /// Whether a quorum stores commands, once the nodes `removed` have left the group. Unlike [`Self::tolerance`], it
     /// overlooks the faults that only delay a commit.
     pub fn commits(&self, removed: &[u64]) -> bool {
-        let evidence = |id| self.evidence.get(&id).copied().unwrap_or_default();
-        commits(self.voter_sets(removed), evidence)
+        commits(self.voter_sets(removed), |id| self.evidence_of(id))
+    }
+
+    /// Whether the leader answers clients, or can hand over to a voter that does.
+    pub(super) fn serves(&self) -> bool {
+        let voters = self.voter_sets(&[]).flatten();
+        serves(
+            self.evidence_of(self.leader.id),
+            voters.map(|id| self.evidence_of(id)),
+        )
+    }
+
+    /// The effect of stopping `node`. A member that only answers no clients counts for the quorum, unless `node` is the last
+    /// one that serves. So it never holds up the rollout of the program that it needs (rule 307).
+    fn effect_of_stop(&self, node: u64) -> StopEffect {
+        let leader = self.leader;
+        let voters = || self.voter_sets(&[]).flatten();
+        let only_votes = |id| self.fault(id).is_some_and(Fault::spares_quorum);
+        let keeps_serving =
+            only_votes(node) || voters().any(|id| id != node && self.fault(id).is_none());
+        let is_reliable = |id| self.fault(id).is_none() || (keeps_serving && only_votes(id));
+
+        // A change that adds such a learner may be waiting for its upgrade.
+        let is_outdated_learner =
+            self.evidence_of(node).is_outdated && voters().all(|id| id != node);
+        let is_changing =
+            leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed;
+
+        StopEffect::of(
+            node,
+            &leader.voter_sets,
+            is_changing && !is_outdated_learner,
+            is_reliable,
+        )
+    }
+
+    fn evidence_of(&self, id: u64) -> Evidence {
+        self.evidence.get(&id).copied().unwrap_or_default()
     }
 
     fn voter_sets(
@@ -127,7 +168,9 @@ fn evidence_of(
     evidence.must_catch_up = progress.state == "snapshot";
     evidence.has_diverged = progress.state == "diverged";
     evidence.is_disputed = progress.state == "disputed";
-    evidence.is_corrupt = progress.state == "corrupt";
+    evidence.lacks_state = progress.state == "stateless";
+    evidence.is_corrupt = progress.state == "corrupt" || evidence.lacks_state;
+    evidence.is_outdated = progress.state == "outdated";
     evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
     let heard = progress.incarnation.zip(report);
     evidence.has_new_disk = heard.is_some_and(|(heard, report)| heard != report.incarnation);
@@ -224,12 +267,7 @@ impl StopVerdict {
             );
         }
 
-        let leader = verdict.leader;
-        let is_changing =
-            leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed;
-        let is_reliable = |id| verdict.fault(id).is_none();
-        let effect = StopEffect::of(node, &leader.voter_sets, is_changing, is_reliable);
-
+        let effect = verdict.effect_of_stop(node);
         let reason = match effect {
             StopEffect::Uncertain => {
                 "a membership change is in progress, so the voters are not certain".into()

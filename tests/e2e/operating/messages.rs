@@ -100,6 +100,7 @@ fn troubles() -> Vec<String> {
         progress(it, 2).state = "disputed".into();
         progress(it, 3).state = "corrupt".into();
     });
+    let outdated = node(1, |it| progress(it, 2).state = "outdated".into());
 
     let silent = NodeView {
         id: 3,
@@ -132,6 +133,7 @@ fn troubles() -> Vec<String> {
         vec![sick],
         vec![ahead],
         vec![differing],
+        vec![outdated],
         vec![leader(), node(2, |it| it.incarnation = 8), silent],
         vec![leader(), node(2, |it| it.superseded_by = Some(9))],
         vec![leader(), node(8, |_| {})],

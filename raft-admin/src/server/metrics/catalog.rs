@@ -318,7 +318,8 @@ fn of_verdict(group: &ClusterReport) -> Vec<Metric> {
     let mut faults = Vec::new();
     if let Some(verdict) = Verdict::of(&group.nodes) {
         for member in &verdict.leader.members {
-            let found = verdict.fault(member.id).map(Fault::label);
+            let warning = verdict.is_disputed(member.id).then_some(Fault::Disputed);
+            let found = verdict.fault(member.id).or(warning).map(Fault::label);
             faults.extend(Fault::LABELS.map(|fault| {
                 let labels = vec![("member", member.id.to_string()), ("fault", fault.into())];
                 (labels, Value::Gauge(flag(found == Some(fault))))

@@ -55,6 +55,10 @@ async fn check(api: &Api) -> Result<(), String> {
     if status.diverged.contains(&api.node.id()) {
         return Err(format!("this node {}", Fault::Diverged));
     }
+    if status.unknown_entry.is_some() {
+        return Err(format!("this node {}", Fault::Outdated));
+    }
+
     let report = NodeReport::of(&status);
     let epoch = api.recoveries.newest_epoch(&report);
     readiness(&report, has_vote(&status.raft), epoch)

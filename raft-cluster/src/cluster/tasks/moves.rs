@@ -1,7 +1,7 @@
 //! Moves the groups that this host leads towards their targets.
 //!
 //! The memberships say which moves are under way, so a new leader carries on. A move has no deadline: it ends when its host is
-//! silent or no longer wanted, or when the core aborts it for lack of progress.
+//! silent, no longer wanted or too old, or when the core aborts it for lack of progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,9 +10,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raft_core::MembershipChange;
 use raft_core::consensus::TransferTarget;
-use raft_core::host::GroupState;
+use raft_core::host::{GroupState, Host};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::cluster::{Holding, ReplicaView};
+use raft_core::internal::program::can_run_on;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -185,7 +186,9 @@ impl Moves {
         for (id, holding) in groups.into_iter().zip(holdings) {
             let former = self.moves.remove(&id);
             let planned = match (holding, state.groups.get(&id)) {
-                (Holding::Replica(view), Some(entry)) => next_move(&self.hosts, entry, &view),
+                (Holding::Replica(view), Some(entry)) => {
+                    next_move(&local.host, &self.hosts, entry, &view)
+                }
                 _ => None,
             };
             let Some(mut planned) = planned else {
@@ -348,7 +351,12 @@ async fn request(local: &Local, to: u64, moves: &[&Move]) -> Answer {
 }
 
 /// `None` unless the replica leads the recorded group, and that is not where it belongs.
-fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Option<Move> {
+fn next_move(
+    own: &Host,
+    hosts: &[HostRecord],
+    entry: &GroupEntry,
+    view: &ReplicaView,
+) -> Option<Move> {
     let membership = view.membership.as_ref()?;
     let is_recorded = entry.phase == Phase::Live
         && entry.bootstrap == view.bootstrap
@@ -389,7 +397,9 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
     if membership.goal().is_some() || membership.is_joint() || !view.is_committed {
         let joining = membership.joining().first().map(|it| it.get());
         // The operator may move a pinned group to any host.
-        let is_unwanted = |id: u64| is_silent(hosts, id) || gap.surplus.contains(&id);
+        let is_unwanted = |id: u64| {
+            is_silent(hosts, id) || gap.surplus.contains(&id) || is_too_old(own, view, id)
+        };
         match joining {
             Some(id) if is_unwanted(id) && !membership.is_joint() && view.is_committed => {
                 planned.stage = Stage::Obsolete(
@@ -402,7 +412,17 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
     }
 
     let unreliable = Vec::from_iter(view.unreliable.iter().map(|it| it.get()));
-    let step = match gap.next_step(hosts, &group.voters, &unreliable) {
+    let step = gap
+        .next_step(hosts, &group.voters, &unreliable)
+        .and_then(
+            |step| match step.add.filter(|id| is_too_old(own, view, *id)) {
+                Some(id) => Err(format!(
+                    "the program of host {id} may not know the group's commands: upgrade that host"
+                )),
+                None => Ok(step),
+            },
+        );
+    let step = match step {
         Ok(step) => step,
         Err(reason) => {
             return Some(Move {
@@ -427,4 +447,10 @@ fn next_move(hosts: &[HostRecord], entry: &GroupEntry, view: &ReplicaView) -> Op
     planned.claim.is_repair = step.is_repair;
     planned.hands_over = group.replicas.is_some() && step.add == gap.target.first().copied();
     Some(planned)
+}
+
+/// Whether a replica of this group could not run on the host `receiver` (rule 308).
+fn is_too_old(own: &Host, view: &ReplicaView, receiver: u64) -> bool {
+    let receiver = NodeId::new(receiver);
+    view.outdated.contains(&receiver) || !can_run_on(own, receiver, view.command_version)
 }
