@@ -257,7 +257,7 @@ impl Target {
                 match self.stage() {
                     Stage::Host(hosted) => Ok(Place::Elsewhere(hosted.replicas)),
                     _ => Err(Problem::unavailable(
-                        &"this node's state has diverged or is being repaired: ask a different node",
+                        &"this node waits for an upgrade, or its state has diverged or is being repaired: ask a different node",
                     )),
                 }
             }

@@ -41,7 +41,7 @@ impl Instance {
 
         let everybody = match self {
             Self::Node(node) => Everybody::OfNode(node.clone()),
-            Self::Host(replicas, _) => Everybody::OfHost(replicas.directory().clone()),
+            Self::Host(replicas, _) => Everybody::OfHost(replicas.clone()),
         };
         tokio::select! {
             cause = self.watch() => cause,

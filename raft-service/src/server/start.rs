@@ -160,7 +160,8 @@ impl Start<'_> {
         if !app.machine.is_stand_in() {
             self.attach(app.link)?;
             let versions = app.machine.command_versions();
-            exchange = self.compare(Program::of_machine(&versions, self.parts.shape.clone()))?;
+            let program = Program::of_machine(&versions, self.parts.shape.clone());
+            exchange = self.compare(program, false)?;
         }
 
         let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
@@ -218,7 +219,7 @@ impl Start<'_> {
         let app = app?;
         self.attach(app.link)?;
         let declared = || Some(Program::new(self.parts.shape.clone()?, None));
-        let mut exchange = self.compare(app.program.or_else(declared))?;
+        let mut exchange = self.compare(app.program.or_else(declared), true)?;
 
         // A file that also lists other first hosts belongs to one of them.
         let only_joins = !config.join.is_empty() && config.other_raft_addresses().next().is_none();
@@ -248,9 +249,13 @@ impl Start<'_> {
     }
 
     /// Fails if the program would misread the data.
-    fn compare(&self, program: Option<Program>) -> Result<Option<Exchange>, Failure> {
+    fn compare(
+        &self,
+        program: Option<Program>,
+        is_host: bool,
+    ) -> Result<Option<Exchange>, Failure> {
         program
-            .map(|program| Exchange::new(&self.history, program))
+            .map(|program| Exchange::new(&self.history, program, is_host))
             .transpose()
     }
 

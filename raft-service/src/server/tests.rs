@@ -11,6 +11,7 @@ mod like_a_lone_service;
 mod new_build;
 mod one_handle;
 mod requests;
+mod rollouts;
 
 use std::fs;
 use std::time::Duration;

@@ -1,11 +1,13 @@
 //! Exchanges programs with the peers, and decides on the first use of a variant.
 //!
 //! A node announces its [`Profile`] after each start, until every peer has answered with its own. Then nothing is sent. The
-//! first use of a variant takes two further rounds:
+//! first use of a variant concerns only the members of its group, and takes two further rounds:
 //!
-//! 1. The node asks again, because a peer may just have been rolled back. A quorum must answer. A silent peer counts with the
-//!    program that it has last announced.
+//! 1. The node asks again, because a member may just have been rolled back. A quorum of the group must answer. A silent member
+//!    counts with the program that it has last announced.
 //! 2. It records the variant as used, and so do the peers before they answer. From then on they reject a rollback.
+//!
+//! The other groups of a host then wait only for members that are known to lack the variant.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -15,9 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use raft_admin::cluster::Directory;
 use raft_admin::failure::Failure;
-use raft_core::id::NodeId;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::program::{ProgramHooks, announce, is_quorum};
 use raft_core::node::ProposeError;
 use raft_core::{Membership, Node};
@@ -31,6 +32,7 @@ use super::gate::{FirstUse, Gate, Inbox};
 use super::program::{Program, to_json};
 use super::record::{Profile, Record};
 use super::startup::{History, routes};
+use crate::replicas::Replicas;
 
 /// The record of one start of a node or host, and the task that keeps it current.
 pub(crate) struct Exchange {
@@ -48,11 +50,11 @@ pub(crate) struct Exchange {
     round: Round,
 }
 
-/// The group of which every process of the cluster is a member. It carries the announcements.
+/// The group of which every process of the cluster is a member. It carries the announcements, also without a quorum.
 pub(crate) enum Everybody {
     OfNode(Node),
-    /// A replica may move to any host, so a new variant waits for them all.
-    OfHost(Directory),
+    /// The cluster directory.
+    OfHost(Replicas),
 }
 
 /// The current question to all peers.
@@ -83,10 +85,14 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 
 impl Exchange {
     /// Fails if `program` would misread the data. Writes nothing.
-    pub(crate) fn new(history: &History<'_>, program: Program) -> Result<Self, Failure> {
+    pub(crate) fn new(
+        history: &History<'_>,
+        program: Program,
+        is_host: bool,
+    ) -> Result<Self, Failure> {
         let config = history.config;
         let record = history.record_for(program)?;
-        let (gate, inbox) = Gate::new(&record);
+        let (gate, inbox) = Gate::new(&record, is_host);
         let (published, profile) = watch::channel(record.own.clone());
 
         Ok(Self {
@@ -150,11 +156,16 @@ impl Exchange {
         everybody: &'a Everybody,
     ) -> Pin<Box<dyn Future<Output = Failure> + Send + 'a>> {
         Box::pin(async {
+            // Most steps of a rollout only decide on a command, and must not compare shapes for the gate.
+            let mut followed = self.record.clone();
             loop {
                 if let Err(failure) = self.step(everybody).await {
                     return failure;
                 }
-                self.gate.follow(&self.record);
+                if followed != self.record {
+                    followed.clone_from(&self.record);
+                    self.gate.follow(&self.record);
+                }
             }
         })
     }
@@ -256,6 +267,13 @@ impl Exchange {
                     self.id
                 )));
             }
+            Err(conflict) if conflict.mismatch.is_missing_variant() => {
+                tracing::warn!(
+                    "node {} needs an upgrade, because node {from} uses a newer command: {}",
+                    self.id,
+                    conflict.mismatch
+                );
+            }
             Err(conflict) => {
                 tracing::error!(
                     "node {} would misread the data of node {from}: {}",
@@ -269,19 +287,28 @@ impl Exchange {
         Ok(())
     }
 
-    /// Records the variants of a command as used, if every member knows them. The outer error stops the node.
+    /// Records the variants of a command as used, if every member of its group knows them. The outer error stops the node.
     async fn decide(
         &mut self,
         everybody: &Everybody,
         command: &FirstUse,
     ) -> Result<Result<(), ProposeError>, Failure> {
-        if command.variants.is_subset(&self.record.own.used) {
+        let is_used = command.variants.is_subset(&self.record.own.used);
+        if is_used && matches!(everybody, Everybody::OfNode(_)) {
             return Ok(Ok(()));
         }
-        let Some(membership) = everybody.membership().await else {
+        if !is_used && everybody.membership().await.is_none() {
             return Ok(self.decide_without_members(everybody, command).await);
+        }
+        let Some(membership) = everybody.membership_of(command.group).await else {
+            return Ok(Err(ProposeError::NotLeader { leader: None }));
         };
-        let peers = self.peers_in(&membership);
+        let mut peers = self.peers_in(&membership);
+
+        if is_used {
+            peers.retain(|peer| self.record.peers.contains_key(peer));
+            return Ok(self.objection(&peers, command).map_or(Ok(()), Err));
+        }
 
         // An upgraded peer announces itself, so the retries of a waiting command need no messages.
         if let Some(reason) = self.objection(&peers, command) {
@@ -289,7 +316,7 @@ impl Exchange {
         }
 
         self.ask(everybody, &peers).await?;
-        let answered = self.round.answered.clone();
+        let answered = &self.round.answered & &peers;
         if let Some(reason) = self.objection(&peers, command) {
             return Ok(Err(reason));
         }
@@ -340,7 +367,6 @@ impl Exchange {
 
     /// The reason why the command has to wait, by the last known programs of the peers.
     fn objection(&self, peers: &BTreeSet<NodeId>, command: &FirstUse) -> Option<ProposeError> {
-        let needed = &self.record.own.used | &command.variants;
         let version = command.version;
 
         peers.iter().copied().find_map(|member| {
@@ -355,7 +381,8 @@ impl Exchange {
                 });
             }
 
-            (!self.record.is_read_by(member, &needed)).then(|| self.unknown_to(member, command))
+            let knows = self.record.is_read_by(member, &command.variants);
+            (!knows).then(|| self.unknown_to(member, command))
         })
     }
 
@@ -405,16 +432,28 @@ impl Everybody {
     fn replica(&self) -> Option<Node> {
         match self {
             Self::OfNode(node) => Some(node.clone()),
-            Self::OfHost(directory) => directory.replica(),
+            Self::OfHost(replicas) => replicas.directory().replica(),
         }
     }
 
-    /// `None` until this process is a member of a group that has had a leader.
     async fn membership(&self) -> Option<Arc<Membership>> {
-        let status = self.replica()?.status().await.ok()?.raft;
-        let membership = status.membership;
-        (membership.founding().is_some() && membership.contains(status.id)).then_some(membership)
+        membership_at(self.replica()?).await
     }
+
+    /// The members of one of the application's groups.
+    async fn membership_of(&self, group: GroupId) -> Option<Arc<Membership>> {
+        match self {
+            Self::OfNode(_) => self.membership().await,
+            Self::OfHost(replicas) => membership_at(replicas.host().node(group)?).await,
+        }
+    }
+}
+
+/// `None` until `node` is a member of a group that has had a leader.
+async fn membership_at(node: Node) -> Option<Arc<Membership>> {
+    let status = node.status().await.ok()?.raft;
+    let membership = status.membership;
+    (membership.founding().is_some() && membership.contains(status.id)).then_some(membership)
 }
 
 impl Round {

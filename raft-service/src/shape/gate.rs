@@ -1,11 +1,12 @@
-//! Holds back a command that contains a variant for the first time. Every replica of the process calls this.
+//! Holds back a command with a variant that a member of its group may not know. Every replica of the process calls this.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::id::NodeId;
+use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::program::{Admission, LastVersions, ProgramHooks, Variants};
 use raft_core::node::ProposeError;
 use raft_core::sessions::machine_command;
@@ -18,8 +19,10 @@ use super::record::Record;
 
 pub(super) struct Gate {
     shape: Shape,
-    /// Without an unused variant, a command costs only a look at this flag.
-    has_unused: AtomicBool,
+    /// Whether the process is a host. The groups of a host have different members, so a use in one says nothing about the others.
+    is_host: bool,
+    /// Without a held variant, a command costs only a look at this flag.
+    holds_any: AtomicBool,
     known: RwLock<Known>,
     announcements: mpsc::Sender<(NodeId, Vec<u8>)>,
     first_uses: mpsc::Sender<FirstUse>,
@@ -35,7 +38,8 @@ pub(super) struct Inbox {
 
 /// A command that waits at the gate.
 pub(super) struct FirstUse {
-    /// Its variants that were never used.
+    pub(super) group: GroupId,
+    /// Its variants that were never used, or that a host lacks.
     pub(super) variants: Variants,
     pub(super) version: u16,
     pub(super) reply: oneshot::Sender<Result<(), ProposeError>>,
@@ -43,19 +47,23 @@ pub(super) struct FirstUse {
 
 #[derive(Default)]
 struct Known {
-    unused: Variants,
+    /// The variants that need a decision.
+    held: Variants,
     versions: Arc<LastVersions>,
+    /// The peers that have announced a program, each with the used variants that it lacks.
+    lacked: BTreeMap<NodeId, Variants>,
 }
 
 const QUEUED_MAX: usize = 256;
 
 impl Gate {
-    pub(super) fn new(record: &Record) -> (Self, Inbox) {
+    pub(super) fn new(record: &Record, is_host: bool) -> (Self, Inbox) {
         let (announcement_sender, announcements) = mpsc::channel(QUEUED_MAX);
         let (first_use_sender, first_uses) = mpsc::channel(QUEUED_MAX);
         let gate = Self {
             shape: record.own.program.shape.clone(),
-            has_unused: AtomicBool::new(true),
+            is_host,
+            holds_any: AtomicBool::new(true),
             known: RwLock::default(),
             announcements: announcement_sender,
             first_uses: first_use_sender,
@@ -72,9 +80,15 @@ impl Gate {
         )
     }
 
-    /// Lets the used variants of `record` pass.
+    /// Lets the used variants of `record` pass, unless a host lacks them.
     pub(super) fn follow(&self, record: &Record) {
-        let unused = &self.shape.0.command.variants() - &record.own.used;
+        let peers = record.peers.keys();
+        let lacked = BTreeMap::from_iter(peers.map(|id| (*id, record.lacked_by(*id))));
+        let mut held = &self.shape.0.command.variants() - &record.own.used;
+        if self.is_host {
+            held.extend(lacked.values().flatten());
+        }
+
         let versions = record
             .peers
             .iter()
@@ -82,16 +96,17 @@ impl Gate {
             .collect();
 
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        self.has_unused.store(!unused.is_empty(), Ordering::Relaxed);
+        self.holds_any.store(!held.is_empty(), Ordering::Relaxed);
         *known = Known {
-            unused,
+            held,
             versions: Arc::new(versions),
+            lacked,
         };
     }
 
-    /// `None` if the payload has no unused variant.
-    fn unused_in(&self, payload: &Bytes) -> Option<Variants> {
-        if !self.has_unused.load(Ordering::Relaxed) {
+    /// `None` if the payload has no held variant.
+    fn held_in(&self, payload: &Bytes) -> Option<Variants> {
+        if !self.holds_any.load(Ordering::Relaxed) {
             return None;
         }
         let command = machine_command(payload).ok()??;
@@ -99,7 +114,7 @@ impl Gate {
         let known = self.known();
         let mut found = Variants::new();
         self.shape.0.command.scan(&command, &mut |variant| {
-            if known.unused.contains(&variant) {
+            if known.held.contains(&variant) {
                 found.insert(variant);
             }
         });
@@ -117,13 +132,14 @@ impl ProgramHooks for Gate {
         drop(self.announcements.try_send((from, announcement)));
     }
 
-    fn admit(
+    fn admit_to(
         &self,
+        group: GroupId,
         payload: &Bytes,
         version: &dyn Fn() -> Option<u16>,
         within: Option<Duration>,
     ) -> Option<Admission> {
-        let variants = self.unused_in(payload)?;
+        let variants = self.held_in(payload)?;
         let version = version()?;
 
         let queue = self.first_uses.clone();
@@ -131,6 +147,7 @@ impl ProgramHooks for Gate {
             let (reply, answer) = oneshot::channel();
             queue
                 .send(FirstUse {
+                    group,
                     variants,
                     version,
                     reply,
@@ -150,6 +167,17 @@ impl ProgramHooks for Gate {
                 Err(_) => Err(ProposeError::TimedOut { appended: None }),
             }
         }))
+    }
+
+    fn can_run_on(&self, process: NodeId, command_version: u16) -> bool {
+        let known = self.known();
+        let Some(lacked) = known.lacked.get(&process) else {
+            // A release before 0.1.4 announces nothing.
+            return command_version == 0;
+        };
+
+        let version = known.versions.get(&process);
+        lacked.is_empty() && version.is_none_or(|version| *version >= command_version)
     }
 
     fn last_versions(&self) -> Arc<LastVersions> {

@@ -6,8 +6,8 @@
 //! | `record` | what a node knows: its program, the variants that are in use, and the programs of its peers |
 //! | `file` | stores the record in the data directory |
 //! | `startup` | compares a starting program with that file, or else with the peers |
-//! | `gate` | holds back a command with a variant that was never used |
-//! | `exchange` | exchanges programs with the peers, and opens the gate when they all know a variant |
+//! | `gate` | holds back a command with a variant that was never used, or that a host lacks |
+//! | `exchange` | exchanges programs with the peers, and opens the gate when the members of a group know a variant |
 
 mod exchange;
 mod file;

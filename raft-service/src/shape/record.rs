@@ -81,6 +81,20 @@ impl Record {
         Ok(())
     }
 
+    /// The used variants that the last known program of `peer` lacks.
+    pub(super) fn lacked_by(&self, peer: NodeId) -> Variants {
+        let own = &self.own.program.shape;
+        let Some(theirs) = self.peers.get(&peer).map(|program| &program.shape) else {
+            return Variants::new();
+        };
+        if self.is_read_by(peer, &self.own.used) {
+            return Variants::new();
+        }
+
+        let shared = own.compare_commands(theirs, &theirs.0.command.variants());
+        &self.own.used - &shared.used
+    }
+
     /// Whether the last known program of `peer` reads commands that contain these variants.
     pub(super) fn is_read_by(&self, peer: NodeId, variants: &Variants) -> bool {
         let own = &self.own.program.shape;

@@ -165,9 +165,13 @@ async fn without_an_intact_state_every_member_is_reported_and_keeps_its_files() 
         let path = format!("/raft{}/cluster", group.unwrap_or_default());
         until(async || {
             let (_, report) = purged.cluster.send(1, "GET", &path).await;
-            report.matches(r#""state":"corrupt""#).count() == 3
+            report.matches("has a corrupt state").count() >= 3 && report.contains("UNAVAILABLE")
         })
         .await;
+        if is_hosted {
+            let verdict = async || purged.cluster.send(1, "GET", "/raft/hosts").await.1;
+            until(async || verdict().await.contains("no voter can serve")).await;
+        }
         for file in &purged.files {
             assert_eq!(fs::read(file).unwrap(), b"");
         }

@@ -92,7 +92,8 @@ async fn keeps_old_results_and_reports_a_write_among_mixed_builds(mode: Mode) {
     assert_eq!(one.sum().await, 2);
 
     let node = one.group.node().await.unwrap();
-    until(async || node.status().await.unwrap().diverged == [NodeId::new(3)]).await;
+    until(async || node.status().await.unwrap().disputed == [NodeId::new(3)]).await;
+    assert_eq!(three.sum().await, 11, "a warning stops no member");
 }
 
 #[tokio::test]

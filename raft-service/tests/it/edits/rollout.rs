@@ -135,7 +135,7 @@ impl Rollout {
                     self.check_node(node).await?;
                     self.cluster.deploy(node, &new).await?;
                 }
-                until_shown(["diverged", "3"], async || self.troubles(3).await).await?;
+                until_shown(["warning: ", "disputed"], async || self.verdict(3).await).await?;
 
                 self.replace_disk(3, &new).await?;
                 for node in [1, 2, 3] {
@@ -197,6 +197,15 @@ impl Rollout {
 
     async fn await_answer(&self, node: usize, call: &Call, words: Words) -> Result<(), Failure> {
         until_shown(words, async || format!("{:?}", self.call(node, call).await)).await
+    }
+
+    /// The whole verdict, which has the warnings of a healthy cluster too.
+    async fn verdict(&self, node: usize) -> String {
+        let path = match self.layout {
+            Layout::OneGroup => "/raft/cluster",
+            Layout::ManyGroups => "/raft/hosts",
+        };
+        format!("{:?}", self.cluster.get::<Value>(node, path).await)
     }
 
     /// The verdict, and the list of a host's replicas.
