@@ -34,6 +34,9 @@ pub(crate) struct Command {
     pub(crate) value: u64,
 }
 
+/// The bit of a key that only the newer program accepts.
+pub(crate) const RELAXED_KEY: u8 = 0x80;
+
 impl Machine {
     /// Applies the next entry of the log.
     pub(crate) fn apply(&mut self, entry: &Entry) {

@@ -76,6 +76,8 @@ pub(crate) struct SimNode {
     pub(crate) condition: Condition,
     /// The latest version of commands that its program knows.
     pub(crate) command_version: u16,
+    /// Whether it waits at an entry that its program cannot understand, as under a service.
+    pub(crate) waits_for_upgrades: bool,
     /// The disks of earlier incarnations, which were damaged or lost.
     pub(crate) former_disks: Vec<(Incarnation, Image)>,
     /// The state of its state machine, and its position in the log.
@@ -157,6 +159,7 @@ impl SimNode {
             disk: Disk::new(),
             condition: Condition::Sound,
             command_version: 0,
+            waits_for_upgrades: false,
             former_disks: Vec::new(),
             machine: Machine::default(),
             #[cfg(test)]
@@ -206,9 +209,13 @@ impl SimNode {
     pub(crate) fn begin(
         &mut self,
         replica: &Replica,
-        applier: Applier,
+        mut applier: Applier,
         reader: Box<dyn LogReader>,
     ) {
+        if self.waits_for_upgrades {
+            applier.wait_at_unknown_entries();
+        }
+
         self.process += 1;
         self.jobs.clear();
         self.jobs_in_place = 0;
@@ -314,6 +321,11 @@ impl SimNode {
         self.lent.during(&mut self.disk, || tool(&mut stores))
     }
 
+    /// Whether its state machine has halted at an entry that it cannot understand.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.applier.as_ref().is_some_and(Applier::is_outdated)
+    }
+
     /// Whether the last applied entry is part of a restore that has not ended.
     pub(crate) fn is_gathering(&self) -> bool {
         let applier = self.applier.as_ref();
@@ -363,7 +375,8 @@ impl SimNode {
 
     /// Records the position of the machine in the log, and its state if it is the simulator's own machine.
     pub(crate) fn look_at_machine(&mut self) {
-        let Some(Applier { position, .. }) = &self.applier else {
+        let applier = self.applier.as_ref().filter(|it| !it.is_outdated());
+        let Some(Applier { position, .. }) = applier else {
             return;
         };
         match &self.own_machine {

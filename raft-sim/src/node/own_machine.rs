@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use raft_core::id::{LogId, LogIndex};
+use raft_core::internal::program::not_understood;
 use raft_core::internal::sim::Position;
 use raft_core::membership::Membership;
 use raft_core::snapshot::SnapshotMeta;
@@ -12,7 +13,7 @@ use raft_core::state_machine::{
     CommandVersions, Committed, DigestView, SnapshotView, StateMachine, StateMachineError,
 };
 
-use super::machine::Machine;
+use super::machine::{Machine, RELAXED_KEY};
 
 /// A handle to the state machine of one process of a node. The applier has another handle.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +21,8 @@ pub(crate) struct OwnMachine {
     told: Arc<Mutex<Told>>,
     /// The latest version of commands that it knows.
     knows: u16,
+    /// Whether it cannot decode a [relaxed key](RELAXED_KEY).
+    is_strict: bool,
 }
 
 /// The state machine, and the information that it was given.
@@ -45,7 +48,19 @@ pub(crate) struct Executed {
 impl OwnMachine {
     pub(crate) fn new(knows: u16) -> Self {
         let told = Arc::default();
-        Self { told, knows }
+        Self {
+            told,
+            knows,
+            is_strict: false,
+        }
+    }
+
+    /// The machine of a program that waits for an upgrade at an entry that it cannot understand.
+    pub(crate) fn of_service(knows: u16) -> Self {
+        Self {
+            is_strict: knows == 0,
+            ..Self::new(knows)
+        }
     }
 
     fn told(&self) -> MutexGuard<'_, Told> {
@@ -80,6 +95,14 @@ impl StateMachine for OwnMachine {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
         let told = &mut *self.told();
         let execute = |one: &Committed| {
+            let is_relaxed = one
+                .command
+                .first()
+                .is_some_and(|key| key & RELAXED_KEY != 0);
+            if self.is_strict && is_relaxed {
+                return Err(not_understood(format!("entry {}: invalid key", one.id)));
+            }
+
             let written = told.machine.execute(one.id, one.time, &one.command);
             let value = written.unwrap_or_default();
             told.executed.push(Executed {
@@ -87,9 +110,9 @@ impl StateMachine for OwnMachine {
                 value,
                 hash: told.machine.hash,
             });
-            Bytes::copy_from_slice(&value.to_le_bytes())
+            Ok(Bytes::copy_from_slice(&value.to_le_bytes()))
         };
-        Ok(batch.iter().map(execute).collect())
+        batch.iter().map(execute).collect()
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {

@@ -5,16 +5,22 @@
 //! A node that was not a member when the group began to use the new commands may be added with the old
 //! program. It stops at the first new command, and restarts with the newer program. This never happens to
 //! another node.
+//!
+//! In half of these runs the nodes behave as under a service, and wait for their upgrade in place of that stop. The newer
+//! program then also takes values that the old one cannot decode, and that no version holds back. So any number of members may
+//! wait, under all other faults. When the faults end, every node gets the newer program.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use raft_core::StateMachine as _;
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogId, NodeId};
 use raft_core::node::StopReason;
 
 use crate::check::{Broken, CheckResult};
+use crate::node::SimNode;
 use crate::report::coverage::Situation;
 use crate::rng::SharedChance;
 use crate::workload::Write;
@@ -25,10 +31,16 @@ pub(crate) struct Upgrades {
     chance: SharedChance,
     /// The members of the group when a leader accepted the first new command.
     members: RefCell<BTreeMap<(GroupId, LogId), BTreeSet<NodeId>>>,
+    /// Whether nodes wait at an entry that they cannot understand.
+    waits: bool,
+    /// Whether the old program is gone for good.
+    is_complete: Cell<bool>,
 }
 
 /// The version of the commands that only the newer program knows.
 const NEWER: u16 = 1;
+/// The rate at which the operator upgrades a node that waits, for each millisecond, in a million.
+const UPGRADE_RATE: u64 = 300;
 
 impl Upgrades {
     pub(crate) fn new(seed: u64) -> Option<Self> {
@@ -36,6 +48,8 @@ impl Upgrades {
         (chance.below(3) == 0).then(|| Self {
             chance,
             members: RefCell::default(),
+            waits: SharedChance::new(seed, 92).coin(),
+            is_complete: Cell::new(false),
         })
     }
 
@@ -53,6 +67,17 @@ impl Upgrades {
             .or_insert(members);
     }
 
+    fn prepare_start(&self, cluster: &mut Cluster, id: NodeId) {
+        if self.chance.coin() || self.is_complete.get() {
+            upgrade(cluster, id);
+        }
+
+        let has_own_machine = cluster.group.subject.is_none();
+        if let Some(node) = cluster.group.nodes.get_mut(&id) {
+            node.waits_for_upgrades = self.waits && has_own_machine;
+        }
+    }
+
     /// Whether the node was not a member at some time before this entry when the new commands came into use.
     fn has_joined_late(&self, group: GroupId, id: NodeId, entry: LogId) -> bool {
         self.members
@@ -63,9 +88,32 @@ impl Upgrades {
 }
 
 impl Fault for Upgrades {
+    fn tick(&self, cluster: &mut Cluster) -> CheckResult {
+        if !self.waits || !self.chance.is_time_for(UPGRADE_RATE) {
+            return Ok(());
+        }
+
+        let mut waiting = cluster.members();
+        waiting.retain(|id| {
+            cluster
+                .group
+                .nodes
+                .get(id)
+                .is_some_and(SimNode::is_outdated)
+        });
+        if 2 * waiting.len() > cluster.members().len() {
+            cluster.count("majorities that wait for an upgrade");
+        }
+        if let Some(id) = self.chance.with(|chance| chance.pick(&waiting).copied()) {
+            cluster.count("upgrades of waiting members");
+            restart_upgraded(cluster, id);
+        }
+        Ok(())
+    }
+
     fn react(&self, cluster: &mut Cluster, occasion: Occasion<'_>) -> CheckResult {
         match occasion {
-            Occasion::Starting(id) if self.chance.coin() => upgrade(cluster, id),
+            Occasion::Starting(id) => self.prepare_start(cluster, id),
             Occasion::Appending(id, entries) => self.note_new_commands(cluster, id, entries),
             // Any node may get the data of any other, so the operator upgrades them all first.
             Occasion::Disaster => {
@@ -87,6 +135,9 @@ impl Fault for Upgrades {
         if is_upgraded(cluster, id) && self.chance.below(4) == 0 {
             write.version = NEWER;
         }
+        if self.waits && is_upgraded(cluster, id) && self.chance.below(50) == 0 {
+            write.use_relaxed_key();
+        }
     }
 
     /// Gives a node the newer program if it has stopped for this reason, and was allowed to.
@@ -102,13 +153,39 @@ impl Fault for Upgrades {
         if is_upgraded(cluster, id) || !self.has_joined_late(cluster.group.id, id, *entry) {
             return Ok(false);
         }
-        upgrade(cluster, id);
         cluster.meet(Situation::ProgramTooOld);
-        cluster.go_down(id, "needs a newer program");
-        cluster.mark(id, "gets a newer program");
-        cluster.schedule(Duration::ZERO, Happening::Restart(id));
+        restart_upgraded(cluster, id);
         Ok(true)
     }
+
+    fn end(&self, cluster: &mut Cluster) -> CheckResult {
+        if !self.waits || self.is_complete.replace(true) {
+            return Ok(());
+        }
+
+        for id in cluster.ids() {
+            let runs_old_program = |node: &SimNode| {
+                let machine = node.own_machine.as_ref();
+                machine.is_some_and(|it| it.command_versions().latest() < NEWER)
+            };
+            let must_restart = cluster
+                .groups()
+                .filter_map(|group| group.nodes.get(&id))
+                .any(runs_old_program);
+
+            if must_restart {
+                cluster.go_down(id, "gets a newer program");
+            }
+        }
+        Ok(())
+    }
+}
+
+fn restart_upgraded(cluster: &mut Cluster, id: NodeId) {
+    upgrade(cluster, id);
+    cluster.go_down(id, "needs a newer program");
+    cluster.mark(id, "gets a newer program");
+    cluster.schedule(Duration::ZERO, Happening::Restart(id));
 }
 
 fn is_upgraded(cluster: &Cluster, id: NodeId) -> bool {

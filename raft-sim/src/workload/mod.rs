@@ -11,7 +11,7 @@ use raft_core::id::{LogIndex, NodeId, Term};
 use raft_core::time::Timestamp;
 
 use crate::node::calls::SentProposal;
-use crate::node::machine::Command;
+use crate::node::machine::{Command, RELAXED_KEY};
 use crate::rng::Chance;
 
 /// All clients, and the operations that they wait for.
@@ -251,6 +251,15 @@ impl Write {
             command,
             value: None,
             version: 0,
+        }
+    }
+
+    /// Gives a command of the simulator's own machine a key that only the newer program accepts.
+    pub(crate) fn use_relaxed_key(&mut self) {
+        let mut command = self.command.to_vec();
+        if let Some(key) = command.first_mut().filter(|_| self.value.is_some()) {
+            *key |= RELAXED_KEY;
+            self.command = command.into();
         }
     }
 

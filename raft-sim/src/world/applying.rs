@@ -63,9 +63,10 @@ impl Cluster {
         let Some(node) = self.group.nodes.get_mut(&id) else {
             return Ok(());
         };
-        // Any other machine than the simulator's own is checked after each job.
-        let takes_all =
-            node.own_machine.is_some() && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
+        // Any other machine than the simulator's own is checked after each job, and so is one that may halt.
+        let takes_all = node.own_machine.is_some()
+            && !node.waits_for_upgrades
+            && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
         let parts = if takes_all { node.jobs.len() } else { 1 };
         let parts = node.jobs.drain(..parts.min(node.jobs.len()));
         let jobs: Vec<Job> = parts.flatten().collect();
@@ -104,6 +105,11 @@ impl Cluster {
         let is_applied = |entry: &&Entry| Some(entry.index()) <= through;
         let applied = todo.entries.iter().take_while(is_applied).count();
         let (applied, _) = todo.entries.split_at(applied);
+        if let Some(node) = self.group.nodes.get_mut(&id).filter(|it| it.is_outdated()) {
+            // The applier's position may be ahead of what it reports.
+            applied.iter().for_each(|entry| node.machine.apply(entry));
+        }
+
         match (&mut self.group.subject, todo.restored) {
             (Some(subject), Some(from)) => subject.restored(id, Some(from)),
             (Some(subject), None) => {
@@ -132,7 +138,7 @@ impl Cluster {
         let told = node.own_machine.as_ref().and_then(OwnMachine::membership);
         let in_force = node.machine.membership.as_ref().map(|(at, _)| *at);
         match done {
-            Ok(_) if node.own_machine.is_some() && told != in_force => {
+            Ok(_) if node.own_machine.is_some() && !node.is_outdated() && told != in_force => {
                 let detail = format!("node {id} told it of {told:?}, and {in_force:?} is in force");
                 Err(Broken {
                     property: "the machine knows the membership in force",

@@ -45,7 +45,11 @@ impl Cluster {
         match &mut self.group.subject {
             Some(subject) => subject.machine(id),
             None => {
-                let own = OwnMachine::new(node.command_version);
+                let own = if node.waits_for_upgrades {
+                    OwnMachine::of_service(node.command_version)
+                } else {
+                    OwnMachine::new(node.command_version)
+                };
                 Ok(Box::new(node.own_machine.insert(own).clone()))
             }
         }

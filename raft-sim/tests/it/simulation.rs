@@ -63,6 +63,8 @@ fn assert_varied(total: &Report) {
         "short timeouts",
         "old copies found out",
         "jumps of the log",
+        "upgrades of waiting members",
+        "majorities that wait for an upgrade",
     ] {
         assert!(total.counts.contains_key(fault), "there were no {fault}");
     }
