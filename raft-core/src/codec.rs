@@ -6,10 +6,12 @@
 //! input, and returns an error for invalid bytes. A type that is decoded here must not contain itself,
 //! because there is no limit for the depth.
 
+use std::cell::Cell;
+
 use bincode::config::{Configuration, Fixint, LittleEndian};
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, DeserializeSeed};
 
 /// The size of the largest encoded control value: 1 MiB.
 pub const CONTROL_BYTES_MAX: usize = 1 << 20;
@@ -61,8 +63,22 @@ pub enum CodecError {
     },
 }
 
-const UNSUPPORTED: &str = "its type needs a self-describing format, which the codec is not. Remove \
-    `serde_json::Value` (use JSON in a `String`) and serde's `skip_serializing_if`, `flatten`, `untagged` and `tag`";
+const UNSUPPORTED: &str = "its type needs a self-describing format, which the codec is not. Wrap each part that has a \
+    `serde_json::Value`, or serde's `skip_serializing_if`, `flatten`, `untagged` or `tag`, in `raft_service::ByName`";
+
+thread_local! {
+    static IS_DECODING_RESPONSE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Restores [`IS_DECODING_RESPONSE`] to this value, also after a panic.
+struct ResponseScope(bool);
+
+impl Drop for ResponseScope {
+    #[inline]
+    fn drop(&mut self) {
+        IS_DECODING_RESPONSE.set(self.0);
+    }
+}
 
 /// Encodes `value`, within the limit that [`decode`] has. `what` names it in the error.
 ///
@@ -115,6 +131,16 @@ fn too_large(what: &'static str, bytes: usize, bytes_max: usize) -> CodecError {
 }
 
 fn unencodable(what: &'static str, source: bincode::error::EncodeError) -> CodecError {
+    use bincode::error::EncodeError;
+
+    // Serde writes a struct with a flattened field as a map of unknown length.
+    let source = match source {
+        EncodeError::Serde(bincode::serde::EncodeError::SequenceMustHaveLength) => {
+            EncodeError::Other(UNSUPPORTED)
+        }
+        other => other,
+    };
+
     let source = Box::new(source);
     CodecError::Unencodable { what, source }
 }
@@ -175,9 +201,24 @@ pub fn decode_large<T: DeserializeOwned>(
 /// [`CodecError::UnreadableResponse`].
 #[doc(hidden)]
 pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    let _scope = ResponseScope(IS_DECODING_RESPONSE.replace(true));
     decode_large("response", bytes).map_err(|source| CodecError::UnreadableResponse {
         source: Box::new(source),
     })
+}
+
+/// Whether this thread is within [`decode_response`]. Serde has no other way to tell a `Deserialize` what it is a part of.
+pub(crate) fn is_decoding_response() -> bool {
+    IS_DECODING_RESPONSE.get()
+}
+
+/// As [`decode`], for a value that a seed makes. `None` in place of any error.
+pub(crate) fn decode_seed<'de, S: DeserializeSeed<'de>>(
+    seed: S,
+    bytes: &'de [u8],
+) -> Option<S::Value> {
+    let (value, used) = bincode::serde::seed_decode_from_slice(seed, bytes, layout()).ok()?;
+    (used == bytes.len()).then_some(value)
 }
 
 fn decode_as<T: DeserializeOwned>(
@@ -273,6 +314,18 @@ mod tests {
         let read: (u32, bool, Option<u64>, u16) = decode_grown("new", &old_bytes).unwrap();
         assert_eq!(read, (7, true, None, 0));
         assert!(decode_grown::<(u32, bool)>("old", &[1, 1, 1, 1, 9]).is_err());
+    }
+
+    #[test]
+    fn the_error_for_a_flattened_field_names_the_wrapper() {
+        #[derive(Default, Serialize)]
+        struct Open {
+            #[serde(flatten)]
+            rest: std::collections::BTreeMap<String, u8>,
+        }
+
+        let error = encode("command", &Open::default()).unwrap_err();
+        assert!(error.to_string().contains("ByName"), "{error}");
     }
 
     #[test]

@@ -44,6 +44,9 @@ pub(super) enum Form {
     Tuple(Vec<Form>),
     /// An index into [`TypeShape::types`].
     Type(usize),
+    /// Opaque for lack of a sample of the type with this name, which comes before it in a tuple. Only in [`Gaps`](super::Gaps).
+    #[serde(skip)]
+    Gap(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +113,7 @@ impl TypeShape {
     /// The form in a notation like Rust's, for people.
     pub(super) fn describe(&self, form: &Form) -> String {
         match form {
-            Form::Opaque => "_".into(),
+            Form::Opaque | Form::Gap(_) => "_".into(),
             Form::Bool => "bool".into(),
             Form::Unsigned(bits) => format!("u{bits}"),
             Form::Signed(bits) => format!("i{bits}"),

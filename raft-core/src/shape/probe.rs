@@ -17,10 +17,10 @@ use super::form::Form;
 use super::sample::{MAY_SAMPLE, Names, Samples, Stop};
 
 /// One run of a type's `Deserialize`.
-pub(super) struct Probe<'a> {
+pub(super) struct Probe<'a, 'de> {
     /// The steps that are left.
     pub(super) path: &'a [Step],
-    pub(super) samples: &'a mut Samples,
+    pub(super) samples: &'a mut Samples<'de>,
     pub(super) seen: Option<Seen>,
 }
 
@@ -66,15 +66,15 @@ pub(super) struct TypeKey {
 }
 
 /// Gives a visitor the one part that a step leads to.
-struct Access<'p, 'a> {
-    probe: &'p mut Probe<'a>,
+struct Access<'p, 'a, 'de> {
+    probe: &'p mut Probe<'a, 'de>,
     step: Step,
     /// The visitor's type, and the position of its next element.
     parent: &'static str,
     position: usize,
 }
 
-impl<'a> Probe<'a> {
+impl<'a, 'de> Probe<'a, 'de> {
     fn note(&mut self, seen: Seen) -> Stop {
         if self.path.is_empty() {
             self.seen.get_or_insert(seen);
@@ -83,7 +83,7 @@ impl<'a> Probe<'a> {
     }
 
     /// Takes the next step, or notes `seen` if there is none.
-    fn enter(&mut self, parent: &'static str, seen: Seen) -> Result<Access<'_, 'a>, Stop> {
+    fn enter(&mut self, parent: &'static str, seen: Seen) -> Result<Access<'_, 'a, 'de>, Stop> {
         let Some((step, rest)) = self.path.split_first() else {
             return Err(self.note(seen));
         };
@@ -97,11 +97,7 @@ impl<'a> Probe<'a> {
         })
     }
 
-    fn enter_fields<'de, V: Visitor<'de>>(
-        &mut self,
-        seen: Seen,
-        visitor: V,
-    ) -> Result<V::Value, Stop> {
+    fn enter_fields<V: Visitor<'de>>(&mut self, seen: Seen, visitor: V) -> Result<V::Value, Stop> {
         let access = self.enter(type_name::<V>(), seen)?;
         if let Step::Element(_) = access.step {
             visitor.visit_seq(access)
@@ -126,7 +122,7 @@ macro_rules! plain {
     )*};
 }
 
-impl<'de> Deserializer<'de> for &mut Probe<'_> {
+impl<'de> Deserializer<'de> for &mut Probe<'_, 'de> {
     type Error = Stop;
 
     plain! {
@@ -231,9 +227,9 @@ impl<'de> Deserializer<'de> for &mut Probe<'_> {
     }
 }
 
-impl Access<'_, '_> {
+impl<'de> Access<'_, '_, 'de> {
     /// The identifier of the field or variant that the step leads into.
-    fn identifier<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Stop> {
+    fn identifier<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Stop> {
         let identifier = match self.step {
             Step::Member(index) => return seed.deserialize(U32Deserializer::new(index)),
             Step::IdentifyIndex(index) => seed.deserialize(U32Deserializer::<Stop>::new(index))?,
@@ -248,13 +244,13 @@ impl Access<'_, '_> {
     }
 
     /// Ends the run even if the type swallows the probe's error, as one that falls back to a default does.
-    fn descend<'de, S: DeserializeSeed<'de>>(&mut self, seed: S) -> Stop {
+    fn descend<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Stop {
         drop(seed.deserialize(&mut *self.probe));
         Stop
     }
 }
 
-impl<'de> SeqAccess<'de> for Access<'_, '_> {
+impl<'de> SeqAccess<'de> for Access<'_, '_, 'de> {
     type Error = Stop;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
@@ -278,7 +274,7 @@ impl<'de> SeqAccess<'de> for Access<'_, '_> {
 }
 
 /// A struct as a map with one field, so that no other field needs a value.
-impl<'de> MapAccess<'de> for Access<'_, '_> {
+impl<'de> MapAccess<'de> for Access<'_, '_, 'de> {
     type Error = Stop;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
@@ -298,9 +294,9 @@ impl<'de> MapAccess<'de> for Access<'_, '_> {
 }
 
 /// The only entry of a map.
-struct MapEntry<'p, 'a>(Access<'p, 'a>);
+struct MapEntry<'p, 'a, 'de>(Access<'p, 'a, 'de>);
 
-impl<'de> MapAccess<'de> for MapEntry<'_, '_> {
+impl<'de> MapAccess<'de> for MapEntry<'_, '_, 'de> {
     type Error = Stop;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
@@ -329,9 +325,9 @@ impl<'de> MapAccess<'de> for MapEntry<'_, '_> {
     }
 }
 
-impl<'de, 'p, 'a> EnumAccess<'de> for Access<'p, 'a> {
+impl<'de, 'p, 'a> EnumAccess<'de> for Access<'p, 'a, 'de> {
     type Error = Stop;
-    type Variant = &'p mut Probe<'a>;
+    type Variant = &'p mut Probe<'a, 'de>;
 
     fn variant_seed<S: DeserializeSeed<'de>>(
         mut self,
@@ -341,7 +337,7 @@ impl<'de, 'p, 'a> EnumAccess<'de> for Access<'p, 'a> {
     }
 }
 
-impl<'de> VariantAccess<'de> for &mut Probe<'_> {
+impl<'de> VariantAccess<'de> for &mut Probe<'_, 'de> {
     type Error = Stop;
 
     fn unit_variant(self) -> Result<(), Stop> {

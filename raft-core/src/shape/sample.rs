@@ -1,7 +1,7 @@
 //! Makes up values for the elements of a tuple that come before the one that is probed.
 //!
 //! A type may reject a value, as a date rejects most texts. The run then fails, and the next one tries a different candidate
-//! at the innermost place that has failed.
+//! at the innermost place that has failed. If none fits, only a [real sample](super::gaps) gets past the type.
 
 use std::any::type_name;
 use std::collections::BTreeMap;
@@ -11,6 +11,11 @@ use serde::de::value::U32Deserializer;
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
+
+use crate::codec;
+
+/// Encoded values that programs have written, by the name of their type.
+pub type RealSamples = BTreeMap<String, Vec<u8>>;
 
 /// A type may panic at a value that it has not written itself. That must not end the process.
 pub(super) const MAY_SAMPLE: bool = cfg!(panic = "unwind");
@@ -23,14 +28,16 @@ pub(super) type Names = &'static [&'static str];
 pub(super) struct Stop;
 
 /// The candidates that have been tried.
-#[derive(Default)]
-pub(super) struct Samples {
+pub(super) struct Samples<'de> {
+    real: &'de RealSamples,
     failures: BTreeMap<Place, usize>,
     /// The candidate for the value that is being made.
     candidate: usize,
     depth: usize,
     /// Whether the next run would try something that this one has not.
     pub(super) has_new_candidate: bool,
+    /// The type of the element for which this run has got no value.
+    pub(super) obstacle: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +47,8 @@ struct Place {
     value: &'static str,
 }
 
-struct Elements<'a> {
-    samples: &'a mut Samples,
+struct Elements<'a, 'de> {
+    samples: &'a mut Samples<'de>,
     parent: &'static str,
     positions: std::ops::Range<usize>,
 }
@@ -67,14 +74,26 @@ const NUMBERS: [u8; 3] = [1, 0, 100];
 const BYTE_LENGTHS: [usize; 6] = [16, 32, 64, 20, 12, 8];
 const NESTING_MAX: usize = 16;
 
-impl Samples {
+impl<'de> Samples<'de> {
+    pub(super) fn new(real: &'de RealSamples) -> Self {
+        Self {
+            real,
+            failures: BTreeMap::new(),
+            candidate: 0,
+            depth: 0,
+            has_new_candidate: false,
+            obstacle: None,
+        }
+    }
+
     pub(super) fn begin_run(&mut self) {
         self.depth = 0;
         self.has_new_candidate = false;
+        self.obstacle = None;
     }
 
     /// A value for the element at `position` of the visitor `parent`.
-    pub(super) fn make<'de, S: DeserializeSeed<'de>>(
+    pub(super) fn make<S: DeserializeSeed<'de>>(
         &mut self,
         parent: &'static str,
         position: usize,
@@ -86,30 +105,50 @@ impl Samples {
             value: type_name::<S::Value>(),
         };
 
-        self.enter(place)?;
-        let made = seed.deserialize(&mut *self);
+        let made = match self.enter(place)? {
+            Some(real) => codec::decode_seed(seed, real).ok_or(Stop),
+            None => seed.deserialize(&mut *self),
+        };
         self.leave(place, made.is_ok());
         made
     }
 
-    fn enter(&mut self, place: Place) -> Result<(), Stop> {
-        if !MAY_SAMPLE || self.depth == NESTING_MAX {
+    /// Chooses the candidate. Returns it if it is a real sample.
+    fn enter(&mut self, place: Place) -> Result<Option<&'de [u8]>, Stop> {
+        if self.depth == 0 {
+            self.obstacle = Some(place.value);
+        }
+
+        let failures = self.failures.get(&place).copied().unwrap_or(0);
+        let real = match failures {
+            0 => self.real.get(place.value),
+            // The type may have had a different name when its sample was taken.
+            _ if MAY_SAMPLE && failures > CANDIDATES => {
+                self.real.values().nth(failures - CANDIDATES - 1)
+            }
+            _ => None,
+        };
+        if (real.is_none() && !MAY_SAMPLE) || self.depth == NESTING_MAX {
             return Err(Stop);
         }
+
         self.depth += 1;
-        self.candidate = self.failures.get(&place).map_or(0, |it| it % CANDIDATES);
-        Ok(())
+        self.candidate = failures % CANDIDATES;
+        Ok(real.map(Vec::as_slice))
     }
 
     fn leave(&mut self, place: Place, is_made: bool) {
         self.depth -= 1;
+        if is_made && self.depth == 0 {
+            self.obstacle = None;
+        }
         if is_made || self.has_new_candidate {
             return;
         }
 
         // A place without further candidates leaves the failure to its parent, which may have a different variant.
         let failures = self.failures.entry(place).or_default();
-        if *failures < CANDIDATES {
+        if *failures < CANDIDATES + self.real.len() {
             *failures += 1;
             self.has_new_candidate = true;
         }
@@ -129,7 +168,7 @@ macro_rules! numbers {
     )*};
 }
 
-impl<'de> Deserializer<'de> for &mut Samples {
+impl<'de> Deserializer<'de> for &mut Samples<'de> {
     type Error = Stop;
 
     numbers! {
@@ -242,7 +281,7 @@ impl<'de> Deserializer<'de> for &mut Samples {
     }
 }
 
-impl<'de> SeqAccess<'de> for Elements<'_> {
+impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
     type Error = Stop;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(
@@ -268,7 +307,7 @@ impl<'de> MapAccess<'de> for EmptyMap {
     }
 }
 
-impl<'de> EnumAccess<'de> for &mut Samples {
+impl<'de> EnumAccess<'de> for &mut Samples<'de> {
     type Error = Stop;
     type Variant = Self;
 
@@ -279,7 +318,7 @@ impl<'de> EnumAccess<'de> for &mut Samples {
     }
 }
 
-impl<'de> VariantAccess<'de> for &mut Samples {
+impl<'de> VariantAccess<'de> for &mut Samples<'de> {
     type Error = Stop;
 
     fn unit_variant(self) -> Result<(), Stop> {

@@ -2,29 +2,51 @@
 
 use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, VariantId};
 
-struct Scanner<'a> {
+struct Scanner<'a, 'f> {
     shape: &'a TypeShape,
     rest: &'a [u8],
-    found: &'a mut dyn FnMut(VariantId),
+    found: &'f mut dyn FnMut(VariantId),
+    /// The last element or field that was passed.
+    previous: &'a [u8],
+    /// The type before the gap at which the search has ended.
+    before_gap: Option<&'a str>,
 }
 
 impl TypeShape {
     /// Calls `found` for each variant in `encoded`. The search ends early at an opaque part, and at invalid bytes. Returns
     /// whether it has covered the whole value.
     pub fn scan(&self, encoded: &[u8], found: &mut dyn FnMut(VariantId)) -> bool {
-        let mut scanner = Scanner {
-            shape: self,
-            rest: encoded,
-            found,
-        };
+        let mut scanner = Scanner::new(self, encoded, found);
         scanner.value(&self.root, 0).is_some() && scanner.rest.is_empty()
+    }
+
+    /// The name of the type before the first gap in `encoded`, and its bytes.
+    pub(super) fn scan_to_gap<'a>(&'a self, encoded: &'a [u8]) -> Option<(&'a str, &'a [u8])> {
+        let mut ignore = |_: VariantId| ();
+        let mut scanner = Scanner::new(self, encoded, &mut ignore);
+        scanner.value(&self.root, 0);
+        Some((scanner.before_gap?, scanner.previous))
     }
 }
 
-impl Scanner<'_> {
-    fn value(&mut self, form: &Form, depth: usize) -> Option<()> {
+impl<'a, 'f> Scanner<'a, 'f> {
+    fn new(shape: &'a TypeShape, encoded: &'a [u8], found: &'f mut dyn FnMut(VariantId)) -> Self {
+        Self {
+            shape,
+            rest: encoded,
+            found,
+            previous: &[],
+            before_gap: None,
+        }
+    }
+
+    fn value(&mut self, form: &'a Form, depth: usize) -> Option<()> {
         match form {
             Form::Opaque => None,
+            Form::Gap(type_name) => {
+                self.before_gap = Some(type_name);
+                None
+            }
             Form::Bool => self.skip(1),
             Form::Unsigned(bits) | Form::Signed(bits) | Form::Float(bits) => {
                 self.skip(usize::from(bits / 8))
@@ -40,12 +62,19 @@ impl Scanner<'_> {
                 [_] => self.value(inner, depth),
             },
             Form::List(element) => self.list(element, depth),
-            Form::Tuple(elements) => elements.iter().try_for_each(|it| self.value(it, depth)),
+            Form::Tuple(elements) => elements.iter().try_for_each(|it| self.element(it, depth)),
             Form::Type(index) => self.named(*index, depth),
         }
     }
 
-    fn list(&mut self, element: &Form, depth: usize) -> Option<()> {
+    fn element(&mut self, form: &'a Form, depth: usize) -> Option<()> {
+        let start = self.rest;
+        self.value(form, depth)?;
+        self.previous = start.get(..start.len() - self.rest.len())?;
+        Some(())
+    }
+
+    fn list(&mut self, element: &'a Form, depth: usize) -> Option<()> {
         let len = self.length()?;
         if let Form::Unsigned(bits) | Form::Signed(bits) | Form::Float(bits) = element {
             return self.skip(len.checked_mul(usize::from(bits / 8))?);
@@ -67,7 +96,7 @@ impl Scanner<'_> {
             return None;
         }
 
-        let fields: &[Field] = match self.shape.definition(of_type) {
+        let fields: &'a [Field] = match self.shape.definition(of_type) {
             Definition::Opaque => return None,
             Definition::Struct { fields, .. } => fields,
             Definition::Enum { variants, .. } => {
@@ -79,7 +108,7 @@ impl Scanner<'_> {
         };
         fields
             .iter()
-            .try_for_each(|field| self.value(&field.form, depth + 1))
+            .try_for_each(|field| self.element(&field.form, depth + 1))
     }
 
     fn length(&mut self) -> Option<usize> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::{DeserializeOwned, Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::TypeShape;
+use super::{RealSamples, TypeReader, TypeShape};
 use crate::codec;
 
 macro_rules! types {
@@ -239,6 +239,53 @@ fn what_cannot_be_read_agrees_with_everything() {
     assert_alike::<Nested, Vec<Nested>>();
     assert_rejected::<(u8, Any), (u16, u8)>("command.0 was u8, and is u16");
     assert_eq!(appended::<(Secret, Level), (String, Level)>(), [""; 0]);
+}
+
+#[test]
+fn real_samples_open_the_rest_of_a_tuple() {
+    types! {
+        #[serde(try_from = "String")]
+        struct Code<const PREFIX: char, const RELEASE: u8 = 1>(String);
+        enum Command<A, L> { Mark(u8, Box<A>, (Code<'b'>, L), L) }
+    }
+
+    impl<const PREFIX: char, const RELEASE: u8> TryFrom<String> for Code<PREFIX, RELEASE> {
+        type Error = &'static str;
+
+        fn try_from(text: String) -> Result<Self, Self::Error> {
+            let is_valid = text.starts_with(PREFIX);
+            is_valid.then_some(Self(text)).ok_or("not a code")
+        }
+    }
+
+    let inner = (Code("b2".into()), Level::Low);
+    let command = Command::Mark(7, Box::new(Code::<'a'>("a1".into())), inner, Level::High);
+    let encoded = codec::encode("command", &command).unwrap();
+
+    let old = TypeReader::of::<Command<Code<'a'>, Level>>();
+    let mut real = RealSamples::new();
+    for _ in 0..2 {
+        assert!(old.shape(&real).has_opaque_part());
+        let gaps = old.gaps(&real);
+        let (type_name, sample) = gaps.sample_in(&encoded).unwrap();
+        real.insert(type_name.to_owned(), sample.to_vec());
+    }
+    assert_eq!(old.gaps(&real).first(), None);
+
+    let stored = old.shape(&real);
+    let mismatches = |new: TypeReader| {
+        let compared = new.shape(&real).compare(&stored, &stored.variants(), "");
+        compared.mismatches.len()
+    };
+    type Renamed = Code<'a', 2>;
+    assert_eq!(
+        mismatches(TypeReader::of::<Command<Renamed, MoreLevels>>()),
+        0
+    );
+    assert_eq!(
+        mismatches(TypeReader::of::<Command<Renamed, SortedLevels>>()),
+        2
+    );
 }
 
 #[test]

@@ -6,13 +6,20 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use serde::de::DeserializeOwned;
 
 use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, Variant};
+use super::gaps::Gaps;
 use super::probe::{Content, Probe, Seen, Step, TypeKey};
-use super::sample::{Names, Samples};
+use super::sample::{Names, RealSamples, Samples};
 
-struct Tracer {
-    deserialize: fn(&mut Probe<'_>),
+/// The `Deserialize` of one type, from which its shape can be read again.
+#[derive(Clone, Copy, Debug)]
+pub struct TypeReader(fn(&mut Probe<'_, '_>));
+
+struct Tracer<'de> {
+    deserialize: fn(&mut Probe<'_, '_>),
     path: Vec<Step>,
-    samples: Samples,
+    samples: Samples<'de>,
+    /// Whether a gap is told from other opaque parts.
+    names_gaps: bool,
     types: Vec<Definition>,
     indexes: BTreeMap<(TypeKey, Content), usize>,
     runs_left: usize,
@@ -27,28 +34,46 @@ const UNNAMED_DEPTH_MAX: usize = 8;
 impl TypeShape {
     /// Reads the shape of `T`. The parts that cannot be read are opaque.
     pub fn of<T: DeserializeOwned>() -> Self {
-        Self::trace(|probe| drop(T::deserialize(probe)))
+        TypeReader::of::<T>().shape(&RealSamples::new())
+    }
+}
+
+impl TypeReader {
+    /// The reader of `T`.
+    pub fn of<T: DeserializeOwned>() -> Self {
+        Self(|probe| drop(T::deserialize(probe)))
     }
 
-    fn trace(deserialize: fn(&mut Probe<'_>)) -> Self {
+    /// The shape, as far as made-up samples and the `real` ones reach.
+    pub fn shape(self, real: &RealSamples) -> TypeShape {
+        self.trace(real, false)
+    }
+
+    /// The gaps that are left in that shape.
+    pub fn gaps(self, real: &RealSamples) -> Gaps {
+        Gaps(self.trace(real, true))
+    }
+
+    fn trace(self, real: &RealSamples, names_gaps: bool) -> TypeShape {
         let mut tracer = Tracer {
-            deserialize,
+            deserialize: self.0,
             path: Vec::new(),
-            samples: Samples::default(),
+            samples: Samples::new(real),
+            names_gaps,
             types: Vec::new(),
             indexes: BTreeMap::new(),
             runs_left: RUNS_MAX,
         };
 
         let root = tracer.form(0);
-        Self {
+        TypeShape {
             root,
             types: tracer.types,
         }
     }
 }
 
-impl Tracer {
+impl Tracer<'_> {
     /// The form at the current path, which is `depth` levels below the nearest struct or enum.
     fn form(&mut self, depth: usize) -> Form {
         if depth > UNNAMED_DEPTH_MAX || self.path.len() > DEPTH_MAX {
@@ -70,7 +95,11 @@ impl Tracer {
             Some(Seen::Enum(key, names)) => self.define((key, Content::Named(names)), |tracer| {
                 tracer.enumeration(key.name, names)
             }),
-            Some(Seen::Variant(_) | Seen::Identity(_)) | None => Form::Opaque,
+            Some(Seen::Variant(_) | Seen::Identity(_)) => Form::Opaque,
+            None => match self.samples.obstacle.take() {
+                Some(type_name) if self.names_gaps => Form::Gap(type_name.to_owned()),
+                _ => Form::Opaque,
+            },
         }
     }
 
