@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod program;
 pub mod sim;
 pub mod stamps;
+pub mod states;
 pub mod stores;
 
 use crate::entry::Entry;

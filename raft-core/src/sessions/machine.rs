@@ -190,6 +190,10 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
     /// sessions in a backup of a different group, so a machine that wraps this one must return it.
     fn restore_check(&self) -> Option<RestoreCheck> {
         let machine = self.machine.restore_check();
+        let convert_backup = machine
+            .as_ref()
+            .and_then(|check| check.capabilities.convert_backup.clone());
+
         let mut check = RestoreCheck::new(move |meta, from| {
             let (_, own) = saved::read_snapshot(from)?;
             match &machine {
@@ -202,6 +206,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
             replay: Some(super::replay::begin),
             session_meter: Some(self.meter()),
             rewrite_head: saved::without_client_sessions,
+            convert_backup,
             upgrade_first_format,
         };
         Some(check)

@@ -106,7 +106,7 @@ pub use once::{execute_named, execute_named_from, execute_named_with, execute_on
 pub use proposer::Proposer;
 pub(crate) use request::{Sequence, is_of_a_session};
 pub use request::{UnknownRequest, machine_command, plain};
-pub(crate) use saved::refuse_sessions;
+pub(crate) use saved::{refuse_sessions, skip_sessions};
 
 use std::fmt;
 

@@ -100,6 +100,12 @@ impl MachinePart {
     }
 }
 
+/// The machine's own bytes in a snapshot.
+pub(crate) fn skip_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachineError> {
+    let (_, own) = read_snapshot(from)?;
+    Ok(Read::chain(io::Cursor::new(own.first), from))
+}
+
 /// For a machine without [`super::Sessions`]: returns its snapshot, or an error if the snapshot contains
 /// sessions.
 pub(crate) fn refuse_sessions(from: &mut dyn Read) -> Result<impl Read, StateMachineError> {

@@ -4,12 +4,16 @@
 //! that on. Such a wrapper would not forward a new method of the trait.
 
 use std::io::Read;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::meter::SessionMeter;
 use super::replay::BeginReplay;
 use crate::machine_error::StateMachineError;
+
+/// Gets a whole backup, and returns the bytes that take its place. `None` leaves it as it is.
+pub(crate) type ConvertBackup = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
 /// The default describes a machine without any such layer.
 #[derive(Clone)]
@@ -22,6 +26,8 @@ pub(crate) struct Capabilities {
     pub(crate) session_meter: Option<SessionMeter>,
     /// Reads the first bytes of a backup from a different log, and returns those that take their place.
     pub(crate) rewrite_head: fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>,
+    /// Set if the machine rewrites backups before they are stored.
+    pub(crate) convert_backup: Option<ConvertBackup>,
     /// The machine's `upgrade_first_format`, for a wrapper that is older than that method.
     pub(crate) upgrade_first_format: fn(Bytes) -> Bytes,
 }
@@ -33,6 +39,7 @@ impl Default for Capabilities {
             replay: None,
             session_meter: None,
             rewrite_head: |_| Ok(Vec::new()),
+            convert_backup: None,
             upgrade_first_format: |command| command,
         }
     }

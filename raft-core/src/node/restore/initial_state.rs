@@ -11,6 +11,7 @@ use std::fmt;
 use std::io::{self, Read};
 use std::sync::Arc;
 
+use super::conversion::convert;
 use super::identifiers::check_index;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::hard_state::Identity;
@@ -77,6 +78,10 @@ impl<'a> InitialState<'a> {
             membership: Arc::new(membership),
             membership_at: first.id,
         };
+
+        // After the checksum was taken, because the members' conversions of one backup may differ in their order.
+        convert(check, &mut self.meta.snapshot, &mut self.data)
+            .map_err(StartError::InitialState)?;
 
         let announced = &self.meta.snapshot;
         let mut sink = snapshots.import(&SnapshotMeta {

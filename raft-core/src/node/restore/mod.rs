@@ -17,6 +17,7 @@
 //!
 //! The initial state of a new group passes the same check as a staged backup (`initial_state.rs`).
 
+mod conversion;
 mod identifiers;
 mod import;
 mod initial_state;

@@ -4,6 +4,7 @@ use std::io::Read;
 
 use tokio::sync::mpsc;
 
+use super::conversion::convert;
 use super::identifiers::{check_index, without_sessions};
 use crate::node::backup::BackupDescription;
 use crate::node::error::RestoreError;
@@ -56,6 +57,8 @@ impl BackupReader {
             let rewritten = without_sessions(check, &mut self.backup.snapshot, &mut self.data);
             rewritten.map_err(|error| RestoreError::Unreadable(error.to_string()))?;
         }
+        convert(check.as_ref(), &mut self.backup.snapshot, &mut self.data)
+            .map_err(RestoreError::Data)?;
         let uses_placeholders = loan.with_snapshots(|it| Ok(it.uses_placeholders()));
         let spools = node.shared.spools_backups;
         let purge_step = (node.config().snapshot_bytes / 4).clamp(1, PURGE_STEP_BYTES_MAX);

@@ -37,6 +37,14 @@ impl ReadOnlySnapshots {
         Ok(Self { place, store })
     }
 
+    /// The snapshots in `directory`, which a running node may have open. It may remove one before that is opened.
+    pub(crate) fn without_lock(directory: PathBuf) -> Self {
+        let place = directory.display().to_string();
+        let files = Files::new(directory, DirectoryLock::inherited());
+        let store = Some(FileSnapshotStore::of(files));
+        Self { place, store }
+    }
+
     fn refused<T>(&self) -> Result<T, StoreError> {
         let detail = "the snapshots are open for reading only";
         Err(StoreError::misuse(&self.place, detail))
