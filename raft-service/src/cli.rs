@@ -40,7 +40,7 @@ enum Command {
         #[arg(long, value_enum, default_value_t)]
         log_format: LogFormat,
     },
-    /// Validate a configuration file and its certificates, and that this program reads the stored commands. Writes nothing, and opens no port.
+    /// Validate a configuration file and its certificates, and that this program reads the stored commands and state. Writes nothing, and opens no port.
     Check {
         /// The configuration file (TOML).
         #[arg(long)]

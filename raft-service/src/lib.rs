@@ -50,6 +50,7 @@
 //!
 //! | to | use |
 //! |---|---|
+//! | use JSON values, tagged enums or later optional fields in a command | [`ByName`] |
 //! | keep the state in a database | [`Group::on_disk`], or the crate `raft-sqlite` |
 //! | write the snapshots of a state in memory yourself | [`Group::of_machine`] |
 //! | have a group for each tenant or shard | [`Groups`] and [`Service::many_groups`] |
@@ -83,10 +84,12 @@
 
 mod app;
 pub mod backends;
+mod by_name;
 mod cli;
 pub mod config;
 mod deprecated;
 mod dev;
+mod executable;
 mod gather;
 mod group;
 mod host_app;
@@ -100,11 +103,13 @@ mod server;
 mod service;
 pub mod session;
 mod shape;
+mod small_file;
 mod submission;
 pub mod testing;
 mod untyped;
 
 pub use app::App;
+pub use by_name::ByName;
 pub use config::ServiceConfig;
 #[expect(deprecated, reason = "released programs import them from here")]
 pub use deprecated::{DurableReplica, TypedReplica, TypedReplicas};

@@ -19,6 +19,7 @@ use crate::config::{Members, NoSettings, ServiceConfig};
 use crate::group::{Group, Groups};
 use crate::host_app::HostApp;
 use crate::replica::SESSION_LIMITS;
+use crate::replicated::StateType;
 use crate::routing::Routing;
 use crate::shape::Shape;
 use crate::untyped::Open;
@@ -58,6 +59,8 @@ pub(crate) struct Parts {
     pub(crate) sessions: SessionLimits,
     /// The shape, if it is known before the application is opened.
     pub(crate) shape: Option<Shape>,
+    /// The type of a `Replicated` state, if it is known before the application is opened.
+    pub(crate) stored_state: Option<StateType>,
     pub(crate) members: Members,
     /// Whether the standard output gets a line when the node is up.
     pub(crate) prints_url: bool,
@@ -74,10 +77,12 @@ impl Service {
     /// `name` is the name of the program, and the prefix of its [environment variables](ServiceConfig).
     pub fn one_group<S: 'static>(name: &'static str, group: Group<S>, routes: Router) -> Self {
         let shape = group.link().map(|link| link.program().shape);
+        let stored_state = group.link().and_then(|link| link.state_type());
         let mut service = Self::open(name, move |config, _| {
             App::of(config, &group, routes.clone())
         });
         service.parts.shape = shape;
+        service.parts.stored_state = stored_state;
         service.parts.state_type = std::any::type_name::<S>();
         service
     }
@@ -110,10 +115,12 @@ impl Service {
     /// ```
     pub fn many_groups<S: 'static>(name: &'static str, groups: Groups<S>, routes: Router) -> Self {
         let shape = groups.link().program().shape;
+        let stored_state = groups.link().state_type();
         let mut service = Self::open_host(name, move |config, _| {
             Ok(HostApp::of(config, &groups, routes.clone()))
         });
         service.parts.state_type = std::any::type_name::<S>();
+        service.parts.stored_state = stored_state;
         service.shape(shape)
     }
 }
@@ -318,6 +325,7 @@ impl Parts {
             admin: Box::new(|options| options),
             sessions: SESSION_LIMITS,
             shape: None,
+            stored_state: None,
             members: Members::Required,
             prints_url: false,
             is_under_test: false,

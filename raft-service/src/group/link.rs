@@ -10,6 +10,8 @@ use raft_admin::failure::Failure;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::GroupId;
+use raft_core::internal::cluster::BuildId;
+use raft_core::internal::program::RealSamples;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -18,6 +20,7 @@ use super::machines::{Machines, Opener, View};
 use super::outlived::Marker;
 use crate::replica::Replica;
 use crate::replicas::Replicas;
+use crate::replicated::StateType;
 use crate::shape::Program;
 
 /// The part that all handles of one service share.
@@ -81,6 +84,29 @@ impl Link {
 
     pub(crate) fn program(&self) -> Program {
         self.opener.program.clone()
+    }
+
+    /// `None` unless the state is `Replicated`.
+    pub(crate) fn state_type(&self) -> Option<StateType> {
+        let (state_type, _) = self.opener.replicated.as_ref()?;
+        Some(*state_type)
+    }
+
+    /// Tells the machines of a start what they need before they load or apply anything. `directory` is `None` if the node stores
+    /// nothing. Writes nothing, and blocks.
+    pub(crate) fn begin(&self, build: BuildId, samples: RealSamples, directory: Option<&Path>) {
+        self.opener.sampler.begin(samples, directory);
+        if let Some((_, builds)) = &self.opener.replicated {
+            builds.begin(build, directory);
+        }
+    }
+
+    /// Records in that directory that this program has started. Blocks.
+    pub(crate) fn record_start(&self) {
+        self.opener.sampler.save();
+        if let Some((_, builds)) = &self.opener.replicated {
+            builds.save();
+        }
     }
 
     pub(crate) fn machines(&self, data_directory: &Path) -> Machines {

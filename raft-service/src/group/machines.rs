@@ -17,8 +17,8 @@ use raft_core::{
     DurableStateMachine, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
 };
 
-use crate::replicated::{InMemory, Replicated};
-use crate::shape::{Program, Shape};
+use crate::replicated::{Builds, InMemory, Replicated, StateType, state_type_of};
+use crate::shape::{Program, Sampler, Shape};
 
 /// The replica whose machine is being opened. See [`Group::on_disk`](crate::Group::on_disk) and
 /// [`Group::of_machine`](crate::Group::of_machine).
@@ -44,6 +44,9 @@ pub(super) struct Opener {
     /// Whether the machine continues from its own files after a restart.
     pub(super) is_on_disk: bool,
     pub(super) program: Program,
+    pub(super) sampler: Arc<Sampler>,
+    /// Set if the state is `Replicated`.
+    pub(super) replicated: Option<(StateType, Arc<Builds>)>,
 }
 
 type Open = dyn Fn(Opening<'_>) -> Result<Opened, StateMachineError> + Send + Sync;
@@ -115,53 +118,60 @@ impl Opener {
     pub(super) fn in_memory<S: Replicated>(
         initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
     ) -> Self {
+        let state_type = state_type_of::<S>();
+        let builds = Arc::new(Builds::new(state_type.name));
+        let replicated = Some((state_type, Arc::clone(&builds)));
+
+        let open: Arc<Open> = Arc::new(move |opening| {
+            let state = InMemory::of_service(initial(opening.group), Arc::clone(&builds));
+            let view = state.view();
+            Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
+        });
+        let shape = Shape::of::<S::Command, S::Response>();
+
         Self {
-            open: Arc::new(move |opening| {
-                let state = InMemory::new(initial(opening.group));
-                let view = state.view();
-                Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
-            }),
             is_custom: false,
-            is_on_disk: false,
-            program: Program::new(
-                Shape::of::<S::Command, S::Response>(),
-                Some(S::COMMAND_VERSION),
-            ),
+            replicated,
+            ..Self::custom(open, shape, S::COMMAND_VERSION)
         }
     }
 
     pub(super) fn of_machine<M: TypedStateMachine, R: Send + Sync + 'static>(
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
-        Self {
-            open: Arc::new(move |opening| {
-                let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
-                let machine = Sessions::new(TypedAdapter(machine));
-                Ok((Box::new(machine), Arc::new(reader)))
-            }),
-            is_custom: true,
-            is_on_disk: false,
-            program: Program::new(
-                Shape::of::<M::Command, M::Response>(),
-                Some(M::COMMAND_VERSION),
-            ),
-        }
+        let open: Arc<Open> = Arc::new(move |opening| {
+            let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
+            let machine = Sessions::new(TypedAdapter(machine));
+            Ok((Box::new(machine), Arc::new(reader)))
+        });
+        let shape = Shape::of::<M::Command, M::Response>();
+
+        Self::custom(open, shape, M::COMMAND_VERSION)
     }
 
     pub(super) fn on_disk<M: DurableStateMachine, R: Send + Sync + 'static>(
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
+        let open: Arc<Open> = Arc::new(move |opening| {
+            let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
+            Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
+        });
+        let shape = Shape::of::<M::Command, M::Response>();
+
         Self {
-            open: Arc::new(move |opening| {
-                let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
-                Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
-            }),
-            is_custom: true,
             is_on_disk: true,
-            program: Program::new(
-                Shape::of::<M::Command, M::Response>(),
-                Some(M::COMMAND_VERSION),
-            ),
+            ..Self::custom(open, shape, M::COMMAND_VERSION)
+        }
+    }
+
+    fn custom(open: Arc<Open>, shape: Shape, command_version: u16) -> Self {
+        Self {
+            open,
+            is_custom: true,
+            is_on_disk: false,
+            sampler: Arc::new(Sampler::new(shape.clone())),
+            program: Program::new(shape, Some(command_version)),
+            replicated: None,
         }
     }
 
@@ -229,7 +239,7 @@ impl StateMachines for Machines {
             KeptView::State(Arc::downgrade(&view))
         };
         self.views().insert(group.id, kept);
-        Ok(machine)
+        Ok(opener.sampler.watch(machine))
     }
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
@@ -289,16 +299,12 @@ mod tests {
     #[test]
     fn a_failed_opening_removes_only_a_directory_that_it_has_created() {
         let place = tempfile::tempdir().unwrap();
-        let opener = Opener {
-            open: Arc::new(|opening| {
-                opening
-                    .directory()
-                    .and(Err(StateMachineError::new("no space")))
-            }),
-            is_custom: true,
-            is_on_disk: true,
-            program: Program::new(Shape::of::<(), ()>(), None),
-        };
+        let open: Arc<Open> = Arc::new(|opening| {
+            opening
+                .directory()
+                .and(Err(StateMachineError::new("no space")))
+        });
+        let opener = Opener::custom(open, Shape::of::<(), ()>(), 0);
         let machines = opener.machines(place.path());
         fs::create_dir_all(directory_of(place.path(), GroupId::new(1))).unwrap();
 

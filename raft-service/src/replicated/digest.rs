@@ -6,19 +6,33 @@
 //! | a struct with and without a field that is zero, empty or `None` | a new program adds such fields |
 //! | `None`, `Some(None)` and `Some(())` | a snapshot does not tell them apart |
 //! | a number in any width, both zeros, and every NaN | platforms differ in them |
+//!
+//! Commands wait for a digest, so it must be as fast as an encoding. A number of up to 64 bits is its own digest, and the small
+//! numbers of a list are hashed together, which matters for a `Vec<u8>`.
+
+use std::any::type_name;
 
 use serde::de::value::Error;
 use serde::ser::{self, Serialize};
-use xxhash_rust::xxh3::xxh3_128_with_seed;
+use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
-use super::order::ValueType;
+use super::order::{Lists, ValueType};
 
 /// Marks the versions of digests that respect the order in wrapped lists, which release 0.1.3 ignores.
 const ORDERS_WRAPPED_LISTS: u32 = 1 << 31;
+/// Marks the versions of digests that are computed as since release 0.1.5.
+const PACKS_NUMBERS: u32 = 1 << 30;
 /// The digest of `None` and `()`.
 const NOTHING: u128 = 0;
 /// The digest of zero, `false`, and whatever has no parts.
 const EMPTY: u128 = 1;
+/// Odd numbers without a pattern: the fractions of the golden ratio and of pi.
+const FACTORS: [u128; 2] = [
+    0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835,
+    0x243f_6a88_85a3_08d3_1319_8a2e_0370_7345,
+];
+/// A word of packed bytes begins with this bit, so that leading zeros count.
+const NO_BYTES: u128 = 1;
 
 /// Keeps values of different kinds apart.
 #[derive(Clone, Copy)]
@@ -27,16 +41,15 @@ enum Kind {
     Positive = 2,
     Negative = 3,
     Float = 4,
-    Pair = 5,
-    Some = 6,
+    Some = 5,
 }
 
 /// The version under which members compare the digests of a state that declares the version `of_state`.
 pub(super) fn digest_version(of_state: u32, ignores_order: bool) -> u32 {
     if ignores_order {
-        of_state
+        of_state ^ PACKS_NUMBERS
     } else {
-        of_state ^ ORDERS_WRAPPED_LISTS
+        of_state ^ PACKS_NUMBERS ^ ORDERS_WRAPPED_LISTS
     }
 }
 
@@ -45,133 +58,209 @@ pub(super) fn digest_of<T: Serialize + ?Sized>(
     value: &T,
     ignores_order: bool,
 ) -> Result<u128, Error> {
-    value.serialize(Digester {
-        value_type: ValueType::of(value),
+    let context = Context {
         ignores_order,
-    })
+        lists: Lists::default(),
+    };
+    context.digest(value)
 }
 
-struct Digester {
-    value_type: ValueType,
+/// The part that all values of one state share.
+struct Context {
     ignores_order: bool,
+    lists: Lists,
+}
+
+struct Digester<'a> {
+    value_type: ValueType,
+    context: &'a Context,
 }
 
 /// Sums up the parts of a value, each paired with its key, name or position.
-struct Parts {
+struct Parts<'a> {
     sum: u128,
     /// The key of the next part.
     key: u128,
+    /// The latest elements of a list, while they are numbers below 256. They count as one part.
+    packed: u128,
     is_ordered: bool,
-    ignores_order: bool,
+    context: &'a Context,
 }
 
+#[inline]
 fn hash(kind: Kind, bytes: &[u8]) -> u128 {
     xxh3_128_with_seed(bytes, kind as u64)
 }
 
-fn number(kind: Kind, number: u128) -> u128 {
-    match number {
-        0 => EMPTY,
-        _ => hash(kind, &number.to_le_bytes()),
+/// Keeps 64 bits apart from those of other kinds, and from the digests of positive numbers.
+#[inline]
+fn tagged(kind: Kind, bits: u64) -> u128 {
+    ((kind as u128) << 64) | u128::from(bits)
+}
+
+#[inline]
+fn name(name: &str) -> u128 {
+    xxh3_128(name.as_bytes())
+}
+
+/// Each step after the first is reversible, and together they carry every bit to all others.
+#[inline]
+fn pair(key: u128, value: u128) -> u128 {
+    let [first, second] = FACTORS;
+    let fold = |bits: u128| bits ^ (bits >> 64);
+
+    let joined = (key ^ second).wrapping_mul(first).wrapping_add(value);
+    let mixed = fold(joined).wrapping_mul(second);
+    fold(fold(mixed).wrapping_mul(first))
+}
+
+impl Context {
+    #[inline]
+    fn digest<T: Serialize + ?Sized>(&self, value: &T) -> Result<u128, Error> {
+        value.serialize(Digester {
+            value_type: ValueType::of(value),
+            context: self,
+        })
     }
 }
 
-fn name(name: &str) -> u128 {
-    hash(Kind::Bytes, name.as_bytes())
-}
-
-fn pair(key: u128, value: u128) -> u128 {
-    hash(
-        Kind::Pair,
-        [key, value].map(u128::to_le_bytes).as_flattened(),
-    )
-}
-
-impl Digester {
-    fn sequence(self, is_list: bool) -> Parts {
+impl<'a> Digester<'a> {
+    /// `source` names the type that has the elements, if that is known.
+    #[inline]
+    fn sequence(self, source: &'static str) -> Parts<'a> {
+        let context = self.context;
         Parts {
-            is_ordered: is_list && !self.ignores_order,
+            is_ordered: !context.ignores_order && context.lists.has(self.value_type, source),
             ..self.parts(EMPTY)
         }
     }
 
-    fn parts(self, sum: u128) -> Parts {
+    #[inline]
+    fn parts(self, sum: u128) -> Parts<'a> {
         Parts {
             sum,
             key: 0,
+            packed: NO_BYTES,
             is_ordered: true,
-            ignores_order: self.ignores_order,
+            context: self.context,
         }
     }
 }
 
-impl Parts {
+impl Parts<'_> {
+    #[inline]
     fn add_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        let value = digest_of(value, self.ignores_order)?;
-        self.sum = self.sum.wrapping_add(pair(self.key, value));
-        self.key = self.key.wrapping_add(self.is_ordered.into());
+        let value = self.context.digest(value)?;
+        self.add_digest(value);
         Ok(())
     }
 
     fn add_field<T: Serialize + ?Sized>(&mut self, field: &str, value: &T) -> Result<(), Error> {
-        let value = digest_of(value, self.ignores_order)?;
+        let value = self.context.digest(value)?;
         if !matches!(value, NOTHING | EMPTY) {
-            self.sum = self.sum.wrapping_add(pair(name(field), value));
+            self.add(name(field), value);
         }
         Ok(())
+    }
+
+    #[inline]
+    fn add_digest(&mut self, value: u128) {
+        if !self.is_ordered {
+            self.add(0, value);
+        } else if let Ok(byte) = u8::try_from(value.wrapping_sub(EMPTY)) {
+            self.packed = (self.packed << 8) | u128::from(byte);
+            if self.packed >= NO_BYTES << 120 {
+                self.add_packed();
+            }
+        } else {
+            self.add_packed();
+            self.add(self.key, value);
+            self.key += 1;
+        }
+    }
+
+    #[inline]
+    fn add_packed(&mut self) {
+        if self.packed != NO_BYTES {
+            self.add(!self.key, self.packed);
+            self.key += 1;
+            self.packed = NO_BYTES;
+        }
+    }
+
+    #[inline]
+    fn add(&mut self, key: u128, value: u128) {
+        self.sum = self.sum.wrapping_add(pair(key, value));
+    }
+
+    #[inline]
+    fn finish(mut self) -> u128 {
+        self.add_packed();
+        self.sum
     }
 }
 
 /// Implements methods that convert their value for the method `$wide`.
 macro_rules! widened {
     ($wide:ident: $($method:ident($type:ty)),+) => {
-        $(fn $method(self, value: $type) -> Result<u128, Error> {
+        $(#[inline]
+        fn $method(self, value: $type) -> Result<u128, Error> {
             self.$wide(value.into())
         })+
     };
 }
 
-impl ser::Serializer for Digester {
+impl<'a> ser::Serializer for Digester<'a> {
     type Ok = u128;
     type Error = Error;
-    type SerializeSeq = Parts;
-    type SerializeTuple = Parts;
-    type SerializeTupleStruct = Parts;
-    type SerializeTupleVariant = Parts;
-    type SerializeMap = Parts;
-    type SerializeStruct = Parts;
-    type SerializeStructVariant = Parts;
+    type SerializeSeq = Parts<'a>;
+    type SerializeTuple = Parts<'a>;
+    type SerializeTupleStruct = Parts<'a>;
+    type SerializeTupleVariant = Parts<'a>;
+    type SerializeMap = Parts<'a>;
+    type SerializeStruct = Parts<'a>;
+    type SerializeStructVariant = Parts<'a>;
 
     widened!(serialize_u128: serialize_bool(bool), serialize_char(char));
     widened!(serialize_u128: serialize_u8(u8), serialize_u16(u16), serialize_u32(u32), serialize_u64(u64));
     widened!(serialize_i128: serialize_i8(i8), serialize_i16(i16), serialize_i32(i32), serialize_i64(i64));
     widened!(serialize_f64: serialize_f32(f32));
 
+    #[inline]
     fn serialize_u128(self, value: u128) -> Result<u128, Error> {
-        Ok(number(Kind::Positive, value))
+        Ok(match u64::try_from(value) {
+            Ok(_) => value + EMPTY,
+            Err(_) => hash(Kind::Positive, &value.to_le_bytes()),
+        })
     }
 
+    #[inline]
     fn serialize_i128(self, value: i128) -> Result<u128, Error> {
-        let kind = if value < 0 {
-            Kind::Negative
-        } else {
-            Kind::Positive
-        };
-        Ok(number(kind, value.unsigned_abs()))
+        if value >= 0 {
+            return self.serialize_u128(value.unsigned_abs());
+        }
+
+        Ok(match u64::try_from(value.unsigned_abs()) {
+            Ok(bits) => tagged(Kind::Negative, bits),
+            Err(_) => hash(Kind::Negative, &value.to_le_bytes()),
+        })
     }
 
+    #[inline]
     fn serialize_f64(self, value: f64) -> Result<u128, Error> {
         Ok(match value {
             _ if value.is_nan() => hash(Kind::Float, &[]),
             0.0 => EMPTY,
-            _ => hash(Kind::Float, &value.to_le_bytes()),
+            _ => tagged(Kind::Float, value.to_bits()),
         })
     }
 
+    #[inline]
     fn serialize_str(self, value: &str) -> Result<u128, Error> {
         self.serialize_bytes(value.as_bytes())
     }
 
+    #[inline]
     fn serialize_bytes(self, value: &[u8]) -> Result<u128, Error> {
         Ok(match value {
             [] => EMPTY,
@@ -179,17 +268,19 @@ impl ser::Serializer for Digester {
         })
     }
 
+    #[inline]
     fn serialize_none(self) -> Result<u128, Error> {
         Ok(NOTHING)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u128, Error> {
-        Ok(match digest_of(value, self.ignores_order)? {
+        Ok(match self.context.digest(value)? {
             NOTHING => NOTHING,
-            value => number(Kind::Some, value),
+            value => pair(tagged(Kind::Some, 0), value),
         })
     }
 
+    #[inline]
     fn serialize_unit(self) -> Result<u128, Error> {
         Ok(NOTHING)
     }
@@ -207,7 +298,7 @@ impl ser::Serializer for Digester {
         _: &str,
         value: &T,
     ) -> Result<u128, Error> {
-        digest_of(value, self.ignores_order)
+        self.context.digest(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -217,32 +308,32 @@ impl ser::Serializer for Digester {
         variant: &str,
         value: &T,
     ) -> Result<u128, Error> {
-        Ok(pair(name(variant), digest_of(value, self.ignores_order)?))
+        Ok(pair(name(variant), self.context.digest(value)?))
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Parts, Error> {
-        let is_list = self.value_type.is_list();
-        Ok(self.sequence(is_list))
+    #[inline]
+    fn serialize_seq(self, _: Option<usize>) -> Result<Parts<'a>, Error> {
+        Ok(self.sequence(""))
     }
 
     fn collect_seq<I>(self, elements: I) -> Result<u128, Error>
     where
         I: IntoIterator<Item: Serialize>,
     {
-        let is_list = self.value_type.is_list() || self.value_type.wraps_list::<I>();
-
-        let mut parts = self.sequence(is_list);
+        let mut parts = self.sequence(type_name::<I>());
         for element in elements {
             parts.add_element(&element)?;
         }
-        Ok(parts.sum)
+        Ok(parts.finish())
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Parts, Error> {
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Result<Parts<'a>, Error> {
         Ok(self.parts(EMPTY))
     }
 
-    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Parts, Error> {
+    #[inline]
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Parts<'a>, Error> {
         Ok(self.parts(EMPTY))
     }
 
@@ -252,15 +343,17 @@ impl ser::Serializer for Digester {
         _: u32,
         variant: &str,
         _: usize,
-    ) -> Result<Parts, Error> {
+    ) -> Result<Parts<'a>, Error> {
         Ok(self.parts(name(variant)))
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Parts, Error> {
+    #[inline]
+    fn serialize_map(self, _: Option<usize>) -> Result<Parts<'a>, Error> {
         Ok(self.parts(EMPTY))
     }
 
-    fn serialize_struct(self, _: &str, _: usize) -> Result<Parts, Error> {
+    #[inline]
+    fn serialize_struct(self, _: &str, _: usize) -> Result<Parts<'a>, Error> {
         Ok(self.parts(EMPTY))
     }
 
@@ -270,7 +363,7 @@ impl ser::Serializer for Digester {
         _: u32,
         variant: &str,
         _: usize,
-    ) -> Result<Parts, Error> {
+    ) -> Result<Parts<'a>, Error> {
         Ok(self.parts(name(variant)))
     }
 }
@@ -278,7 +371,7 @@ impl ser::Serializer for Digester {
 /// Implements one of serde's traits for compound values by the method `$add`.
 macro_rules! compound {
     ($trait:ident, $method:ident, $add:ident $(, $field:ident)?) => {
-        impl ser::$trait for Parts {
+        impl ser::$trait for Parts<'_> {
             type Ok = u128;
             type Error = Error;
 
@@ -286,8 +379,9 @@ macro_rules! compound {
                 self.$add($($field,)? value)
             }
 
+            #[inline]
             fn end(self) -> Result<u128, Error> {
-                Ok(self.sum)
+                Ok(self.finish())
             }
         }
     };
@@ -300,17 +394,19 @@ compound!(SerializeTupleVariant, serialize_field, add_element);
 compound!(SerializeStruct, serialize_field, add_field, field);
 compound!(SerializeStructVariant, serialize_field, add_field, field);
 
-impl ser::SerializeMap for Parts {
+impl ser::SerializeMap for Parts<'_> {
     type Ok = u128;
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
-        self.key = digest_of(key, self.ignores_order)?;
+        self.key = self.context.digest(key)?;
         Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        self.add_element(value)
+        let value = self.context.digest(value)?;
+        self.add(self.key, value);
+        Ok(())
     }
 
     fn end(self) -> Result<u128, Error> {
@@ -386,6 +482,25 @@ mod tests {
         );
         assert_ne!(digest(Ok::<u8, u8>(1)), digest(Err::<u8, u8>(1)));
         assert_ne!(digest(-1), digest(1));
+    }
+
+    #[test]
+    fn lists_that_differ_in_their_length_or_in_one_element_have_different_digests() {
+        let mut lists = Vec::new();
+        for length in 0..40 {
+            lists.push(vec![0_u64; length]);
+            for position in 0..length {
+                for element in [1, 255, 256, 257, u64::MAX] {
+                    let mut list = vec![0; length];
+                    list[position] = element;
+                    lists.push(list);
+                }
+            }
+        }
+
+        let digests = std::collections::BTreeSet::from_iter(lists.iter().map(digest));
+        assert_eq!(digests.len(), lists.len());
+        assert_eq!(digest(vec![7_u8; 20]), digest(vec![7_i64; 20]));
     }
 
     #[derive(serde::Serialize)]

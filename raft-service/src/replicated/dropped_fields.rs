@@ -1,310 +1,367 @@
-//! Finds the fields of a stored state that the running program does not read.
+//! Finds the stored values that a program drops when it decodes them (rule 266).
 //!
-//! Serde skips an unknown field silently, and fills in a missing one that has a default. So a renamed field would lose its data
-//! without an error. The stored MessagePack is therefore compared with that which the program writes for the loaded state.
+//! Serde skips an unknown field silently. So the decoded value is encoded again, and compared with the stored one. Only names count:
+//! the program may change a value that it has read, and the elements of a sequence are compared as a whole, in any order.
 //!
-//! A field that is not written again may still have been read, through an alias or a conversion. To tell, the state is loaded with
-//! that field repeated: serde rejects the repetition of a field that it knows. Unlike a wrapper around the deserializer, this also
-//! sees into tagged enums and flattened structs, which serde buffers.
+//! A name that is not written again may still have been read, through an alias or a conversion. To tell, the bytes are decoded with
+//! a further entry of that name, whose value no type accepts. That succeeds only if the program skips the name. Unlike a wrapper
+//! around the deserializer, this also sees into tagged enums and flattened structs, which serde buffers.
 
-use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use rmp::Marker;
-use rmp::decode::{read_array_len, read_map_len};
-use serde::Serialize;
-use serde::de::IgnoredAny;
+use rmp::decode::read_map_len;
+use xxhash_rust::xxh3::xxh3_64;
 
-/// A stored field with data, which the program skips.
+use super::message_pack::{add_maps, entries, is_empty, text};
+
+/// A stored field that is neither null nor empty, and that the program skips.
 #[derive(Debug)]
-pub(super) struct DroppedField {
+pub(crate) struct DroppedField {
     /// The keys that lead to its first occurrence, such as `orders.*.note`.
     pub(super) path: String,
-    pub(super) name: String,
-    /// A field of the same struct that is not stored, and could hold the data.
-    pub(super) successor: Option<String>,
+    pub(crate) name: String,
+    pub(super) is_allowed: bool,
 }
 
-/// Compares the `stored` state with the one that was `loaded` from it. `loads` tells whether the program accepts a state.
-pub(super) fn dropped_fields(
+/// One occurrence of a field that is not written again.
+pub(crate) struct Occurrence<'a> {
+    /// The keys that lead to its struct. One that is not a string is `*`.
+    pub(super) parents: &'a [&'a str],
+    pub(super) name: &'a str,
+    pub(super) value: &'a [u8],
+    /// The fields of that struct that only the program has, with their encoded defaults.
+    pub(super) unstored: &'a [(&'a str, &'a [u8])],
+}
+
+struct Search<'a> {
+    stored: &'a [u8],
+    loads: &'a dyn Fn(&mut dyn Read) -> bool,
+    is_allowed: &'a dyn Fn(&Occurrence<'_>) -> bool,
+    path: Vec<&'a str>,
+    /// Whether the program skips a key in a kind of struct.
+    trials: BTreeMap<(Kind, &'a [u8]), bool>,
+    found: Vec<DroppedField>,
+    has_reached_limit: bool,
+}
+
+/// Hashes of the keys that a map has before and after. They stand for its type, which the bytes do not name.
+type Kind = [u64; 2];
+
+/// The values that some maps have under one key.
+#[derive(Default)]
+struct Values<'a> {
+    count: usize,
+    maps: Vec<&'a [u8]>,
+}
+
+type ByKey<'a> = BTreeMap<&'a [u8], Values<'a>>;
+
+/// An extension of MessagePack. Serde can skip it and buffer it, but makes no number, text, collection or variant of it.
+const UNACCEPTABLE: &[u8] = b"\xd4\x00\x00";
+/// A key that no struct has.
+const UNKNOWN_KEY: &[u8] = b"\xa1\x00";
+/// Each level reads its part of the bytes again.
+const DEPTH_MAX: usize = 128;
+/// Each trial decodes the bytes again.
+const TRIALS_MAX: usize = 64;
+
+/// Compares the `stored` bytes with those that the program has `rewritten` after decoding them. `loads` tells whether it decodes
+/// some bytes. Each name is listed once for each answer of `is_allowed`.
+pub(crate) fn dropped_fields(
     stored: &[u8],
-    loaded: &impl Serialize,
-    loads: fn(&mut dyn Read) -> bool,
+    rewritten: &[u8],
+    loads: &dyn Fn(&mut dyn Read) -> bool,
+    is_allowed: &dyn Fn(&Occurrence<'_>) -> bool,
 ) -> Vec<DroppedField> {
-    // Without an edit, only the order in hash collections differs. Counting shows that without a second buffer.
-    let mut counts = ByteCounts::of(&[]);
-    if rmp_serde::encode::write_named(&mut counts, loaded).is_ok()
-        && counts == ByteCounts::of(stored)
-    {
+    if stored == rewritten {
         return Vec::new();
     }
 
-    // A state that cannot be written is reported at its next snapshot.
-    let Ok(rewritten) = rmp_serde::to_vec_named(loaded) else {
-        return Vec::new();
+    let mut old = Vec::new();
+    let mut new = Vec::new();
+    add_maps(stored, &mut old);
+    add_maps(rewritten, &mut new);
+
+    let mut search = Search {
+        stored,
+        loads,
+        is_allowed,
+        path: Vec::new(),
+        trials: BTreeMap::new(),
+        found: Vec::new(),
+        has_reached_limit: false,
     };
+    search.compare(&old, &new);
 
-    let mut comparison = Comparison::default();
-    comparison.compare(stored, &rewritten);
-    comparison
-        .suspects
-        .into_iter()
-        .filter(|suspect| suspect.is_skipped(stored, loads))
-        .map(|suspect| suspect.field)
-        .collect()
+    if search.has_reached_limit {
+        tracing::warn!(
+            "the search for dropped fields is incomplete: the value has more than {DEPTH_MAX} levels, or more than {TRIALS_MAX} of \
+             its fields have changed"
+        );
+    }
+    search.found
 }
 
-/// Walks through two encoded values side by side.
-#[derive(Default)]
-struct Comparison<'a> {
-    path: Vec<&'a str>,
-    suspects: Vec<Suspect<'a>>,
-}
+impl<'a> Search<'a> {
+    /// Compares all maps that the two values have at the current path.
+    fn compare(&mut self, stored: &[&'a [u8]], rewritten: &[&'a [u8]]) {
+        let old = by_key(stored);
+        let mut new = by_key(rewritten);
 
-/// A stored field that the program does not write.
-struct Suspect<'a> {
-    field: DroppedField,
-    /// The encoded name.
-    key: &'a [u8],
-    /// The encoded struct, within the stored bytes.
-    parent: &'a [u8],
-}
+        let lost: BTreeSet<_> = old
+            .iter()
+            .filter(|(key, values)| values.count > new.get(*key).map_or(0, |it| it.count))
+            .map(|(key, _)| *key)
+            .collect();
+        let mut dropped = BTreeSet::new();
+        if !lost.is_empty() {
+            for (position, map) in stored.iter().copied().enumerate() {
+                let counterpart = rewritten.get(position).copied().unwrap_or_default();
+                dropped.extend(self.dropped_keys(map, counterpart, &lost, &old));
+            }
+        }
 
-/// The encoded keys and values of a map or struct.
-type Entries<'a> = BTreeMap<&'a [u8], &'a [u8]>;
+        // The values of keys that have changed, as by an alias, can only be compared all together.
+        let mut old_rest = Vec::new();
+        for (key, values) in old {
+            match new.remove(key) {
+                _ if dropped.contains(key) => {}
+                Some(kept) => self.descend(text(key).unwrap_or("*"), &values.maps, &kept.maps),
+                None => add_entry(key, values, &mut old_rest),
+            }
+        }
 
-impl<'a> Comparison<'a> {
-    fn compare(&mut self, stored: &'a [u8], rewritten: &'a [u8]) {
-        if stored == rewritten || self.path.len() >= DEPTH_MAX {
+        let mut new_rest = Vec::new();
+        for (key, values) in new {
+            add_entry(key, values, &mut new_rest);
+        }
+        self.descend("*", &old_rest, &new_rest);
+    }
+
+    fn descend(&mut self, key: &'a str, stored: &[&'a [u8]], rewritten: &[&'a [u8]]) {
+        if stored.is_empty() || stored == rewritten {
+            return;
+        }
+        if self.path.len() == DEPTH_MAX {
+            self.has_reached_limit = true;
             return;
         }
 
-        if let (Some(old), Some(new)) = (entries(stored), entries(rewritten)) {
-            self.compare_entries(stored, &old, &new);
-        } else if let (Some(old), Some(new)) = (elements(stored), elements(rewritten)) {
-            for (old, new) in old.zip(new) {
-                self.descend("*", old, new);
-            }
-        }
-    }
-
-    fn compare_entries(&mut self, parent: &'a [u8], old: &Entries<'a>, new: &Entries<'a>) {
-        for (key, value) in old {
-            if let Some(rewritten) = new.get(key) {
-                self.descend(text(key).unwrap_or("*"), value, rewritten);
-            } else if let Some(name) = text(key)
-                && !is_empty(value)
-                && self.suspects.len() < SUSPECTS_MAX
-            {
-                let successor = new
-                    .iter()
-                    .find(|(key, default)| !old.contains_key(*key) && could_hold(default, value))
-                    .and_then(|(key, _)| text(key));
-                self.suspect(name, successor, key, parent);
-            }
-        }
-    }
-
-    fn descend(&mut self, step: &'a str, stored: &'a [u8], rewritten: &'a [u8]) {
-        self.path.push(step);
+        self.path.push(key);
         self.compare(stored, rewritten);
         self.path.pop();
     }
 
-    fn suspect(&mut self, name: &str, successor: Option<&str>, key: &'a [u8], parent: &'a [u8]) {
-        let is_known = self
-            .suspects
-            .iter()
-            .any(|known| known.key == key && known.field.successor.as_deref() == successor);
-        if is_known {
-            return;
+    /// Records and returns those of the `lost` keys that the program skips in one `map`. Its `counterpart` is the rewritten map at
+    /// the same position, which is a different element if the order has changed. So only a trial decides.
+    fn dropped_keys(
+        &mut self,
+        map: &'a [u8],
+        counterpart: &'a [u8],
+        lost: &BTreeSet<&'a [u8]>,
+        all_stored: &ByKey<'a>,
+    ) -> Vec<&'a [u8]> {
+        let kept: BTreeSet<_> = entries(counterpart).map(|(key, _)| key).collect();
+        let suspects: Vec<_> = entries(map)
+            .filter(|(key, value)| lost.contains(key) && !kept.contains(key) && !is_empty(value))
+            .filter_map(|(key, value)| Some((key, text(key)?, value)))
+            .collect();
+        if suspects.is_empty() {
+            return Vec::new();
         }
 
-        let field = DroppedField {
-            path: [self.path.as_slice(), &[name]].concat().join("."),
-            name: name.to_owned(),
-            successor: successor.map(str::to_owned),
-        };
-        self.suspects.push(Suspect { field, key, parent });
-    }
-}
+        // A real map reads every key. One trial shows that, however many of its keys the program has normalized.
+        let kind = [map, counterpart].map(hash_of_keys);
+        let is_new = |name: &str| self.found.iter().all(|field| field.name != name);
+        let new_names = suspects.iter().filter(|(_, name, _)| is_new(name)).count();
+        if new_names > 1 && !self.skips(map, kind, UNKNOWN_KEY) {
+            return Vec::new();
+        }
 
-impl Suspect<'_> {
-    /// Whether the state still loads if the struct has this field a second time.
-    fn is_skipped(&self, stored: &[u8], loads: fn(&mut dyn Read) -> bool) -> bool {
-        let offset = self.parent.as_ptr().addr() - stored.as_ptr().addr();
-        let (before, mut after) = stored.split_at(offset);
-        let fields = read_map_len(&mut after).expect("the parent was read as a map");
+        let unstored: Vec<_> = entries(counterpart)
+            .filter(|(key, _)| !all_stored.contains_key(key))
+            .filter_map(|(key, default)| Some((text(key)?, default)))
+            .collect();
+
+        let mut dropped = Vec::new();
+        for (key, name, value) in suspects {
+            let is_allowed = (self.is_allowed)(&Occurrence {
+                parents: &self.path,
+                name,
+                value,
+                unstored: &unstored,
+            });
+
+            let is_same = |it: &DroppedField| it.name == name && it.is_allowed == is_allowed;
+            if self.found.iter().any(is_same) {
+                dropped.push(key);
+            } else if self.skips(map, kind, key) {
+                dropped.push(key);
+                self.found.push(DroppedField {
+                    path: [self.path.as_slice(), &[name]].concat().join("."),
+                    name: name.to_owned(),
+                    is_allowed,
+                });
+            }
+        }
+        dropped
+    }
+
+    /// Whether the stored bytes still decode if `map` begins with an unacceptable value for `key`.
+    fn skips(&mut self, map: &[u8], kind: Kind, key: &'a [u8]) -> bool {
+        if let Some(is_skipped) = self.trials.get(&(kind, key)) {
+            return *is_skipped;
+        }
+        if self.trials.len() == TRIALS_MAX {
+            self.has_reached_limit = true;
+            return false;
+        }
+
+        let offset = map.as_ptr().addr() - self.stored.as_ptr().addr();
+        let (before, mut after) = self.stored.split_at(offset);
+        let length = read_map_len(&mut after).expect("it was read as a map");
 
         let mut inserted = vec![Marker::Map32.to_u8()];
-        inserted.extend(fields.saturating_add(1).to_be_bytes());
-        inserted.extend(self.key);
-        inserted.push(Marker::Null.to_u8());
+        inserted.extend(length.saturating_add(1).to_be_bytes());
+        inserted.extend(key);
+        inserted.extend(UNACCEPTABLE);
 
-        loads(&mut before.chain(inserted.as_slice()).chain(after))
+        let mut changed = before.chain(inserted.as_slice()).chain(after);
+        let loaded = catch_unwind(AssertUnwindSafe(|| (self.loads)(&mut changed)));
+        let is_skipped = loaded.unwrap_or(false);
+        self.trials.insert((kind, key), is_skipped);
+        is_skipped
     }
 }
 
-/// `None` if the value is not a map or struct.
-fn entries(mut value: &[u8]) -> Option<Entries<'_>> {
-    let count = read_map_len(&mut value).ok()?;
-    (0..count)
-        .map(|_| Some((take_value(&mut value)?, take_value(&mut value)?)))
-        .collect()
-}
-
-/// `None` if the value is not a sequence.
-fn elements(mut value: &[u8]) -> Option<impl Iterator<Item = &[u8]>> {
-    let count = read_array_len(&mut value).ok()?;
-    Some((0..count).map_while(move |_| take_value(&mut value)))
-}
-
-fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let start = *rest;
-    rmp_serde::from_read::<_, IgnoredAny>(&mut *rest).ok()?;
-    start.get(..start.len() - rest.len())
-}
-
-fn text(value: &[u8]) -> Option<&str> {
-    let (text, _) = rmp::decode::read_str_from_slice(value).ok()?;
-    Some(text)
-}
-
-fn marker(value: &[u8]) -> Marker {
-    value.first().copied().map_or(Marker::Null, Marker::from_u8)
-}
-
-fn is_empty(value: &[u8]) -> bool {
-    matches!(
-        marker(value),
-        Marker::Null
-            | Marker::False
-            | Marker::FixPos(0)
-            | Marker::FixStr(0)
-            | Marker::FixArray(0)
-            | Marker::FixMap(0)
-    )
-}
-
-/// Whether a field with this default may have the type of `value`.
-fn could_hold(default: &[u8], value: &[u8]) -> bool {
-    #[derive(PartialEq)]
-    enum Kind {
-        /// The variants of one enum can be either.
-        TextOrMap,
-        Sequence,
-        Boolean,
-        Other,
+fn by_key<'a>(maps: &[&'a [u8]]) -> ByKey<'a> {
+    let mut by_key = ByKey::new();
+    for (key, value) in maps.iter().copied().flat_map(entries) {
+        let values = by_key.entry(key).or_default();
+        values.count += 1;
+        add_maps(value, &mut values.maps);
     }
-
-    let kind = |value| match marker(value) {
-        Marker::FixStr(_)
-        | Marker::Str8
-        | Marker::Str16
-        | Marker::Str32
-        | Marker::FixMap(_)
-        | Marker::Map16
-        | Marker::Map32 => Kind::TextOrMap,
-        Marker::FixArray(_) | Marker::Array16 | Marker::Array32 => Kind::Sequence,
-        Marker::True | Marker::False => Kind::Boolean,
-        _ => Kind::Other,
-    };
-    marker(default) == Marker::Null || kind(default) == kind(value)
+    by_key
 }
 
-/// How often each byte has been written.
-#[derive(PartialEq)]
-struct ByteCounts([usize; 256]);
-
-impl ByteCounts {
-    fn of(bytes: &[u8]) -> Self {
-        let mut counts = Self([0; 256]);
-        counts.add(bytes);
-        counts
-    }
-
-    fn add(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            let count = self.0.get_mut(usize::from(*byte));
-            *count.expect("a count for each byte") += 1;
-        }
-    }
+/// A key may be a struct too.
+fn add_entry<'a>(key: &'a [u8], values: Values<'a>, maps: &mut Vec<&'a [u8]>) {
+    add_maps(key, maps);
+    maps.extend(values.maps);
 }
 
-impl Write for ByteCounts {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.add(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+fn hash_of_keys(map: &[u8]) -> u64 {
+    entries(map)
+        .map(|(key, _)| xxh3_64(key))
+        .fold(0, u64::wrapping_add)
 }
-
-/// Each level reads its part of the state again.
-const DEPTH_MAX: usize = 32;
-/// Each suspect loads the state again.
-const SUSPECTS_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use serde::Deserialize;
     use serde::de::DeserializeOwned;
+    use serde::{Deserialize, Serialize};
     use serde_json::{Value, json};
 
     use super::*;
 
-    #[derive(Default, Serialize, Deserialize)]
+    #[derive(Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
     #[serde(default)]
     struct Job {
         #[serde(alias = "title")]
-        name: String,
+        name: Lowercase,
+        #[serde(alias = "steps", skip_serializing_if = "Vec::is_empty")]
+        parts: Vec<Job>,
         #[serde(skip_serializing)]
-        _retired: String,
+        _ignored: String,
     }
 
-    /// Each dropped field as `path -> successor`.
+    #[derive(Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    #[serde(from = "String")]
+    struct Lowercase(String);
+
+    impl From<String> for Lowercase {
+        fn from(text: String) -> Self {
+            Self(text.to_lowercase())
+        }
+    }
+
     fn dropped<S: Serialize + DeserializeOwned>(stored: &Value) -> Vec<String> {
         let stored = rmp_serde::to_vec_named(stored).unwrap();
         let state: S = rmp_serde::from_slice(&stored).unwrap();
+        let rewritten = rmp_serde::to_vec_named(&state).unwrap();
 
-        dropped_fields(&stored, &state, |from| {
-            rmp_serde::from_read::<_, S>(from).is_ok()
-        })
-        .into_iter()
-        .map(|field| {
-            format!(
-                "{} -> {}",
-                field.path,
-                field.successor.as_deref().unwrap_or("none")
-            )
-        })
-        .collect()
+        let loads = |from: &mut dyn Read| rmp_serde::from_read::<_, S>(from).is_ok();
+        let found = dropped_fields(&stored, &rewritten, &loads, &|_| false);
+        found.into_iter().map(|field| field.path).collect()
     }
 
     #[test]
-    fn a_renamed_field_is_found_once_if_any_occurrence_has_data() {
+    fn a_field_is_found_once_unless_it_is_always_null_or_empty() {
         let stored = json!({"mail": [{"label": ""}, {"label": "a"}, {"label": "b"}]});
         assert_eq!(
             dropped::<BTreeMap<String, Vec<Job>>>(&stored),
-            ["mail.*.label -> name"]
+            ["mail.label"]
         );
-        assert!(dropped::<Job>(&json!({"label": ""})).is_empty());
+
+        let stored = json!({"a": null, "b": "", "c": [], "d": {}, "e": false, "f": 0});
+        assert_eq!(dropped::<Job>(&stored), ["e", "f"]);
     }
 
     #[test]
-    fn a_field_that_is_read_and_not_written_again_is_not_dropped() {
-        assert!(dropped::<Job>(&json!({"title": "a"})).is_empty());
-        assert!(dropped::<Job>(&json!({"_retired": "a"})).is_empty());
+    fn a_field_that_is_read_is_not_dropped_whatever_becomes_of_it() {
+        let stored = json!([{"title": "B", "_ignored": "a"}, {"name": "A", "steps": [{}]}]);
+        assert_eq!(dropped::<BTreeSet<Job>>(&stored), [""; 0]);
     }
 
     #[test]
-    fn a_successor_is_a_new_field_of_a_similar_type() {
+    fn a_field_is_found_below_an_alias_and_below_any_number_of_normalized_keys() {
         assert_eq!(
-            dropped::<Job>(&json!({"name": "a", "owner": "b"})),
-            ["owner -> none"]
+            dropped::<Job>(&json!({"steps": [{"tries": 3}]})),
+            ["*.tries"]
         );
-        assert_eq!(dropped::<Job>(&json!({"tries": 3})), ["tries -> none"]);
+
+        let stored = (0..2 * TRIALS_MAX).map(|it| (format!("Job {it}"), json!({"tries": 3})));
+        let stored = Value::from_iter(stored);
+        assert_eq!(dropped::<BTreeMap<Lowercase, Job>>(&stored), ["*.tries"]);
+    }
+
+    #[test]
+    fn a_name_that_one_type_reads_is_still_found_in_a_different_one() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(tag = "type")]
+        enum Event {
+            Paid { note: String },
+            Renamed(Job),
+            Sent {},
+        }
+
+        let event = |kind| json!({"type": kind, "note": "a"});
+        assert_eq!(
+            dropped::<Vec<Event>>(&json!([event("Paid"), event("Sent")])),
+            ["note"]
+        );
+
+        let event = |kind| json!({"type": kind, "title": "a"});
+        assert_eq!(
+            dropped::<Vec<Event>>(&json!([event("Renamed"), event("Sent")])),
+            ["title"]
+        );
+    }
+
+    #[test]
+    fn a_field_is_found_beside_a_flattened_struct() {
+        #[derive(Serialize, Deserialize)]
+        struct Outer {
+            #[serde(flatten)]
+            job: Job,
+        }
+
+        assert_eq!(
+            dropped::<Outer>(&json!({"title": "a", "tries": 3})),
+            ["tries"]
+        );
     }
 }

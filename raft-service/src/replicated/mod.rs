@@ -1,28 +1,52 @@
 //! A state in memory, for which an application writes only `apply`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `state_type` | hides the state's type from the others |
+//! | `format` | the bytes of a state |
+//! | `snapshot` | writes them, with `draining` |
+//! | `load` | reads them, and converts backups |
+//! | `dropped_fields` | finds the values that a program drops, with `message_pack` |
+//! | `permission` | decides whether it may, with `builds` |
+//! | `digest` | hashes a state, with `order` |
 
+mod builds;
 mod digest;
+mod draining;
 mod dropped_fields;
+mod format;
+mod load;
+mod message_pack;
 mod order;
+mod permission;
 mod snapshot;
+mod state_type;
 
-use std::any::Any;
+pub(crate) use builds::Builds;
+pub(crate) use dropped_fields::dropped_fields;
+pub(crate) use message_pack::is_within_depth;
+pub(crate) use state_type::StateType;
+
+use std::any::{Any, type_name};
 use std::io::Read;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
+use raft_core::internal::states::with_conversion;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::digest::{digest_of, digest_version};
-use self::snapshot::{Encoding, encoded_view, load, streamed_view};
+use self::snapshot::{encoded_view, streamed_view};
+use self::state_type::Encoding;
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
 ///
 /// Snapshots and backups hold the state as MessagePack with the names of fields, so a field that you add later needs
-/// `#[serde(default)]`, and one that you rename needs `#[serde(rename)]`. The format does not tell `Some(None)` or `Some(())`
-/// from `None`, so avoid those types.
+/// `#[serde(default)]`, and one that you rename needs `#[serde(rename)]`. One that you remove belongs in
+/// [`RETIRED_FIELDS`](Replicated::RETIRED_FIELDS). The format does not tell `Some(None)` or `Some(())` from `None`, so avoid those types.
 ///
 /// Each snapshot is loaded once before it is stored, which needs the memory for a second state. If it does not load, the node
 /// keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
@@ -32,7 +56,7 @@ use self::snapshot::{Encoding, encoded_view, load, streamed_view};
 /// [`Group::on_disk`](crate::Group::on_disk).
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. They are stored in the log: add variants to an enum at its end, and never change or remove one.
-    /// [`raft_core::typed`] lists the serde features that commands and responses cannot use.
+    /// [`ByName`](crate::ByName) allows the serde features that need names, and optional fields that you add later.
     type Command: Serialize + DeserializeOwned + Send;
     /// The responses, which [`Group::execute`](crate::Group::execute) returns.
     type Response: Serialize + DeserializeOwned;
@@ -54,8 +78,16 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// has a command of this version, and applies later ones exactly once. With the default, it always uses a session.
     const SESSIONS_SINCE: u16 = 0;
 
+    /// The stored names of the fields that you have removed from the state, and whose values may be dropped. A program that lacks
+    /// any other field with a value does not load the state.
+    ///
+    /// `"note"` stands for that field in every struct. To narrow it, put the keys that lead to it in front, with `*` for any one:
+    /// `"details.note"`, `"orders.*.note"`. Keep an entry as long as a snapshot may have the field, which an idle group never rewrites.
+    const RETIRED_FIELDS: &'static [&'static str] = &[];
+
     /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
-    /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly.
+    /// read. JSON needs strings or integers as the keys of maps, and does not keep floating-point numbers exactly. It also
+    /// drops a removed or renamed field without an error.
     const JSON_SNAPSHOTS: bool = false;
 
     /// The [version](DigestView::version) of the state's digest. Raise it if a new program serializes the same state
@@ -99,7 +131,7 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The kind that backups record; a backup of a different kind is rejected. The default is the crate and the name of
     /// the type, such as `locks::Locks`. If you rename either, return the former kind.
     fn backup_kind() -> String {
-        let name = std::any::type_name::<Self>();
+        let name = type_name::<Self>();
         let path = name.split('<').next().unwrap_or(name);
         match (path.split_once("::"), path.rsplit_once("::")) {
             (Some((first, _)), Some((_, last))) => format!("{first}::{last}"),
@@ -111,18 +143,30 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
 /// The state machine of a [`Replicated`] state. A service makes its own; this one is for tests, the simulator, and
 /// [a node that you start yourself](crate::Group::of_node).
 #[derive(Debug)]
-pub struct InMemory<S>(Arc<RwLock<S>>);
+pub struct InMemory<S> {
+    state: Arc<RwLock<S>>,
+    builds: Arc<Builds>,
+}
 
 impl<S> InMemory<S> {
     /// A machine with this initial state.
     pub fn new(state: S) -> Self {
-        Self(Arc::new(RwLock::new(state)))
+        Self::of_service(state, Arc::new(Builds::new(type_name::<S>())))
+    }
+
+    /// A machine whose service names its build.
+    pub(crate) fn of_service(state: S, builds: Arc<Builds>) -> Self {
+        let state = Arc::new(RwLock::new(state));
+        Self { state, builds }
     }
 
     /// A second handle to the same state, not a copy. Give one to the node, and the other to [`Group::of_node`](crate::Group::of_node).
     #[must_use]
     pub fn share(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self {
+            state: Arc::clone(&self.state),
+            builds: Arc::clone(&self.builds),
+        }
     }
 
     /// The state, for a handle that does not know its type.
@@ -130,7 +174,7 @@ impl<S> InMemory<S> {
     where
         S: Replicated,
     {
-        Arc::clone(&self.0) as _
+        Arc::clone(&self.state) as _
     }
 
     /// The state after the commands that this machine has applied so far. Further commands wait until the result is dropped.
@@ -144,11 +188,11 @@ impl<S> InMemory<S> {
     /// ```
     pub fn read(&self) -> impl Deref<Target = S> + '_ {
         // Only a panic in `apply` poisons the lock, and that stops the node.
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, S> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -167,16 +211,16 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        let encoding = if S::JSON_SNAPSHOTS {
-            Encoding::Json
-        } else {
-            Encoding::MessagePack
-        };
-
+        let builds = Arc::clone(&self.builds);
         let state = self.read();
+
         match state.frozen_copy() {
-            Some(frozen) => Ok(streamed_view(frozen, encoding)),
-            None => encoded_view(&*state, encoding),
+            Some(frozen) => Ok(streamed_view(
+                Box::new(frozen),
+                state_type_of::<S>(),
+                builds,
+            )),
+            None => encoded_view(&*state, state_type_of::<S>(), builds),
         }
     }
 
@@ -194,18 +238,37 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let state = load(from)?;
-        *self.write() = state;
+        let state: Box<dyn Any> = state_type_of::<S>().load(&self.builds, from)?;
+        *self.write() = *state.downcast::<S>().expect("it was decoded as this type");
         Ok(())
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        Some(RestoreCheck::new(|_, from| load::<S>(from).map(drop)))
+        Some(restore_check(state_type_of::<S>(), &self.builds))
     }
 
     fn backup_kind(&self) -> String {
         S::backup_kind()
     }
+}
+
+pub(crate) fn state_type_of<S: Replicated>() -> StateType {
+    let encoding = if S::JSON_SNAPSHOTS {
+        Encoding::Json
+    } else {
+        Encoding::MessagePack
+    };
+    StateType::of::<S>(encoding, S::RETIRED_FIELDS)
+}
+
+fn restore_check(state_type: StateType, builds: &Arc<Builds>) -> RestoreCheck {
+    let for_check = Arc::clone(builds);
+    let check = RestoreCheck::new(move |_, from| state_type.load(&for_check, from).map(drop));
+
+    let builds = Arc::clone(builds);
+    with_conversion(check, move |backup| {
+        state_type.convert_backup(&builds, backup)
+    })
 }
 
 fn digest_bytes<S: Replicated>(state: &S) -> Result<[u8; 16], StateMachineError> {
@@ -247,6 +310,15 @@ mod tests {
         bytes
     }
 
+    fn load<T: Default>(mut bytes: &[u8]) -> Result<State<T>, StateMachineError>
+    where
+        State<T>: Replicated,
+    {
+        let mut machine = InMemory::new(State::<T>::default());
+        machine.restore(&mut bytes)?;
+        Ok(std::mem::take(&mut *machine.write()))
+    }
+
     #[test]
     fn the_digest_follows_the_state() {
         let digest = |value| {
@@ -260,7 +332,7 @@ mod tests {
     #[test]
     fn the_digest_is_not_compared_with_that_of_a_release_that_knew_fewer_lists() {
         let view = InMemory::new(State::<u8>::default()).digest_view().unwrap();
-        assert!(format!("{view:?}").contains("version: 2147483648"));
+        assert!(format!("{view:?}").contains("version: 3221225472"));
     }
 
     /// A number that counts how often it and its copies are serialized.
@@ -300,7 +372,7 @@ mod tests {
         machine.write().number = 7;
         let mut bytes = Vec::new();
         snapshot.write(&mut bytes).unwrap();
-        assert_eq!(bytes, b"\xc1\x01\x00\xc1\x01");
+        assert!(bytes.starts_with(b"\xc1\x01\x00\xc1\x02"));
 
         let mut plain = InMemory::new(Watched::<false>::default());
         let expected = plain.digest_view().unwrap().unwrap();
@@ -313,7 +385,7 @@ mod tests {
         let map = BTreeMap::from([((1, i128::MIN), u128::MAX)]);
         let floats = [f64::NAN, 0.1 + 0.2];
         let bytes = snapshot::<Value, false>((map.clone(), floats));
-        let State { value, .. }: State<Value> = load(&mut &*bytes).unwrap();
+        let State { value, .. }: State<Value> = load(&bytes).unwrap();
         assert_eq!(
             (value.0, value.1.map(f64::to_bits)),
             (map, floats.map(f64::to_bits))
@@ -323,15 +395,15 @@ mod tests {
     #[test]
     fn both_formats_are_pinned_and_read_without_a_field_that_was_added() {
         let (packed, json) = (snapshot::<u8, false>(7), snapshot::<u8, true>(7));
-        assert_eq!(packed, b"\xc1\x01\x81\xa5value\x07\xc1\x01");
+        assert!(packed.starts_with(b"\xc1\x01\x81\xa5value\x07\xc1\x02"));
         assert_eq!(json, br#"{"value":7}"#);
 
         let without_revision = b"\xc1\x01\x81\xa5value\x07".to_vec();
         for bytes in [packed, json, without_revision] {
-            let state: State<u8> = load(&mut &*bytes).unwrap();
+            let state: State<u8> = load(&bytes).unwrap();
             assert_eq!((state.value, state.added), (7, None));
         }
-        let later = load::<u8>(&mut &b"\xc1\x02\x07"[..]).unwrap_err();
+        let later = load::<u8>(b"\xc1\x02\x07").unwrap_err();
         assert!(later.to_string().contains("format 2"), "{later}");
         assert_eq!(State::<u8>::backup_kind(), "raft_service::State");
     }

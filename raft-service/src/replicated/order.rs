@@ -3,13 +3,29 @@
 //! A sequence counts as a set in case of doubt, because equal states must have one digest.
 
 use std::any::type_name;
+use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::ptr;
 
 /// The type of a value that is being serialized.
 #[derive(Clone, Copy)]
 pub(super) struct ValueType {
     name: &'static str,
     bytes: usize,
+}
+
+/// The types of sequences that were seen. To parse a name takes longer than to hash a short sequence.
+#[derive(Default)]
+pub(super) struct Lists(RefCell<Vec<Judged>>);
+
+#[derive(Clone, Copy)]
+struct Judged {
+    name: &'static str,
+    source: &'static str,
+    /// Whether the type is a known list, possibly behind pointers and locks.
+    is_list: bool,
+    /// The size of the source, if that is a list.
+    source_bytes: Option<usize>,
 }
 
 impl ValueType {
@@ -19,30 +35,48 @@ impl ValueType {
             bytes: size_of_val(value),
         }
     }
+}
 
-    /// Whether this is a known list, possibly behind pointers and locks.
-    pub(super) fn is_list(self) -> bool {
-        let mut name = TypeName::parse(self.name);
-        while name.is_pointer_or_lock() {
-            name = TypeName::parse(name.arguments);
-        }
-        name.is_list()
-    }
-
-    /// Whether this type, which has handed a `Source` to the serializer, is only a wrapper around a list.
+impl Lists {
+    /// Whether `value` is a list, or only a wrapper around one. `source` names the type that it has handed to the serializer.
     ///
     /// A `#[serde(transparent)]` wrapper makes the same calls as a type that copies its `HashSet` into a temporary `Vec`.
     /// But only the wrapper has the size of the list.
-    pub(super) fn wraps_list<Source>(self) -> bool {
-        let source = TypeName::parse(type_name::<Source>());
-        let list_bytes = match (source.krate, source.item) {
-            ("alloc", "Vec") => size_of::<Vec<()>>(),
-            ("alloc", "VecDeque") => size_of::<VecDeque<()>>(),
-            _ => return false,
-        };
+    pub(super) fn has(&self, value: ValueType, source: &'static str) -> bool {
+        let mut seen = self.0.borrow_mut();
+        let is_same = |it: &&Judged| ptr::eq(it.name, value.name) && ptr::eq(it.source, source);
 
+        let judged = seen.iter().find(is_same).copied().unwrap_or_else(|| {
+            let judged = Judged {
+                name: value.name,
+                source,
+                is_list: is_list(value.name),
+                source_bytes: bytes_of_list(source),
+            };
+            seen.push(judged);
+            judged
+        });
+        judged.is_list || judged.source_bytes == Some(value.bytes)
+    }
+}
+
+fn is_list(name: &str) -> bool {
+    let mut name = TypeName::parse(name);
+    while name.is_pointer_or_lock() {
+        name = TypeName::parse(name.arguments);
+    }
+    name.is_list()
+}
+
+fn bytes_of_list(name: &str) -> Option<usize> {
+    let name = TypeName::parse(name);
+
+    match (name.krate, name.item) {
         // A state owns its data, so a list of references is a temporary one.
-        self.bytes == list_bytes && !source.arguments.contains('&')
+        _ if name.arguments.contains('&') => None,
+        ("alloc", "Vec") => Some(size_of::<Vec<()>>()),
+        ("alloc", "VecDeque") => Some(size_of::<VecDeque<()>>()),
+        _ => None,
     }
 }
 
@@ -94,8 +128,6 @@ mod tests {
 
     #[test]
     fn a_list_is_known_by_its_crate_and_its_name() {
-        let is_list = |name| ValueType { name, bytes: 0 }.is_list();
-
         assert!(is_list("&smallvec::SmallVec<[u8; 4]>"));
         assert!(is_list("alloc::sync::Arc<rpds::vector::Vector<u8>>"));
         assert!(!is_list("shop::Vec<u8>"));

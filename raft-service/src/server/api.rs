@@ -127,7 +127,7 @@ impl Api {
         routes.nest("/raft", replicas.admin().router().merge(commands))
     }
 
-    /// Adds routes below `/raft` that only other nodes use.
+    /// Adds routes below `/raft` that only other nodes and `raftctl` use.
     pub(super) fn add_for_peers(&self, routes: Router, added: Router) -> Router {
         let access = Access::Current(self.access.clone());
         routes.nest("/raft", access.guard(added, Right::Operate))

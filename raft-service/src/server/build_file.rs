@@ -1,15 +1,15 @@
 //! Identifies the build of this program, and keeps its ledger in the data directory.
 
-use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crc32c::Crc32cWriter;
 use raft_core::internal::cluster::{BuildId, BuildLedger};
 use raft_core::store::publish;
 
+use crate::executable;
 use crate::service::Parts;
 
 /// A ledger with its file. No failure of the file stops a node: without it, all stored commands count as those of a
@@ -109,18 +109,11 @@ impl BuildFile {
 
 /// The build that the service has named, or else that of the executable and its type of state. Blocks.
 pub(super) fn identify(parts: &Parts) -> BuildId {
-    static OF_EXECUTABLE: LazyLock<io::Result<String>> = LazyLock::new(|| {
-        // The link names the running file, even if a deployment has already replaced that.
-        let executable =
-            File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-        fingerprint(executable)
-    });
-
     if let Some(named) = parts.build {
         return named;
     }
 
-    let code = match &*OF_EXECUTABLE {
+    let code = match executable::fingerprint() {
         Ok(executable) => executable.as_str(),
         Err(error) => {
             tracing::warn!(%error, "cannot read the executable, so only its version identifies the build: set Service::build_id");
@@ -130,16 +123,6 @@ pub(super) fn identify(parts: &Parts) -> BuildId {
     BuildId::of(format!("{code} {}", parts.state_type).as_bytes())
 }
 
-/// Uses the length and the CRC, which is fast enough for the large executable of a debug build.
-fn fingerprint(executable: impl io::Read) -> io::Result<String> {
-    let mut checksum = Crc32cWriter::new(io::sink());
-    let length = io::copy(
-        &mut BufReader::with_capacity(64 << 10, executable),
-        &mut checksum,
-    )?;
-    Ok(format!("{length} {}", checksum.crc32c()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -147,13 +130,6 @@ mod tests {
     fn names(directory: &Path, build: BuildId) -> bool {
         let bytes = fs::read(directory.join(NAME)).unwrap();
         BuildLedger::decode(build, &bytes).unwrap().is_saved()
-    }
-
-    #[test]
-    fn the_content_of_an_executable_identifies_its_build() {
-        let build = |code: &str| fingerprint(code.as_bytes()).unwrap();
-        assert_eq!(build("x + 1"), build("x + 1"));
-        assert_ne!(build("x + 1"), build("x + 2"));
     }
 
     #[test]

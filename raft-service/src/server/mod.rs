@@ -15,6 +15,7 @@ mod repair;
 mod run;
 mod start;
 mod startup;
+mod stored_states;
 mod tuning;
 mod upgrades;
 

@@ -22,6 +22,7 @@ use super::reload::{Reload, Reloads};
 use super::repair::{End, StateRepairs, await_closed};
 use super::start::{Start, Started};
 use super::startup::{announce, credentials, history, prepare, warn_of};
+use super::stored_states;
 use super::upgrades::{snapshot_before_stop, watch_builds};
 use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
 use crate::group::{Attachment, Link};
@@ -77,7 +78,9 @@ impl<A: DeserializeOwned> Service<A> {
     /// Validates a configuration file, its environment variables and its certificates, and logs a warning for each risky
     /// setting. It writes nothing and opens no port, so it works beside a running node.
     ///
-    /// It also fails if this program would misread the data in the data directory: see [`Shape`](crate::Shape).
+    /// It also fails if this program would misread the data in the data directory: see [`Shape`](crate::Shape). With
+    /// [`Service::one_group`] or [`Service::many_groups`], it loads the newest snapshot of each [`Replicated`](crate::Replicated) state
+    /// too, which takes the time and the memory of that state.
     ///
     /// # Errors
     /// [`Failure`] says what to correct.
@@ -125,6 +128,7 @@ impl<'a> Runtime<'a> {
         }
         config.backup.check().map_err(|error| Failure::of(&error))?;
         history(self.parts, &config)?;
+        stored_states::check(self.parts, &config, !is_lone)?;
         credentials(&config, true).map(drop)
     }
 

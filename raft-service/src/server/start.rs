@@ -18,6 +18,7 @@ use super::first_start::UnusedDirectory;
 use super::instance::Instance;
 use super::known_addresses::difference;
 use super::repair::{End, corrupt_state_or, corrupt_stores_or};
+use super::stored_states;
 use super::tuning::Tuning;
 use crate::app::App;
 use crate::config::{ServiceConfig, Source};
@@ -105,6 +106,13 @@ impl Start<'_> {
             self.api.set_engine(engine, self.config);
         }
         Attachment::renew(self.handles, link)?;
+
+        if let Some(handles) = self.handles {
+            let is_durable = self.parts.is_durable(self.config);
+            let directory = is_durable.then_some(self.config.raft.directory.as_path());
+            let link = handles.link();
+            link.begin(identify(self.parts), self.history.samples(), directory);
+        }
 
         if let Some(handles) = self.handles
             && !self.parts.is_durable(self.config)
@@ -266,6 +274,15 @@ impl Start<'_> {
         exchange: Option<Exchange>,
         builds: Arc<BuildFile>,
     ) -> Started {
+        let link = self.handles.as_ref().map(Attachment::link);
+        if let Some(link) = &link {
+            link.record_start();
+        }
+
+        let routes = match link.and_then(|link| link.state_type()) {
+            Some(state) => self.api.add_for_peers(routes, stored_states::routes(state)),
+            None => routes,
+        };
         let routes = match &exchange {
             Some(exchange) => self.api.add_for_peers(routes, exchange.routes()),
             None => routes,

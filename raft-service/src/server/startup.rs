@@ -27,7 +27,8 @@ pub(super) fn history<'a>(
     parts: &Parts,
     config: &'a ServiceConfig,
 ) -> Result<History<'a>, Failure> {
-    let history = History::load(config, parts.is_durable(config))?;
+    let mut history = History::load(config, parts.is_durable(config))?;
+    history.is_for_dev = parts.dev_config.is_some();
 
     if let Some(shape) = &parts.shape {
         history.check(shape)?;

@@ -5,6 +5,7 @@
 //! | `program` | the [`Shape`] and the command version of a program, and the rules by which two are compared |
 //! | `record` | what a node knows: its program, the variants that are in use, and the programs of its peers |
 //! | `file` | stores the record in the data directory |
+//! | `sampled` | the part of the shape that only real commands show, which `sampler` takes from them |
 //! | `startup` | compares a starting program with that file, or else with the peers |
 //! | `gate` | holds back a command with a variant that was never used, or that a host lacks |
 //! | `exchange` | exchanges programs with the peers, and opens the gate when the members of a group know a variant |
@@ -14,6 +15,8 @@ mod file;
 mod gate;
 mod program;
 mod record;
+mod sampled;
+mod sampler;
 mod startup;
 #[cfg(test)]
 mod tests;
@@ -21,4 +24,5 @@ mod tests;
 pub(crate) use exchange::{Everybody, Exchange};
 pub(crate) use program::Program;
 pub use program::Shape;
+pub(crate) use sampler::Sampler;
 pub(crate) use startup::History;

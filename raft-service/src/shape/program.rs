@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use raft_admin::failure::{Failure, OrFail};
-use raft_core::internal::program::{Comparison, TypeShape, Variants, shapes_of};
+use raft_core::internal::program::{
+    Comparison, RealSamples, TypeReader, TypeShape, Variants, shapes_of,
+};
 use raft_core::state_machine::CommandVersions;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -26,10 +28,13 @@ use xxhash_rust::xxh3::xxh3_64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shape(pub(super) Arc<Types>);
 
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Types {
     pub(super) command: TypeShape,
     response: TypeShape,
+    /// Reads the shape of the commands again. Only the running program has it.
+    #[serde(skip)]
+    pub(super) reader: Option<TypeReader>,
 }
 
 /// The commands that a program knows.
@@ -48,7 +53,9 @@ const UPDATE: &str = "UPDATE_SHAPE";
 impl Shape {
     /// The shape of commands of type `C`, and of responses of type `R`.
     pub fn of<C: DeserializeOwned, R: DeserializeOwned>() -> Self {
-        Self::new(TypeShape::of::<C>(), TypeShape::of::<R>())
+        let reader = TypeReader::of::<C>();
+        let command = reader.shape(&RealSamples::new());
+        Self::new(command, TypeShape::of::<R>(), Some(reader))
     }
 
     /// Compares this shape with the one in a file that you keep under version control.
@@ -64,8 +71,12 @@ impl Shape {
         self.check_or_update(path.as_ref(), may_update)
     }
 
-    fn new(command: TypeShape, response: TypeShape) -> Self {
-        let types = Types { command, response };
+    fn new(command: TypeShape, response: TypeShape, reader: Option<TypeReader>) -> Self {
+        let types = Types {
+            command,
+            response,
+            reader,
+        };
         if to_json(&types).len() > BYTES_MAX {
             tracing::warn!(
                 "the types of the commands and responses are too large to record, so their changes are not checked"
@@ -130,6 +141,14 @@ impl Shape {
     }
 }
 
+impl PartialEq for Types {
+    fn eq(&self, other: &Self) -> bool {
+        self.command == other.command && self.response == other.response
+    }
+}
+
+impl Eq for Types {}
+
 impl Program {
     pub(crate) fn new(shape: Shape, version: Option<u16>) -> Self {
         Self { shape, version }
@@ -138,7 +157,7 @@ impl Program {
     /// The program with this machine. `None` if its commands are bytes without versions, and no shape is `declared`.
     pub(crate) fn of_machine(versions: &CommandVersions, declared: Option<Shape>) -> Option<Self> {
         let traced =
-            || shapes_of(versions).map(|[command, response]| Shape::new(command, response));
+            || shapes_of(versions).map(|[command, response]| Shape::new(command, response, None));
         let opaque = || (versions.latest() > 0).then(|| Shape(Arc::default()));
         let shape = declared.or_else(traced).or_else(opaque)?;
         Some(Self::new(shape, Some(versions.latest())))
@@ -146,7 +165,7 @@ impl Program {
 }
 
 pub(super) fn to_json(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("the types of this module have no maps")
+    serde_json::to_vec(value).expect("the maps of this module have texts as keys")
 }
 
 /// Keeps the stored form out of the public API of [`Shape`].

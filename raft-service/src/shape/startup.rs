@@ -2,6 +2,7 @@
 //!
 //! A node without a record asks its peers over HTTP, because by the time that its transport runs, it also applies entries.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,14 +13,16 @@ use axum::{Json, Router};
 use raft_admin::failure::Failure;
 use raft_admin::http::HttpClient;
 use raft_core::codec::CONTROL_BYTES_MAX;
+use raft_core::internal::program::{Mismatch, RealSamples};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::file::{self, LoadError};
-use super::program::{Program, Shape};
+use super::program::{Program, Shape, to_json};
 use super::record::{Profile, Record};
+use super::sampled::Sampled;
 use crate::config::ServiceConfig;
 
 /// The shapes with which the cluster's data was written, as far as a node knows them before its start.
@@ -28,7 +31,10 @@ pub(crate) struct History<'a> {
     /// `None` if the node stores nothing.
     pub(super) path: Option<PathBuf>,
     pub(super) stored: Option<Record>,
+    sampled: Option<Sampled>,
     of_peer: Option<Answer>,
+    /// Whether the command `dev` runs, which has no file for an override.
+    pub(crate) is_for_dev: bool,
 }
 
 /// The body of `GET /raft/shape`.
@@ -38,9 +44,13 @@ struct Answer {
     cluster: String,
     node: u64,
     profile: Profile,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sampled: Option<Sampled>,
 }
 
 const PATH: &str = "/shape";
+/// With the profile, an answer must stay below [`CONTROL_BYTES_MAX`].
+const SAMPLED_BYTES_MAX: usize = 256 << 10;
 /// The longest delay of a start without a record.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
@@ -77,17 +87,23 @@ impl<'a> History<'a> {
                 return Err(Failure::new(format!("cannot read {name}: {error}")));
             }
         };
+        let sampled = stored
+            .as_ref()
+            .and_then(|_| Sampled::load(&config.raft.directory));
         Ok(Self {
             config,
             path: is_durable.then_some(path),
             stored,
+            sampled,
             of_peer: None,
+            is_for_dev: false,
         })
     }
 
-    /// Asks the peers in the configuration, unless the node has compared with one before. None of them needs to answer.
+    /// Asks the peers in the configuration, unless the node has compared with one before and lacks no samples. None of them
+    /// needs to answer.
     pub(crate) async fn ask_peers(&mut self, client: &HttpClient) {
-        if self.stored.as_ref().is_some_and(|it| !it.own.is_assumed) {
+        if self.has_compared() && !self.may_lack_samples() {
             return;
         }
 
@@ -97,13 +113,26 @@ impl<'a> History<'a> {
             .map(|url| timeout(ANSWER_WITHIN, ask(client.clone(), url)))
             .collect();
         while let Some(ended) = questions.join_next().await {
-            if let Ok(Ok(Some(answer))) = ended
-                && answer.cluster == self.config.cluster
-                && !self.of_peer.insert(answer).profile.is_assumed
-            {
+            let answer = match ended {
+                Ok(Ok(Some(answer))) if answer.cluster == self.config.cluster => answer,
+                _ => continue,
+            };
+
+            if self.has_compared() {
+                let answers = self.of_peer.take().into_iter().chain([answer]);
+                self.of_peer =
+                    answers.max_by_key(|it| it.sampled.as_ref().map(|it| it.samples.len()));
+            } else if !self.of_peer.insert(answer).profile.is_assumed {
                 return;
             }
         }
+    }
+
+    /// The real samples that this node and its peer have.
+    pub(crate) fn samples(&self) -> RealSamples {
+        let of_peer = self.of_peer.as_ref().and_then(|it| it.sampled.as_ref());
+        let both = of_peer.into_iter().chain(&self.sampled);
+        both.flat_map(|it| it.samples.clone()).collect()
     }
 
     /// Fails if a program of this shape would misread the data.
@@ -113,27 +142,86 @@ impl<'a> History<'a> {
 
     /// The record with which `program` starts.
     pub(super) fn record_for(&self, program: Program) -> Result<Record, Failure> {
-        let config = self.config;
-        let accepted = config.accept_shape.as_deref();
-        let rejection = |place: String, conflict| {
-            Failure::new(format!(
-                "node {} cannot start: this program would misread the data {place}: {conflict}",
-                config.id
-            ))
-        };
+        let accepted = self.config.accept_shape.as_deref();
+        let shape = program.shape.clone();
 
         let mut record = match self.stored.clone() {
             Some(stored) => stored
                 .replace(program, accepted)
-                .map_err(|it| rejection(format!("in {}", config.raft.directory.display()), it))?,
+                .map_err(|it| self.rejection(None, &it.mismatch, &it))?,
             None => Record::assume(program),
         };
-        if let Some(peer) = &self.of_peer {
+        if let Some(peer) = self.of_peer.as_ref().filter(|_| !self.has_compared()) {
             record
                 .merge(&peer.profile, accepted)
-                .map_err(|it| rejection(format!("of node {}", peer.node), it))?;
+                .map_err(|it| self.rejection(Some(peer.node), &it.mismatch, &it))?;
         }
+
+        self.check_sampled(&shape)?;
         Ok(record)
+    }
+
+    /// Compares the parts of the commands that the record cannot show. One key can accept one change, so only the first counts.
+    fn check_sampled(&self, shape: &Shape) -> Result<(), Failure> {
+        let own = || {
+            let profile = &self.stored.as_ref()?.own;
+            Some((None, self.sampled.as_ref()?.conflict(profile, shape)?))
+        };
+        let of_peer = || {
+            let peer = self.of_peer.as_ref()?;
+            let conflict = peer.sampled.as_ref()?.conflict(&peer.profile, shape)?;
+            Some((Some(peer.node), conflict))
+        };
+
+        let Some((node, (mismatch, change_id))) = own().or_else(of_peer) else {
+            return Ok(());
+        };
+        if self.config.accept_shape.as_ref() == Some(&change_id) {
+            return Ok(());
+        }
+
+        let conflict =
+            format!("{mismatch}. If no such command is left, set accept_shape = \"{change_id}\"");
+        Err(self.rejection(node, &mismatch, &conflict))
+    }
+
+    /// `peer` is `None` for this node's own data. `with_override` is the mismatch with the key that accepts it.
+    fn rejection(
+        &self,
+        peer: Option<u64>,
+        mismatch: &Mismatch,
+        with_override: &dyn Display,
+    ) -> Failure {
+        let directory = self.config.raft.directory.display();
+        let place = match peer {
+            Some(node) => format!("of node {node}"),
+            None => format!("in {directory}"),
+        };
+        let reason = if self.is_for_dev {
+            format!(
+                "{mismatch}. Or begin with an empty state: delete {directory}, or pass a different --data"
+            )
+        } else {
+            with_override.to_string()
+        };
+
+        Failure::new(format!(
+            "node {} cannot start: this program would misread the data {place}: {reason}",
+            self.config.id
+        ))
+    }
+
+    fn has_compared(&self) -> bool {
+        self.stored.as_ref().is_some_and(|it| !it.own.is_assumed)
+    }
+
+    /// A host has applied only the commands of its own groups, and a node that was down has missed some.
+    fn may_lack_samples(&self) -> bool {
+        match (&self.sampled, &self.stored) {
+            (Some(sampled), _) => sampled.command.has_opaque_part(),
+            (None, Some(stored)) => stored.own.program.shape.0.command.has_opaque_part(),
+            (None, None) => true,
+        }
     }
 }
 
@@ -153,14 +241,21 @@ async fn ask(client: HttpClient, url: String) -> Option<Answer> {
 pub(super) fn routes(config: &ServiceConfig, profile: watch::Receiver<Profile>) -> Router {
     let cluster = config.cluster.clone();
     let node = config.id;
+    let directory = config.raft.directory.clone();
 
     let answer = move || {
         let profile = profile.borrow().clone();
-        std::future::ready(Json(Answer {
-            cluster,
-            node,
-            profile,
-        }))
+        async move {
+            let loaded = tokio::task::spawn_blocking(move || Sampled::load(&directory)).await;
+            let sampled = loaded.ok().flatten();
+
+            Json(Answer {
+                cluster,
+                node,
+                profile,
+                sampled: sampled.filter(|it| to_json(it).len() <= SAMPLED_BYTES_MAX),
+            })
+        }
     };
     Router::new().route(PATH, get(answer))
 }

@@ -1,0 +1,157 @@
+//! Walks through MessagePack without decoding it. Every function stops at invalid bytes, and none recurses.
+
+use rmp::Marker;
+
+/// A whole scalar, or the head of a collection with its length.
+#[derive(Clone, Copy)]
+enum Token {
+    Scalar,
+    Array(u32),
+    Map(u32),
+}
+
+impl Token {
+    /// The number of values that belong to it.
+    fn parts(self) -> u64 {
+        match self {
+            Self::Scalar => 0,
+            Self::Array(length) => length.into(),
+            Self::Map(length) => 2 * u64::from(length),
+        }
+    }
+}
+
+/// The encoded keys and values of a map or a struct. Any other value has none.
+pub(super) fn entries(mut map: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let length = match take_token(&mut map) {
+        Some(Token::Map(length)) => length,
+        _ => 0,
+    };
+    (0..length).map_while(move |_| Some((take_value(&mut map)?, take_value(&mut map)?)))
+}
+
+/// Adds `value` to `maps` if it is a map. If it is a sequence, adds the outermost maps in it.
+pub(super) fn add_maps<'a>(mut value: &'a [u8], maps: &mut Vec<&'a [u8]>) {
+    loop {
+        let start = value;
+        match take_token(&mut value) {
+            Some(Token::Scalar | Token::Array(_)) => {}
+            Some(Token::Map(_)) => {
+                value = start;
+                let Some(map) = take_value(&mut value) else {
+                    return;
+                };
+                maps.push(map);
+            }
+            None => return,
+        }
+    }
+}
+
+/// Whether at most `depth_max` collections enclose any part of `value`.
+pub(crate) fn is_within_depth(mut value: &[u8], depth_max: usize) -> bool {
+    let mut parts_left = Vec::<u64>::new();
+
+    while let Some(token) = take_token(&mut value) {
+        if let Some(left) = parts_left.last_mut() {
+            *left -= 1;
+        }
+        parts_left.push(token.parts());
+        while parts_left.last() == Some(&0) {
+            parts_left.pop();
+        }
+
+        if parts_left.len() > depth_max {
+            return false;
+        }
+    }
+    true
+}
+
+/// `None` if the value is not a string.
+pub(super) fn text(value: &[u8]) -> Option<&str> {
+    let (text, _) = rmp::decode::read_str_from_slice(value).ok()?;
+    Some(text)
+}
+
+pub(super) fn marker(value: &[u8]) -> Marker {
+    value.first().copied().map_or(Marker::Null, Marker::from_u8)
+}
+
+/// Whether the value is null or an empty collection. `false` and 0 are not.
+pub(super) fn is_empty(value: &[u8]) -> bool {
+    match marker(value) {
+        Marker::Null | Marker::FixStr(0) | Marker::FixArray(0) | Marker::FixMap(0) => true,
+        Marker::Bin8 => value.len() == 2,
+        _ => false,
+    }
+}
+
+pub(super) fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let start = *rest;
+    let mut left: u64 = 1;
+    while left > 0 {
+        left = (left - 1).checked_add(take_token(rest)?.parts())?;
+    }
+    start.get(..start.len() - rest.len())
+}
+
+fn take_token(rest: &mut &[u8]) -> Option<Token> {
+    let data_bytes = match Marker::from_u8(*rest.split_off_first()?) {
+        Marker::FixArray(length) => return Some(Token::Array(length.into())),
+        Marker::Array16 => return take_length(rest, 2).map(Token::Array),
+        Marker::Array32 => return take_length(rest, 4).map(Token::Array),
+        Marker::FixMap(length) => return Some(Token::Map(length.into())),
+        Marker::Map16 => return take_length(rest, 2).map(Token::Map),
+        Marker::Map32 => return take_length(rest, 4).map(Token::Map),
+        Marker::FixPos(_) | Marker::FixNeg(_) | Marker::Null | Marker::True | Marker::False => 0,
+        Marker::U8 | Marker::I8 => 1,
+        Marker::U16 | Marker::I16 => 2,
+        Marker::U32 | Marker::I32 | Marker::F32 => 4,
+        Marker::U64 | Marker::I64 | Marker::F64 => 8,
+        Marker::FixStr(length) => length.into(),
+        Marker::Str8 | Marker::Bin8 => take_length(rest, 1)?,
+        Marker::Str16 | Marker::Bin16 => take_length(rest, 2)?,
+        Marker::Str32 | Marker::Bin32 => take_length(rest, 4)?,
+        // An extension has one more byte for its type.
+        Marker::FixExt1 => 2,
+        Marker::FixExt2 => 3,
+        Marker::FixExt4 => 5,
+        Marker::FixExt8 => 9,
+        Marker::FixExt16 => 17,
+        Marker::Ext8 => take_length(rest, 1)? + 1,
+        Marker::Ext16 => take_length(rest, 2)? + 1,
+        Marker::Ext32 => take_length(rest, 4)?.checked_add(1)?,
+        Marker::Reserved => return None,
+    };
+
+    *rest = rest.get(data_bytes as usize..)?;
+    Some(Token::Scalar)
+}
+
+fn take_length(rest: &mut &[u8], bytes: usize) -> Option<u32> {
+    let digits = rest.split_off(..bytes)?.iter();
+    Some(digits.fold(0, |length, digit| (length << 8) | u32::from(*digit)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn a_value_of_every_size_is_passed_and_a_truncated_one_is_not() {
+        let numbers = (1, 200, 60_000, u32::MAX, u64::MAX, u128::MAX, 0.5_f32, 0.5);
+        let negative = (-1, -100, -30_000, i32::MIN, i64::MIN, (), true);
+        let collections = [1, 40, 300, 70_000].map(|length: usize| {
+            let map = BTreeMap::from_iter((0..length).map(|key| (key, ())));
+            ("x".repeat(length), vec![7; length], map)
+        });
+        let encoded = rmp_serde::to_vec(&(numbers, negative, collections)).unwrap();
+
+        let followed = [encoded.as_slice(), &[1]].concat();
+        assert!(take_value(&mut followed.as_slice()) == Some(&encoded[..]));
+        assert!(take_value(&mut &encoded[..encoded.len() - 1]).is_none());
+    }
+}

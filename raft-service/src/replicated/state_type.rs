@@ -1,0 +1,98 @@
+//! Hides the type of a state. Only this file and the digest are compiled again for each of the user's states.
+
+use std::any::{Any, type_name};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+
+use raft_core::StateMachineError;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The encoding in which a state is written. Both are always read.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Encoding {
+    MessagePack,
+    Json,
+}
+
+/// The facts about a type of state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StateType {
+    pub(crate) name: &'static str,
+    pub(super) encoding: Encoding,
+    pub(super) retired_fields: &'static [&'static str],
+    /// The error has the path of the value that cannot be read. The bytes after a MessagePack value stay in the input.
+    pub(super) decode: fn(Encoding, &mut Input<'_>) -> Decoded,
+}
+
+/// A state of any type.
+pub(super) trait State: Any + Send {
+    fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError>;
+}
+
+pub(super) type Decoded = Result<Box<dyn State>, StateMachineError>;
+
+/// Serde reads and writes a few bytes at a time, which must not cost a dynamic call.
+pub(super) type Input<'a> = BufReader<&'a mut dyn Read>;
+pub(super) type Output<'a> = BufWriter<&'a mut dyn Write>;
+
+/// The usual capacity of a pipe.
+pub(super) const BUFFER_BYTES: usize = 64 << 10;
+
+impl StateType {
+    pub(super) fn of<S: Serialize + DeserializeOwned + Send + 'static>(
+        encoding: Encoding,
+        retired_fields: &'static [&'static str],
+    ) -> Self {
+        Self {
+            name: type_name::<S>(),
+            encoding,
+            retired_fields,
+            decode: decode::<S>,
+        }
+    }
+}
+
+impl<S: Serialize + Send + 'static> State for S {
+    fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError> {
+        match encoding {
+            Encoding::Json => serde_json::to_writer(out, self).map_err(StateMachineError::new),
+            Encoding::MessagePack => rmp_serde::encode::write_named(out, self).map_err(with_cause),
+        }
+    }
+}
+
+pub(super) fn input(from: &mut dyn Read) -> Input<'_> {
+    BufReader::with_capacity(BUFFER_BYTES, from)
+}
+
+pub(super) fn output(to: &mut dyn Write) -> Output<'_> {
+    BufWriter::with_capacity(BUFFER_BYTES, to)
+}
+
+fn decode<S: Serialize + DeserializeOwned + Send + 'static>(
+    encoding: Encoding,
+    from: &mut Input<'_>,
+) -> Decoded {
+    let state: S = match encoding {
+        Encoding::MessagePack => {
+            let mut packed = rmp_serde::Deserializer::new(from);
+            serde_path_to_error::deserialize(&mut packed).map_err(StateMachineError::new)?
+        }
+        Encoding::Json => {
+            let mut json = serde_json::Deserializer::from_reader(from);
+            let state = serde_path_to_error::deserialize(&mut json);
+            let state = state.map_err(StateMachineError::new)?;
+            json.end().map_err(StateMachineError::new)?;
+            state
+        }
+    };
+    Ok(Box::new(state))
+}
+
+fn with_cause(error: rmp_serde::encode::Error) -> StateMachineError {
+    match error {
+        // Its own message leaves out the cause, such as a full disk.
+        rmp_serde::encode::Error::InvalidValueWrite(cause) => io::Error::from(cause).into(),
+        error => StateMachineError::new(error),
+    }
+}

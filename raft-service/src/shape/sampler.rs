@@ -1,0 +1,222 @@
+//! Takes the [real samples](super::sampled) from the commands that a node applies.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use bytes::Bytes;
+use raft_core::checkpoint::StateDirectory;
+use raft_core::id::LogId;
+use raft_core::internal::program::{Gaps, RealSamples, TypeReader};
+use raft_core::sessions::machine_command;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{CommandVersions, DigestView, RestoreCheck};
+use raft_core::{Committed, Membership, SnapshotView, StateMachine, StateMachineError};
+
+use super::program::Shape;
+use super::sampled::Sampled;
+
+/// The samples of one node or host.
+pub(crate) struct Sampler {
+    shape: Shape,
+    /// Without a gap, a batch of commands costs only a look at this flag.
+    has_gaps: AtomicBool,
+    taken: RwLock<Taken>,
+}
+
+#[derive(Default)]
+struct Taken {
+    samples: RealSamples,
+    gaps: Gaps,
+    /// The types that were sampled since the start. A second sample would not help.
+    fresh: BTreeSet<String>,
+    /// `None` if the node stores nothing.
+    directory: Option<PathBuf>,
+}
+
+/// Shows each command to the sampler before the machine applies it.
+struct Watched {
+    machine: Box<dyn StateMachine>,
+    sampler: Arc<Sampler>,
+}
+
+const SAMPLES_MAX: usize = 64;
+const SAMPLE_BYTES_MAX: usize = 4 << 10;
+
+impl Sampler {
+    pub(crate) fn new(shape: Shape) -> Self {
+        Self {
+            shape,
+            has_gaps: AtomicBool::new(false),
+            taken: RwLock::default(),
+        }
+    }
+
+    /// Begins with the samples of earlier starts and of peers. Writes nothing.
+    pub(crate) fn begin(&self, samples: RealSamples, directory: Option<&Path>) {
+        let mut taken = self.write();
+        *taken = Taken {
+            samples,
+            directory: directory.map(Path::to_owned),
+            ..Taken::default()
+        };
+
+        if let Some(reader) = self.reader_with_gaps() {
+            self.find_gaps(reader, &mut taken);
+        }
+        if let Some(type_name) = taken.gaps.first() {
+            tracing::info!(
+                "edits of the values after `{type_name}` in a tuple are checked only once such a command was applied; named \
+                 fields are always checked"
+            );
+        }
+    }
+
+    /// Stores the samples with this program's shape. Blocks.
+    pub(crate) fn save(&self) {
+        self.save_taken(&self.write());
+    }
+
+    /// The same machine, whose commands are sampled if that can be necessary.
+    pub(crate) fn watch(self: &Arc<Self>, machine: Box<dyn StateMachine>) -> Box<dyn StateMachine> {
+        if self.reader_with_gaps().is_none() {
+            return machine;
+        }
+
+        let sampler = Arc::clone(self);
+        Box::new(Watched { machine, sampler })
+    }
+
+    /// Blocks if the command has a new sample.
+    fn observe(&self, command: &[u8]) {
+        let is_wanted = self.read().wanted_in(command).is_some();
+        let Some(reader) = self.shape.0.reader.filter(|_| is_wanted) else {
+            return;
+        };
+
+        let mut taken = self.write();
+        while let Some((type_name, sample)) = taken.wanted_in(command) {
+            taken.add(type_name, sample);
+            self.find_gaps(reader, &mut taken);
+        }
+        self.save_taken(&taken);
+    }
+
+    fn reader_with_gaps(&self) -> Option<TypeReader> {
+        let types = &self.shape.0;
+        types.reader.filter(|_| types.command.has_opaque_part())
+    }
+
+    fn find_gaps(&self, reader: TypeReader, taken: &mut Taken) {
+        taken.gaps = reader.gaps(&taken.samples);
+        self.has_gaps
+            .store(taken.gaps.first().is_some(), Ordering::Relaxed);
+    }
+
+    fn save_taken(&self, taken: &Taken) {
+        if let (Some(directory), Some(reader)) = (&taken.directory, self.shape.0.reader)
+            && !taken.samples.is_empty()
+        {
+            Sampled::new(taken.samples.clone(), reader.shape(&taken.samples)).save(directory);
+        }
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Taken> {
+        self.taken.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Taken> {
+        self.taken.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Taken {
+    /// The name of a type and its sample, if `command` has one that is worth taking.
+    fn wanted_in(&self, command: &[u8]) -> Option<(String, Vec<u8>)> {
+        let (type_name, sample) = self.gaps.sample_in(command)?;
+        let fits = sample.len() <= SAMPLE_BYTES_MAX && self.fresh.len() < SAMPLES_MAX;
+
+        (fits && !self.fresh.contains(type_name)).then(|| (type_name.to_owned(), sample.to_vec()))
+    }
+
+    fn add(&mut self, type_name: String, sample: Vec<u8>) {
+        self.fresh.insert(type_name.clone());
+        self.samples.insert(type_name, sample);
+
+        // The older samples may be of types that no longer exist. A needed one is taken again.
+        if self.samples.len() > SAMPLES_MAX {
+            self.samples.retain(|name, _| self.fresh.contains(name));
+        }
+    }
+}
+
+impl StateMachine for Watched {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        if self.sampler.has_gaps.load(Ordering::Relaxed) {
+            for committed in batch {
+                if let Ok(Some(command)) = machine_command(&committed.command) {
+                    self.sampler.observe(&command);
+                }
+            }
+        }
+        self.machine.apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.machine.snapshot()
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        self.machine.snapshot_for_purge()
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        self.machine.digest_view()
+    }
+
+    fn state_directory(&self) -> Option<StateDirectory> {
+        self.machine.state_directory()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        self.machine.restore(meta, from)
+    }
+
+    fn backup_kind(&self) -> String {
+        self.machine.backup_kind()
+    }
+
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        self.machine.restore_check()
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        self.machine.command_versions()
+    }
+
+    fn upgrade_first_format(&self, command: Bytes) -> Bytes {
+        self.machine.upgrade_first_format(command)
+    }
+
+    fn last_applied(&self) -> Option<LogId> {
+        self.machine.last_applied()
+    }
+
+    fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
+        self.machine.advance_to(through)
+    }
+
+    fn membership_changed(&mut self, at: LogId, membership: &Membership) {
+        self.machine.membership_changed(at, membership);
+    }
+
+    fn may_block(&self) -> bool {
+        self.machine.may_block()
+    }
+}
