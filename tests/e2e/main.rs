@@ -38,6 +38,8 @@ mod logs;
 #[cfg(any(feature = "tcp", feature = "quic"))]
 mod matrix;
 mod newcomers;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod old_backups;
 #[cfg(all(feature = "wal", feature = "tls"))]
 mod operating;
 mod own_backends;

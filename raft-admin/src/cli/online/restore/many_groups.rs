@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::cancel::give_up;
+use super::dropped_fields::Loader;
 use super::identity;
 use super::plan::{Job, Plan, candidate};
 use super::reservations::Reservations;
@@ -80,11 +81,18 @@ pub(crate) async fn restore(
         announce(&plan, times);
     }
 
+    let loader = if is_confirmed {
+        None
+    } else {
+        Box::pin(Loader::find(session)).await
+    };
+
     let tally = tally_of(&plan, &catalog, done_before);
     let work = Work {
         inventory: &inventory,
         catalog: &catalog,
         mode,
+        loader: loader.as_ref(),
     };
     work.run(&plan.jobs, &tally).await;
 

@@ -1,6 +1,7 @@
 //! Restores a group from a file or from standard input.
 
 mod cancel;
+mod dropped_fields;
 mod hashicorp;
 mod identity;
 pub(super) mod many_groups;
@@ -21,11 +22,12 @@ use indicatif::ProgressBar;
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::cancel::cancel;
+use self::dropped_fields::Loader;
 use super::client::Session;
 use crate::api::{Changed, Extended, NodeReport};
 use crate::backup::file::{Header, Verifier};
 use crate::backup::manifest;
-use crate::backup::stream::BackupStream;
+use crate::backup::stream::{BackupStream, pieces};
 use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::Candidate;
@@ -54,7 +56,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
                 let bytes = thousands(header.backup.snapshot.size);
                 format!("has {bytes} bytes, which only the state machine can verify")
             }),
-            None => describe(session, &mut input).await,
+            None => describe(session, &mut input, file).await,
         };
         let described = described.or_fail(cannot)?;
         say_text(&format_args!(
@@ -134,7 +136,11 @@ fn raw_index(session: &Session<'_>, file: &Path) -> io::Result<Option<u64>> {
 }
 
 /// Verifies a backup, says what it is, and warns if it is not of the group that would get it.
-async fn describe(session: &Session<'_>, input: &mut BackupInput) -> io::Result<String> {
+async fn describe(
+    session: &Session<'_>,
+    input: &mut BackupInput,
+    file: &Path,
+) -> io::Result<String> {
     let mut verifier = Verifier::default();
     input.read_into(&mut verifier)?;
     let hosted = verifier.hosted();
@@ -171,6 +177,15 @@ async fn describe(session: &Session<'_>, input: &mut BackupInput) -> io::Result<
         None
     };
     lines.extend(difference.map(|it| format!("warning: the backup is of a different group: {it}")));
+
+    // A pipe cannot be read again.
+    if !is_standard_stream(file)
+        && file.is_file()
+        && let Some(loader) = Loader::find(session).await
+    {
+        let warning = loader.warning(pieces(BackupInput::open(file)?)).await;
+        lines.extend(warning.map(|it| format!("warning: {it}")));
+    }
     Ok(lines.join("\n"))
 }
 

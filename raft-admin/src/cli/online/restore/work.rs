@@ -8,6 +8,7 @@ use axum::extract::Request;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
+use super::dropped_fields::Loader;
 use super::plan::Job;
 use super::reservations::Reservations;
 use super::unreserved;
@@ -32,6 +33,8 @@ pub(super) struct Work<'a> {
     pub(super) inventory: &'a Inventory<'a>,
     pub(super) catalog: &'a Catalog,
     pub(super) mode: Mode<'a>,
+    /// Set in a dry run, if the hosts can tell which fields a restore drops.
+    pub(super) loader: Option<&'a Loader<'a>>,
 }
 
 #[derive(Clone, Copy)]
@@ -164,7 +167,7 @@ impl Work<'_> {
         };
 
         let (group, route) = match self.mode {
-            Mode::DryRun => return self.describe(job, backup),
+            Mode::DryRun => return self.describe(job, backup, header).await,
             Mode::Unreserved => {
                 let group = match job.existing {
                     Some(group) => group.clone(),
@@ -237,13 +240,20 @@ impl Work<'_> {
             .ok_or_else(|| rejected(CANNOT_CREATE))
     }
 
-    fn describe(&self, job: &Job<'_>, backup: &Backup) -> Attempt {
+    async fn describe(&self, job: &Job<'_>, backup: &Backup, header: &Header) -> Attempt {
         let time = rfc3339(backup.time);
-        let work = match job.existing {
+        let mut work = match job.existing {
             Some(_) => format!("would be restored to {time}, and lose what was written since"),
             None if self.inventory.directory.is_none() => return Err(rejected(CANNOT_CREATE)),
             None => format!("would be created and restored to {time}"),
         };
+
+        if let Some(loader) = self.loader {
+            let file = self.catalog.read_as(backup, header).await;
+            if let Some(warning) = loader.warning(file.map_err(rejected)?).await {
+                work = format!("{work}; {warning}");
+            }
+        }
         Ok(Outcome::Planned(work))
     }
 }
