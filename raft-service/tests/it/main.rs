@@ -6,6 +6,8 @@
     reason = "the states of users have hash collections"
 )]
 
+mod dev;
 mod edits;
 mod suites;
 mod test_cluster;
+mod unusual_states;

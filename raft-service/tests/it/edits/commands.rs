@@ -1,8 +1,10 @@
 //! Edits of the commands and the responses.
 
-use chrono::NaiveDate;
+use std::collections::BTreeMap;
+
+use chrono::{Datelike as _, NaiveDate};
 use rust_decimal::Decimal;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use uuid::Uuid;
 
 use super::edit::Edit;
@@ -11,6 +13,32 @@ use super::shop::{Command, Item, Shipping, Shop};
 
 const KEEP_THE_ORDER: &str = "back in their order";
 const ADD_A_VARIANT: &str = "add a variant";
+
+/// An item that is due after 2030, and by the end of `LAST_YEAR`. No made-up sample is.
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "PlainItem")]
+struct Validated<const LAST_YEAR: i32 = 2031>(PlainItem);
+
+#[derive(Serialize, Deserialize)]
+struct PlainItem {
+    price: Decimal,
+    quantity: u32,
+    due: NaiveDate,
+    /// The year that is validated, if it is not that of `due`.
+    year: Option<i32>,
+}
+
+impl<const LAST_YEAR: i32> TryFrom<PlainItem> for Validated<LAST_YEAR> {
+    type Error = &'static str;
+
+    fn try_from(item: PlainItem) -> Result<Self, Self::Error> {
+        let year = item.year.unwrap_or(item.due.year());
+        let is_valid = (2031..=LAST_YEAR).contains(&year);
+        is_valid
+            .then_some(Self(item))
+            .ok_or("it is due too early or too late")
+    }
+}
 
 pub(super) fn edits() -> Vec<Edit> {
     vec![
@@ -21,6 +49,8 @@ pub(super) fn edits() -> Vec<Edit> {
         append_nested_variant(),
         sort_variants(),
         insert_nested_variant(),
+        sort_after_validated_value(),
+        relax_validation(),
         remove_variant(),
         add_field(),
         swap_fields(),
@@ -29,6 +59,7 @@ pub(super) fn edits() -> Vec<Edit> {
         append_response(),
         sort_responses(),
         add_response_field(),
+        flatten_response(),
     ]
 }
 
@@ -128,6 +159,29 @@ fn insert_nested_variant() -> Edit {
     Edit::new::<Shop<Command<Item, Shipping>>>(
         "insert a variant into an enum inside a command",
         Outcome::Rejected(["Courier was variant 1, and is variant 2", KEEP_THE_ORDER]),
+    )
+}
+
+pub(super) fn sort_after_validated_value() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Sorted {
+        Courier,
+        Post,
+    }
+
+    Edit::between::<Shop<Command<Validated>>, Shop<Command<Validated, Sorted>>>(
+        "reorder an enum that follows a validated value in a tuple",
+        Outcome::Rejected(["Post was variant 0, and is variant 1", KEEP_THE_ORDER]),
+    )
+}
+
+fn relax_validation() -> Edit {
+    Edit::between::<Shop<Command<Validated>>, Shop<Command<Validated<2040>>>>(
+        "accept more values in a `try_from`, and use one during the rollout",
+        Outcome::OldMembersWait {
+            field: "year",
+            value: "2040",
+        },
     )
 }
 
@@ -236,5 +290,31 @@ fn add_response_field() -> Edit {
     Edit::new::<Shop<Command, Response>>(
         "add a field to a response",
         Outcome::Rejected(["arrival: Option", ADD_A_VARIANT]),
+    )
+}
+
+fn flatten_response() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Response {
+        Placed {
+            total: Decimal,
+        },
+        #[serde(serialize_with = "flattened")]
+        Cancelled,
+    }
+
+    #[derive(Default, Serialize)]
+    struct Reasons {
+        #[serde(flatten)]
+        by_code: BTreeMap<String, String>,
+    }
+
+    fn flattened<S: Serializer>(serializer: S) -> Result<S::Ok, S::Error> {
+        Reasons::default().serialize(serializer)
+    }
+
+    Edit::new::<Shop<Command, Response>>(
+        "use `flatten` in a response",
+        Outcome::FailsItsRequest(["was applied", "ByName"]),
     )
 }

@@ -3,13 +3,14 @@
 use raft_service::{Replicated, Service};
 
 use super::rollout::Outcome;
-use super::shop::{Layout, service};
+use super::shop::{Layout, Shop, service};
 
 #[derive(Clone, Copy)]
 pub(super) struct Edit {
     /// Its name in the manual.
     pub(super) name: &'static str,
-    pub(super) service: fn(Layout) -> Service,
+    pub(super) before: fn(Layout) -> Service,
+    pub(super) after: fn(Layout) -> Service,
     pub(super) outcome: Outcome,
 }
 
@@ -19,9 +20,19 @@ impl Edit {
         name: &'static str,
         outcome: Outcome,
     ) -> Self {
+        Self::between::<Shop, S>(name, outcome)
+    }
+
+    /// An edit that needs a different shop to begin with.
+    pub(super) fn between<Old, New>(name: &'static str, outcome: Outcome) -> Self
+    where
+        Old: Replicated<Response: Send> + Default,
+        New: Replicated<Response: Send> + Default,
+    {
         Self {
             name,
-            service: service::<S>,
+            before: service::<Old>,
+            after: service::<New>,
             outcome,
         }
     }
@@ -33,6 +44,8 @@ impl Edit {
             Outcome::Rejected(_) => "rejected",
             Outcome::NoRollback(_) => "no rollback",
             Outcome::Waits { .. } => "waits",
+            Outcome::OldMembersWait { .. } => "old members wait",
+            Outcome::FailsItsRequest(_) => "the request fails",
             Outcome::KeepsTheLog(_) => "snapshots fail",
             Outcome::Stops(_) => "the replica stops",
             Outcome::Reported => "reported afterwards",

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, interval};
 use uuid::Uuid;
 
-use super::shop::{Call, DEADLINE, Layout, Shop, service};
+use super::shop::{Call, DEADLINE, Layout};
 
 /// The parts of a message that name the edit and the safe way.
 pub(super) type Words = [&'static str; 2];
@@ -27,6 +27,13 @@ pub(super) enum Outcome {
         shipping: &'static str,
         name: &'static str,
     },
+    /// An order whose item has this field, with this JSON, is applied only by upgraded members. The others follow after their upgrade.
+    OldMembersWait {
+        field: &'static str,
+        value: &'static str,
+    },
+    /// The response to a cancellation cannot be encoded, which affects nothing else.
+    FailsItsRequest(Words),
     /// The new build takes no snapshots, and keeps its log.
     KeepsTheLog(Words),
     /// An upgraded replica stops at the next order, which the old build then applies.
@@ -40,6 +47,7 @@ struct Rollout {
     layout: Layout,
     old: Build,
     new: Build,
+    edited: fn(Layout) -> Service,
     /// The number of acknowledged orders. Each has its number as its ID and its quantity.
     orders: u32,
 }
@@ -48,16 +56,18 @@ const PRICE: Decimal = Decimal::from_parts(1999, 0, 0, false, 2);
 const DUE: &str = "2031-02-28";
 
 pub(super) async fn roll_out(
+    original: fn(Layout) -> Service,
     edited: fn(Layout) -> Service,
     layout: Layout,
     expected: Outcome,
 ) -> Result<(), Failure> {
-    let old = Build::new(move || service::<Shop>(layout));
+    let old = Build::new(move || original(layout));
     let mut rollout = Rollout {
         cluster: TestCluster::start(3, &old).await?,
         layout,
         old,
         new: Build::new(move || edited(layout)),
+        edited,
         orders: 0,
     };
     for _ in 0..3 {
@@ -83,6 +93,7 @@ impl Rollout {
             Outcome::Rejected(words) => {
                 self.expect_rejection(3, &new, words).await?;
                 self.deploy(&[3], &old).await?;
+                self.expect_failed_check(3, words)?;
 
                 self.cluster.wipe(3).await?;
                 self.expect_rejection(3, &new, words).await?;
@@ -106,6 +117,13 @@ impl Rollout {
                 self.deploy(&[3, 2, 1], &new).await?;
                 self.place_as(1, command, shipping).await?;
                 self.expect_no_rollback([name, "is missing now"]).await
+            }
+            Outcome::OldMembersWait { field, value } => self.outrun_a_member(field, value).await,
+            Outcome::FailsItsRequest(words) => {
+                self.deploy(&[3, 2, 1], &new).await?;
+                let cancellation = Call::Execute(json!({"Cancel": id(0)}));
+                self.await_answer(1, &cancellation, words).await?;
+                self.deploy(&[1, 2, 3], &old).await
             }
             Outcome::KeepsTheLog(words) => {
                 self.deploy(&[3, 2, 1], &new).await?;
@@ -147,6 +165,24 @@ impl Rollout {
         }
     }
 
+    /// Places an order that node 1 cannot read yet.
+    async fn outrun_a_member(&mut self, field: &str, value: &str) -> Result<(), Failure> {
+        let new = self.new.clone();
+        self.deploy(&[3, 2], &new).await?;
+
+        self.orders += 1;
+        let mut command = order(self.orders, "Place", "Post");
+        let item = command.pointer_mut("/Place/1").unwrap();
+        let item = item.as_object_mut().unwrap();
+        item.insert(field.to_owned(), serde_json::from_str(value).unwrap());
+        self.call(3, &Call::Execute(command)).await?;
+
+        self.place(2).await?;
+        self.check_node(3).await?;
+        until_shown(["wait", "for an upgrade"], async || self.verdict(1).await).await?;
+        self.deploy(&[1], &new).await
+    }
+
     /// Starts a build on one node after the other, and places an order through each.
     async fn deploy(&mut self, nodes: &[usize], build: &Build) -> Result<(), Failure> {
         for node in nodes {
@@ -182,6 +218,23 @@ impl Rollout {
     ) -> Result<(), Failure> {
         match self.cluster.deploy(node, build).await {
             Ok(()) => self.await_stop(node, words).await,
+            Err(failure) => require(&failure.to_string(), &words),
+        }
+    }
+
+    /// The new program's `check` must find the reason too, beside the running node.
+    fn expect_failed_check(&self, node: usize, words: Words) -> Result<(), Failure> {
+        let directory = toml::Value::try_from(self.cluster.data_directory(node)?).unwrap();
+        let text = format!(
+            "cluster = 'test'
+             id = {node}
+             http = '127.0.0.1:1'
+             raft = {{ listen = '127.0.0.1:2', transport = 'tcp', directory = {directory} }}"
+        );
+
+        let service = (self.edited)(self.layout).configuration(move |_| Ok(text.clone()));
+        match service.check("unread.toml".as_ref()) {
+            Ok(()) => Err(Failure::new("`check` accepts the program")),
             Err(failure) => require(&failure.to_string(), &words),
         }
     }

@@ -78,18 +78,18 @@ pub(super) enum Response {
     Cancelled,
 }
 
-/// The part of `apply` that an edit can change.
+/// The part of the code that an edit can change.
 pub(super) trait Pricing: Send + Sync + 'static {
-    fn total(price: Decimal, quantity: u32) -> Decimal;
-}
+    const RETIRED_FIELDS: &'static [&'static str] = &[];
 
-pub(super) struct ListPrice;
-
-impl Pricing for ListPrice {
     fn total(price: Decimal, quantity: u32) -> Decimal {
         price * Decimal::from(quantity)
     }
 }
+
+pub(super) struct ListPrice;
+
+impl Pricing for ListPrice {}
 
 pub(super) trait Part: Serialize + DeserializeOwned + Send + Sync + 'static {}
 
@@ -106,6 +106,8 @@ enum Action {
 impl<C: Part, R: Part, D: Part, P: Pricing> Replicated for Shop<C, R, D, P> {
     type Command = C;
     type Response = R;
+
+    const RETIRED_FIELDS: &'static [&'static str] = P::RETIRED_FIELDS;
 
     fn apply(&mut self, _: EntryMeta, command: C) -> R {
         match convert(json!(command)) {

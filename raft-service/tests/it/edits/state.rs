@@ -1,6 +1,6 @@
 //! Edits of the state.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use chrono::NaiveDate;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::edit::Edit;
 use super::rollout::Outcome;
-use super::shop::{Command, Details, Payment, Response, Shop};
+use super::shop::{Command, Details, Payment, Pricing, Response, Shop};
 
 type With<D> = Shop<Command, Response, D>;
 
@@ -18,12 +18,17 @@ const GIVE_A_DEFAULT: &str = "#[serde(default)]";
 pub(super) fn edits() -> Vec<Edit> {
     vec![
         add_field_with_default(),
+        add_true_field(),
+        rebuild_rows(),
         reorder_and_widen(),
         insert_variant(),
         rename_field_in_code(),
         rename_field_with_alias(),
+        retire_optional_field(),
+        retire_required_field(),
         remove_field(),
         rename_field(),
+        rename_skipped_option(),
         rename_field_of_variant(),
         rename_variant(),
         add_field(),
@@ -45,6 +50,66 @@ fn add_field_with_default() -> Edit {
     }
 
     Edit::new::<With<Details>>("add a field with a default to the state", Outcome::Works)
+}
+
+/// The details with the further fields of `T`.
+#[derive(Serialize, Deserialize)]
+struct Extended<T> {
+    #[serde(flatten)]
+    details: Details,
+    #[serde(flatten)]
+    more: T,
+}
+
+/// Code that has retired the fields `coupon` and `visits`.
+struct Retiring;
+
+impl Pricing for Retiring {
+    const RETIRED_FIELDS: &'static [&'static str] = &["details.coupon", "visits"];
+}
+
+fn add_true_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Insurance {
+        #[serde(default = "yes")]
+        is_insured: bool,
+    }
+
+    fn yes() -> bool {
+        true
+    }
+
+    Edit::new::<With<Extended<Insurance>>>("add a field that defaults to `true`", Outcome::Works)
+}
+
+fn rebuild_rows() -> Edit {
+    #[derive(Clone, Serialize, Deserialize)]
+    #[serde(from = "Rows", into = "Rows")]
+    struct Shelves(HashMap<u8, u8>);
+
+    #[derive(Serialize, Deserialize)]
+    struct Rows {
+        rows: Option<Vec<(u8, u8)>>,
+    }
+
+    impl From<Rows> for Shelves {
+        fn from(stored: Rows) -> Self {
+            let initial = || (0..20).map(|shelf| (shelf, 1)).collect();
+            Self(HashMap::from_iter(stored.rows.unwrap_or_else(initial)))
+        }
+    }
+
+    impl From<Shelves> for Rows {
+        fn from(shelves: Shelves) -> Self {
+            let rows = Some(Vec::from_iter(shelves.0));
+            Self { rows }
+        }
+    }
+
+    Edit::between::<With<Extended<Shelves>>, With<Extended<Shelves>>>(
+        "rebuild a program that stores a `HashMap` as rows",
+        Outcome::Works,
+    )
 }
 
 fn reorder_and_widen() -> Edit {
@@ -109,18 +174,65 @@ fn rename_field_with_alias() -> Edit {
     )
 }
 
+fn retire_optional_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Visits {
+        #[serde(default)]
+        visits: u64,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Rating {
+        #[serde(default = "five")]
+        stars: u8,
+    }
+
+    fn five() -> u8 {
+        5
+    }
+
+    Edit::between::<With<Extended<Visits>>, Shop<Command, Response, Extended<Rating>, Retiring>>(
+        "retire a field that has a default, and add an unrelated one",
+        Outcome::Works,
+    )
+}
+
+#[derive(Serialize, Deserialize)]
+struct WithoutCoupon {
+    quantity: u32,
+    note: Option<String>,
+    holds: HashSet<Uuid>,
+    payment: Payment,
+}
+
+fn retire_required_field() -> Edit {
+    Edit::new::<Shop<Command, Response, WithoutCoupon, Retiring>>(
+        "retire a required field",
+        Outcome::NoRollback(["missing field `coupon`", "the program that wrote"]),
+    )
+}
+
 fn remove_field() -> Edit {
+    Edit::new::<With<WithoutCoupon>>(
+        "remove a field from the state, without retiring it",
+        Outcome::Rejected(["details.coupon", "RETIRED_FIELDS"]),
+    )
+}
+
+pub(super) fn rename_skipped_option() -> Edit {
     #[derive(Serialize, Deserialize)]
     struct Details {
         quantity: u32,
-        note: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        comment: Option<String>,
+        coupon: String,
         holds: HashSet<Uuid>,
         payment: Payment,
     }
 
     Edit::new::<With<Details>>(
-        "remove a required field from the state",
-        Outcome::NoRollback(["missing field `coupon`", "the program that wrote"]),
+        "rename an `Option` that has `skip_serializing_if`",
+        Outcome::Rejected(["details.note", KEEP_THE_NAME]),
     )
 }
 
