@@ -51,6 +51,7 @@ pub(super) enum Machine {
     Sink,
     SinkInSessions,
     Records { offers_frozen_copy: bool },
+    RecordsOfVectors,
 }
 
 /// The nodes, and the values that must exist as long as they run.
@@ -102,7 +103,11 @@ impl Shape {
             Machine::Sink => Box::new(Sink::of(self.state_bytes)),
             Machine::SinkInSessions => Box::new(Sessions::new(Sink::of(self.state_bytes))),
             Machine::Records { offers_frozen_copy } => {
-                let records = Records::of(self.state_bytes, offers_frozen_copy);
+                let records = Records::<bytes::Bytes>::of(self.state_bytes, offers_frozen_copy);
+                Box::new(TypedAdapter(InMemory::new(records)))
+            }
+            Machine::RecordsOfVectors => {
+                let records = Records::<Vec<u8>>::of(self.state_bytes, false);
                 Box::new(TypedAdapter(InMemory::new(records)))
             }
         }

@@ -13,7 +13,7 @@ use super::report::Report;
 use super::setting::Setting;
 use super::side_load::SideLoad;
 
-/// Measures a state of `mib` MiB, with and without a frozen copy.
+/// Measures a state of `mib` MiB, with and without a frozen copy, and one whose values are `Vec<u8>`.
 pub(super) async fn pauses(
     setting: Setting,
     mib: u64,
@@ -30,9 +30,16 @@ pub(super) async fn pauses(
         ("failed writes", ""),
     ];
 
-    for (offers_frozen_copy, with) in [(true, "with"), (false, "without")] {
+    let records = |offers_frozen_copy| Machine::Records { offers_frozen_copy };
+    let states = [
+        (records(true), "with"),
+        (records(false), "without"),
+        (Machine::RecordsOfVectors, "in `Vec<u8>` values, without"),
+    ];
+
+    for (machine, with) in states {
         let shape = Shape {
-            machine: Machine::Records { offers_frozen_copy },
+            machine,
             state_bytes: mib << 20,
             ..Shape::new(setting, 3, options).without_snapshots()
         };
