@@ -8,6 +8,8 @@ mod hosts;
 mod interrupted;
 mod jumps;
 mod later_format;
+#[cfg(feature = "tcp")]
+mod services;
 mod write;
 
 use std::fmt::Display;

@@ -1,5 +1,5 @@
 //! `format-2.txt` has a snapshot and then every kind of command that format 2 adds, one a line in hexadecimal. `REGENERATE=1`
-//! writes it. Never change it after the release of 0.1.4.
+//! writes it. Never change it.
 
 use std::fs;
 

@@ -1,0 +1,133 @@
+//! The data that a `Service` adds to its stores. The services are part of the fixtures, so they run within this test program.
+
+mod flags;
+#[cfg(all(feature = "sqlite", unix))]
+mod sqlite_cache;
+#[cfg(feature = "sqlite")]
+mod wiki;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use raft_backends::StoreKind;
+use raft_core::memory::Network;
+use raft_service::{Embedded, Failure, Service};
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::unpack;
+use crate::common::succeeds;
+use crate::processes::Processes;
+
+const FIFTH: &str = "0635bc6";
+
+/// Nodes or hosts on the WAL. Unlike those of a `TestCluster`, they start on existing data, and keep their build ids.
+struct Nodes {
+    running: BTreeMap<u64, Running>,
+    network: Network,
+    /// The ports and the folder.
+    site: Processes,
+}
+
+struct Running {
+    service: Embedded,
+    http: JoinHandle<()>,
+    /// The HTTP server stops when this is dropped.
+    serves: oneshot::Sender<()>,
+}
+
+impl Nodes {
+    fn empty(count: usize) -> Self {
+        Self {
+            running: BTreeMap::new(),
+            network: Network::new(),
+            site: Processes::unstarted(count),
+        }
+    }
+
+    fn unpacked(count: usize, name: &str) -> Self {
+        let nodes = Self::empty(count);
+        unpack(&format!("{FIFTH}-{name}"), StoreKind::Wal, &nodes.path(""));
+        nodes
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.site.data_directory(1).with_file_name(name)
+    }
+
+    /// Writes the file of a node that does not repair what it fails to read. Nothing listens on its Raft address.
+    fn configure(&self, id: u64) -> PathBuf {
+        let ports = &self.site.http_ports;
+        let peer = |(id, port)| {
+            format!("peers.{id} = {{ raft = '127.0.0.1:700{id}', http = '127.0.0.1:{port}' }}\n")
+        };
+        let peers: String = ports.iter().map(peer).collect();
+
+        let config = format!(
+            "cluster = 'fixture'
+             id = {id}
+             http = '127.0.0.1:{}'
+             self_repair = false
+             {peers}
+             [raft]
+             store = 'wal'
+             directory = '{id}'
+             transport = 'tcp'
+             listen = '127.0.0.1:700{id}'
+             wal.segment = '256KiB'
+             tuning = {{ election_timeout = '1s', disk_stall_timeout = '60s', disk_reserve = '0B' }}",
+            ports[&id],
+        );
+        let file = self.path(&format!("{id}.toml"));
+        fs::write(&file, config).unwrap();
+        file
+    }
+
+    /// Stops the node first, if it runs.
+    async fn start(&mut self, id: u64, service: Service) -> Result<(), Failure> {
+        self.stop(id).await;
+
+        let network = self.network.clone();
+        let service = service.transport(move |_| Ok(Box::new(network.transport(id))));
+        let service = service.start(self.configure(id)).await?;
+
+        let listener = TcpListener::bind(service.config().http.as_str()).await;
+        let server = service.http_server(listener.unwrap());
+        let (serves, dropped) = oneshot::channel();
+        let http = tokio::spawn(server.serve(service.router(), async { drop(dropped.await) }));
+
+        let running = Running {
+            service,
+            http,
+            serves,
+        };
+        self.running.insert(id, running);
+        Ok(())
+    }
+
+    async fn stop(&mut self, id: u64) {
+        if let Some(running) = self.running.remove(&id) {
+            drop(running.serves);
+            running.http.await.unwrap();
+            running.service.shutdown().await.unwrap();
+        }
+    }
+
+    /// Copies these files and folders to the new folder `name` in that of the variable `FIXTURES`.
+    fn publish(&self, name: &str, files: &[&str]) {
+        let out = std::env::var("FIXTURES").expect("FIXTURES names the directory to write");
+        let folder = Path::new(&out).join(format!("{name}-wal"));
+        fs::create_dir(&folder).unwrap();
+
+        let copied = Command::new("cp")
+            .arg("-R")
+            .args(files)
+            .arg(folder)
+            .current_dir(self.path(""))
+            .output();
+        succeeds(&copied.unwrap());
+    }
+}
