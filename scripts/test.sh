@@ -53,15 +53,14 @@ else
   options+=(--features "$features")
 fi
 
-skipped=()
+skipped=(${separator:+"$separator"} --skip ::long::)
 if ! command -v chromedriver >/dev/null; then
-  skipped=(${separator:+"$separator"} --skip in_a_browser::)
-  separator=""
+  skipped+=(--skip in_a_browser::)
   left_out+=$'\nLeft out: the tests in a browser, because chromedriver is missing'
   left_out+=" (Debian: apt-get install chromium chromium-driver)."
 fi
 if ! command -v promtool >/dev/null; then
-  skipped+=(${separator:+"$separator"} --skip alerts::promtool_)
+  skipped+=(--skip alerts::promtool_)
   left_out+=$'\nLeft out: the test of the alerts, because promtool is missing (Debian: apt-get install prometheus).'
 fi
 echo "$left_out"
@@ -87,22 +86,21 @@ jobs=()
 outputs="$(mktemp -d)"
 trap 'rm -rf "$outputs"' EXIT
 
-# The Bash of macOS takes an empty array for an unset variable, hence the long expansions.
 if [ $# != 0 ]; then
-  RAFT_EDITING=1 cargo test "${options[@]}" "$@" ${skipped[@]+"${skipped[@]}"}
+  RAFT_EDITING=1 cargo test "${options[@]}" "$@" "${skipped[@]}"
 else
   cargo test "${options[@]}" --no-run
   # The documentation examples use one core, so they run beside the other tests.
   beside cargo test "${options[@]}" --doc
   if command -v cargo-nextest >/dev/null; then
-    finish cargo nextest run "${options[@]}" ${skipped[@]+"${skipped[@]}"}
+    finish cargo nextest run "${options[@]}" "${skipped[@]}"
   else
     # Cargo runs one test binary at a time, and leaves cores idle at the end of each. So three sets of about equal length
     # run side by side: `programs`, the binaries named `it`, and the rest.
     RUST_TEST_THREADS=$((RUST_TEST_THREADS / 3 + 2))
     beside cargo test "${options[@]}" --no-fail-fast --test 'p*'
-    beside cargo test "${options[@]}" --no-fail-fast --lib --bins --test '[!pi]*'
-    finish cargo test "${options[@]}" --no-fail-fast --test 'i*' ${skipped[@]+"${skipped[@]}"}
+    beside cargo test "${options[@]}" --no-fail-fast --lib --bins --test '[!pi]*' "${skipped[@]}"
+    finish cargo test "${options[@]}" --no-fail-fast --test 'i*' "${skipped[@]}"
   fi
 fi
 printf '\nThe tests passed in %s s.\n%s\n' "$SECONDS" "$left_out"

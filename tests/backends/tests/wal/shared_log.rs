@@ -10,7 +10,6 @@ use raft_core::store::{StableKey, StoreError, Stores};
 use raft_core::units::ByteSize;
 use raft_store_wal::open_groups;
 use raft_test_backends::ShortLog;
-use raft_test_support::sampled;
 use tempfile::TempDir;
 
 use crate::used::segments_of;
@@ -33,46 +32,18 @@ fn backend() -> OnDirectory<TempDir> {
 
 raft_conformance::log_conformance!(ShortLog(backend()));
 
-/// `open_groups` is deprecated, so its other suites run only with `RAFT_LONG`. Without that variable they pass at once.
+/// `open_groups` is deprecated, so only the long tier runs its other suites.
 mod long {
-    use raft_conformance::transport::Verdict;
-
     use super::*;
-
-    /// The argument of a suite. The suites evaluate it inside each test, from which this returns outside the long tier.
-    macro_rules! if_long {
-        ($argument:expr) => {
-            if sampled(false, true) {
-                $argument
-            } else {
-                return Skip::skipped();
-            }
-        };
-    }
-
-    /// The result of a property.
-    trait Skip {
-        fn skipped() -> Self;
-    }
-
-    impl Skip for () {
-        fn skipped() {}
-    }
-
-    impl Skip for Verdict {
-        fn skipped() -> Self {
-            Self::Skipped("`RAFT_LONG`")
-        }
-    }
 
     fn open(directory: &Path) -> Stores {
         beside_another(directory).expect("open the stores")
     }
 
-    raft_conformance::stable_conformance!(if_long!(backend()));
-    raft_conformance::snapshot_conformance!(if_long!(backend()));
-    raft_conformance::file_conformance!(if_long!(backend()));
-    raft_conformance::kill_conformance!(directory(), open, if_long!(50));
+    raft_conformance::stable_conformance!(backend());
+    raft_conformance::snapshot_conformance!(backend());
+    raft_conformance::file_conformance!(backend());
+    raft_conformance::kill_conformance!(directory(), open, 50);
     #[cfg(target_os = "linux")]
-    raft_conformance::disk_conformance!(directory(), beside_another, if_long!(100));
+    raft_conformance::disk_conformance!(directory(), beside_another, 100);
 }
