@@ -13,7 +13,7 @@ pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};
 pub use crate::shape::{
     Comparison, Gaps, Mismatch, RealSamples, TypeReader, TypeShape, VariantId, Variants,
 };
-pub use crate::typed::response::decode_response;
+pub use crate::typed::node::decode_response;
 
 /// The shapes of a typed machine's commands and responses. `None` if they are bytes.
 pub fn shapes_of(machine: &CommandVersions) -> Option<[TypeShape; 2]> {

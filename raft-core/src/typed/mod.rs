@@ -71,10 +71,10 @@
 
 mod durable;
 mod host;
-mod node;
+pub(crate) mod node;
 mod panic;
 mod records;
-pub(crate) mod response;
+mod response;
 mod session;
 
 pub use crate::deprecated::typed::*;

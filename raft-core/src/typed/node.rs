@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::response::decode_response;
+use super::response::UNENCODABLE;
 use super::{TypedAdapter, TypedStateMachine};
 use crate::codec::{self, CodecError};
 use crate::id::{LogId, NodeId};
@@ -189,6 +189,17 @@ const _: () = assert!(codec::LARGE_BYTES_MAX == crate::config::ENTRY_BYTES_LIMIT
 pub(super) fn proposal<S: TypedCommands>(command: &S::Command) -> Result<Bytes, CodecError> {
     let bytes = codec::encode_command(command, S::LARGE_COMMANDS)?;
     Ok(S::proposal(bytes.into()))
+}
+
+/// Decodes the response to a typed command.
+///
+/// # Errors
+/// [`TypedError::UnencodableResponse`], or [`TypedError::Codec`] if this program cannot read the response.
+pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, TypedError> {
+    if bytes == UNENCODABLE {
+        return Err(TypedError::UnencodableResponse);
+    }
+    Ok(codec::decode_response(bytes)?)
 }
 
 #[cfg(test)]

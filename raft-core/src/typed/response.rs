@@ -1,16 +1,14 @@
-//! Encodes and decodes the responses of typed machines (rule 311).
+//! Encodes the responses of typed machines (rule 311).
 
 use bytes::Bytes;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use super::node::TypedError;
 use crate::codec;
 use crate::id::LogId;
 
 /// Takes the place of a response that cannot be encoded. Session tables store it, so it must never change, and it names no
 /// cause, which may differ between members. Its first eight bytes are random, so no earlier response equals it.
-const UNENCODABLE: &[u8] = b"\xf7\x5c\xb1\x0e\x93\xd4\x6a\xe8unencodable response";
+pub(super) const UNENCODABLE: &[u8] = b"\xf7\x5c\xb1\x0e\x93\xd4\x6a\xe8unencodable response";
 
 /// The command in `entry` is applied, so neither a limit nor an error may stop the replica: every member would stop.
 #[inline]
@@ -27,17 +25,6 @@ fn substitute(entry: LogId, error: &codec::CodecError) -> Bytes {
     Bytes::from_static(UNENCODABLE)
 }
 
-/// Decodes the response to a typed command.
-///
-/// # Errors
-/// [`TypedError::UnencodableResponse`], or [`TypedError::Codec`] if this program cannot read the response.
-pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, TypedError> {
-    if bytes == UNENCODABLE {
-        return Err(TypedError::UnencodableResponse);
-    }
-    Ok(codec::decode_response(bytes)?)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -47,7 +34,6 @@ mod tests {
         let random = [0xf7, 0x5c, 0xb1, 0x0e, 0x93, 0xd4, 0x6a, 0xe8];
         let stored = [&random[..], b"unencodable response"].concat();
 
-        let decoded = decode_response::<[u8; 28]>(&stored);
-        assert!(matches!(decoded, Err(TypedError::UnencodableResponse)));
+        assert_eq!(UNENCODABLE, stored);
     }
 }

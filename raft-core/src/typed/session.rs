@@ -6,8 +6,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use super::TypedNode;
-use super::node::{TypedCommands, TypedError, proposal};
-use super::response::decode_response;
+use super::node::{TypedCommands, TypedError, decode_response, proposal};
 use crate::node::Node;
 use crate::sessions::{Proposer, SessionClient, SessionError, SessionLimits, Sessions};
 

@@ -24,7 +24,7 @@ pub(crate) struct Remedies {
     pub(crate) digested_at: LogIndex,
     /// The entry at which its state was last compared. `None` if it was not since its start and its last restore.
     compared_at: Option<LogIndex>,
-    /// The number of those comparisons in a row in which it has not agreed.
+    /// How often in a row its state has changed since a comparison, and has still not agreed.
     mismatches: u32,
     /// The time at which this member next tells its need. `None` if it has none.
     pub(crate) asks_at: Option<Timestamp>,
@@ -75,13 +75,14 @@ impl Remedies {
     }
 
     pub(crate) fn note_compared(&mut self, agrees: bool) {
+        if agrees {
+            self.mismatches = 0;
+        } else if self.compared_at.is_some() && !self.is_compared() {
+            self.mismatches = self.mismatches.saturating_add(1);
+        }
+
         self.compared_at = Some(self.digested_at);
         self.asks_at = None;
-        self.mismatches = if agrees {
-            0
-        } else {
-            self.mismatches.saturating_add(1)
-        };
     }
 
     /// A different state has replaced the one that was compared.

@@ -8,7 +8,6 @@ use std::{fmt, io};
 use bytes::Bytes;
 
 use super::jobs::{Frozen, Job, OpenRestore, Progress, Replaced};
-use super::outdated::decline;
 use super::replacing::make_snapshot;
 use super::spooling::Spooling;
 use super::trial::{SharedLog, Staged, Trial, TrialRequest};
@@ -200,7 +199,7 @@ impl Applier {
         let mut progress = Progress::default();
         for job in jobs {
             if self.is_outdated() {
-                decline(job, &mut progress);
+                Self::decline(job, &mut progress);
             } else if let Err(reason) = self.do_job(job, &mut progress) {
                 self.halt_or_fail(reason, &mut progress)?;
             }

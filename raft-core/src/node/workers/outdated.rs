@@ -43,19 +43,22 @@ impl Applier {
         self.unknown_entry = Some(unknown_entry);
         Ok(())
     }
-}
 
-/// Answers a job that was given before the replica has learnt of the halt.
-#[cold]
-pub(super) fn decline(job: Job, progress: &mut Progress) {
-    match job {
-        Job::TakeSnapshot | Job::SnapshotForPurge => progress.frozen.push(None),
-        Job::FreezeForMember(delivery) => progress.unstored.push(UnstoredState {
-            delivery: *delivery,
-            views: None,
-        }),
-        // The replica stops waiting for these.
-        Job::Apply(_) | Job::End(_) | Job::Restore(_) | Job::LocateState | Job::PrepareTrial(_) => {
+    /// Answers a job that was given before the replica has learnt of the halt.
+    #[cold]
+    pub(super) fn decline(job: Job, progress: &mut Progress) {
+        match job {
+            Job::TakeSnapshot | Job::SnapshotForPurge => progress.frozen.push(None),
+            Job::FreezeForMember(delivery) => progress.unstored.push(UnstoredState {
+                delivery: *delivery,
+                views: None,
+            }),
+            // The replica stops waiting for these.
+            Job::Apply(_)
+            | Job::End(_)
+            | Job::Restore(_)
+            | Job::LocateState
+            | Job::PrepareTrial(_) => {}
         }
     }
 }

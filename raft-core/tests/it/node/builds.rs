@@ -249,7 +249,9 @@ async fn a_rollout_onto_new_disks_is_verified() {
     for node in [3, 2, 1] {
         rollout.replace_disk(node, Build::Shouting).await;
         rollout.cluster.all_reach(&lines(0..3)).await;
-        rollout.lead(node).await;
+
+        // Meanwhile it gets its vote back.
+        assert!(node == 1 || rollout.verifies_nothing().await);
     }
 
     assert!(rollout.only_verification().await.is_unanimous());
