@@ -9,12 +9,13 @@ use raft_admin::Raftctl;
 use raft_admin::terminal::say;
 use serde::de::DeserializeOwned;
 
+use crate::boxed::Boxed;
 use crate::config::Members;
 use crate::dev::{DevOptions, dev};
 use crate::logging::{Log, LogFormat};
 use crate::server::Runtime;
 use crate::service::{Parts, Service};
-use crate::untyped::{Application, Boxed};
+use crate::untyped::Application;
 
 /// One node of a replicated service.
 #[derive(Parser)]

@@ -9,9 +9,10 @@ use raft_backends::StoreKind;
 use raft_core::Network;
 use serde::de::DeserializeOwned;
 
+use crate::boxed::Boxed;
 use crate::server::Runtime;
 use crate::service::{Parts, Service};
-use crate::untyped::{Application, Boxed};
+use crate::untyped::Application;
 
 /// The flags of [`Service::dev`], for a program with its own `clap` command line.
 #[derive(Args, Clone, Debug)]

@@ -84,6 +84,7 @@
 
 mod app;
 pub mod backends;
+mod boxed;
 mod by_name;
 mod cli;
 pub mod config;

@@ -1,9 +1,8 @@
 //! Hides the program's types from the runtime.
 //!
 //! A generic function is compiled in the crate that uses it, and so is an `async` one, with all such functions that it calls.
-//! So the public methods only convert their arguments, and await a [`Boxed`] future that a plain function has made.
+//! So the public methods only convert their arguments, and await a [`Boxed`](crate::boxed::Boxed) future that a plain function has made.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use raft_admin::failure::Failure;
@@ -12,9 +11,6 @@ use serde::de::DeserializeOwned;
 use crate::app::App;
 use crate::config::{ServiceConfig, Source, TakeApp, take_app};
 use crate::host_app::HostApp;
-
-/// A future that is compiled in this crate.
-pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Opens the application with its settings of the type `A`. The variant decides what the service runs.
 pub(crate) enum Open<'a, A> {

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::link::{Hosted, Local, Stage};
 use super::target::Target;
-use crate::untyped::Boxed;
+use crate::boxed::Boxed;
 
 pub(super) type Work = Boxed<'static, ()>;
 

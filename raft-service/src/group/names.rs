@@ -11,9 +11,9 @@ use raft_core::id::GroupId;
 use tokio::time::timeout;
 
 use super::link::Link;
+use crate::boxed::Boxed;
 use crate::replicas::Replicas;
 use crate::request::note_failure;
-use crate::untyped::Boxed;
 
 /// [`Groups`](super::Groups) without its types.
 #[derive(Clone)]

@@ -16,10 +16,10 @@ use tokio::time::{Instant, sleep};
 
 use super::link::{Link, Local, Stage};
 use super::remote;
+use crate::boxed::Boxed;
 use crate::replicas::Replicas;
 use crate::request::note_effect;
 use crate::submission::{Failed, Submission, is_unknown, of_both};
-use crate::untyped::Boxed;
 
 /// A handle without its types.
 #[derive(Clone)]

@@ -24,10 +24,11 @@ use super::start::{Start, Started};
 use super::startup::{announce, credentials, history, prepare, warn_of};
 use super::stored_states;
 use super::upgrades::{snapshot_before_stop, watch_builds};
+use crate::boxed::Boxed;
 use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
 use crate::group::{Attachment, Link};
 use crate::service::{Parts, Service};
-use crate::untyped::{Application, Boxed};
+use crate::untyped::Application;
 
 /// A [`Service`] without the type of its settings.
 pub(crate) struct Runtime<'a> {

@@ -9,9 +9,9 @@ use raft_admin::failure::Failure;
 use raft_core::Network;
 use serde::de::DeserializeOwned;
 
+use crate::boxed::Boxed;
 use crate::server::Embedded;
 use crate::service::Service;
-use crate::untyped::Boxed;
 
 /// One version of your service, which stands for its executable in a [`TestCluster`](super::TestCluster).
 ///
