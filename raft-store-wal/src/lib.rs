@@ -36,7 +36,7 @@ pub use config::WalConfig;
 )]
 pub use groups::{WalGroups, open_groups};
 pub use host::open::{open_host, open_host_or_rebuild};
-pub use host::read_only::open_host_read_only;
+pub use host::read_only::{open_host_read_only, peek_at_host};
 pub use host::store::WalHostStore;
 pub use open::{open, open_or_rebuild, open_with, rebuild};
 pub use read_only::{open_group_read_only, open_read_only};

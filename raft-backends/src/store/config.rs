@@ -289,6 +289,17 @@ impl StoreConfig {
         self.with_provider(|provider, directory| provider.open_host_read_only(directory))
     }
 
+    /// As [`Self::open_host_read_only`], for a host that may be running. Any call on the result may fail for that reason. `None` unless
+    /// the directory has the write-ahead log of a host, which is the only store that keeps snapshots outside of their own files.
+    #[doc(hidden)]
+    pub fn peek_at_host(&self) -> Option<Result<ReadOnlyHostStore, StoreError>> {
+        #[cfg(feature = "wal")]
+        if self.name() == StoreKind::Wal.into() && self.is_of_host() {
+            return Some(raft_store_wal::peek_at_host(&self.directory));
+        }
+        None
+    }
+
     /// As [`Self::open_host_read_only`], but corruption is never an error: [`ReadOnlyHostStore::damage`] reports it, and
     /// [`Remains::read_group`] reads what is left of a group.
     ///

@@ -1,5 +1,6 @@
 //! Tells beforehand whether this program loads a `Replicated` state: for `check`, and for the plan of a restore.
 
+use std::fmt::Display;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -10,8 +11,10 @@ use axum::routing::post;
 use axum::{Json, Router};
 use raft_admin::failure::{Failure, OrFail as _};
 use raft_admin::server::Problem;
+use raft_core::id::GroupId;
 use raft_core::internal::states::snapshots_in;
-use raft_core::store::SnapshotStore as _;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::store::{ReadOnlyHostStore, SnapshotRead, SnapshotStore as _, StoreError};
 use serde_json::{Value, json};
 
 use super::build_file::identify;
@@ -28,12 +31,13 @@ struct Check {
     loaded: usize,
 }
 
+/// The newest snapshot of a group, if it has one.
+type Opened = Result<Option<(SnapshotMeta, Box<dyn SnapshotRead>)>, StoreError>;
+
 /// The folders of a data directory in which the stores keep snapshot files.
-const FOLDERS: [&str; 3] = ["snapshots", "host-snapshots", "groups"];
-/// The deepest are `host-snapshots/7/7` and `groups/7/snapshots`.
+const FOLDERS: [&str; 2] = ["snapshots", "groups"];
+/// The deepest are `snapshots/7/7` and `groups/7/snapshots`.
 const LEVELS_MAX: usize = 2;
-/// A running node may replace a snapshot while it is being opened.
-const OPENINGS_MAX: usize = 3;
 const BACKUP_BYTES_MAX: usize = u32::MAX as usize;
 
 /// Fails if this program would not load a snapshot in the data directory. Takes no lock, and writes nothing. Blocks.
@@ -51,9 +55,16 @@ pub(super) fn check(parts: &Parts, config: &ServiceConfig, is_host: bool) -> Res
     };
     check.builds.begin(identify(parts), Some(directory));
 
-    for folder in FOLDERS {
-        check.search(&directory.join(folder), LEVELS_MAX)?;
+    match config.raft.store_config().peek_at_host() {
+        Some(Ok(host)) => check.load_groups(&host)?,
+        Some(Err(error)) => check.load(Err(error), &directory.display())?,
+        None => {
+            for folder in FOLDERS {
+                check.search(&directory.join(folder), LEVELS_MAX)?;
+            }
+        }
     }
+
     if check.loaded == 0 && directory.exists() {
         tracing::info!(
             "{} has no snapshot, so no state was loaded: take one with `raftctl snapshot`, and check again",
@@ -70,6 +81,17 @@ pub(super) fn routes(state_type: StateType) -> Router {
 }
 
 impl Check {
+    fn load_groups(&mut self, host: &ReadOnlyHostStore) -> Result<(), Failure> {
+        if let Some(error) = host.damage() {
+            tracing::warn!(%error, "some states may be left out, because the log has changed while it was read, or is corrupt");
+        }
+
+        for group in host.catalog().keys() {
+            self.load(newest_of(host, *group), &format_args!("group {group}"))?;
+        }
+        Ok(())
+    }
+
     fn search(&mut self, folder: &Path, levels: usize) -> Result<(), Failure> {
         let cannot = || format!("cannot read {}", folder.display());
         let items = match fs::read_dir(folder) {
@@ -89,28 +111,37 @@ impl Check {
                 self.search(&folder.join(name), levels - 1)?;
             }
         }
-        self.load_newest(folder)
+        self.load(newest_in(folder), &folder.display())
     }
 
-    fn load_newest(&mut self, folder: &Path) -> Result<(), Failure> {
-        let snapshots = snapshots_in(folder.to_owned());
-        let open_newest = || {
-            let newest = snapshots.list()?.first().map(|meta| meta.id());
-            newest.map(|id| snapshots.open(id)).transpose()
-        };
-
-        let opened =
-            (1..OPENINGS_MAX).fold(open_newest(), |last, _| last.or_else(|_| open_newest()));
-        let opened = opened.or_fail(|| format!("cannot read {}", folder.display()))?;
-        let Some((meta, mut data)) = opened else {
-            return Ok(());
+    /// A running node may replace a snapshot while it is being opened, so only a state that does not load is a failure.
+    fn load(&mut self, opened: Opened, place: &dyn Display) -> Result<(), Failure> {
+        let (meta, mut data) = match opened {
+            Ok(Some(snapshot)) => snapshot,
+            Ok(None) => return Ok(()),
+            Err(error) => {
+                tracing::warn!(%error, "the state in {place} was not loaded: check again");
+                return Ok(());
+            }
         };
 
         self.loaded += 1;
         self.state_type
             .check_snapshot(&self.builds, &mut data, !self.is_host)
-            .map_err(|error| Failure::new(format!("{meta} in {}: {error}", folder.display())))
+            .map_err(|error| Failure::new(format!("{meta} in {place}: {error}")))
     }
+}
+
+fn newest_of(host: &ReadOnlyHostStore, group: GroupId) -> Opened {
+    let stores = host.open(group)?;
+    let newest = stores.snapshots()?.first().map(SnapshotMeta::id);
+    newest.map(|id| stores.open_snapshot(id)).transpose()
+}
+
+fn newest_in(folder: &Path) -> Opened {
+    let snapshots = snapshots_in(folder.to_owned());
+    let newest = snapshots.list()?.first().map(SnapshotMeta::id);
+    newest.map(|id| snapshots.open(id)).transpose()
 }
 
 /// A body without a state is a question whether this route exists.

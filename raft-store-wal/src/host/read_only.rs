@@ -38,6 +38,20 @@ use crate::directory::Segments;
 pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostStore, StoreError> {
     let directory = directory.as_ref().to_owned();
     let lock = share_with_readers(&directory)?;
+    open(directory, Some(lock))
+}
+
+/// As [`open_host_read_only`], without the lock, so the host may be running. Its writes can make any call fail, or look like
+/// corruption. The data that a call returns is still verified.
+///
+/// # Errors
+/// As [`open_host_read_only`].
+#[doc(hidden)]
+pub fn peek_at_host(directory: &Path) -> Result<ReadOnlyHostStore, StoreError> {
+    open(directory.to_owned(), None)
+}
+
+fn open(directory: PathBuf, lock: Option<DirectoryLock>) -> Result<ReadOnlyHostStore, StoreError> {
     let paths = Paths::new::<Segments>(&directory);
 
     let is_replacing = !exists(&paths.main)? && exists(&complete(&paths.main))?;
@@ -49,10 +63,10 @@ pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostSt
         });
     }
 
-    let (found, damage) = if is_of_host(&directory)? {
+    let (found, damage) = if lock.is_some() && is_of_host(&directory)? {
         read(&paths)?
     } else {
-        // A log that was set aside without the format file has no watermark either.
+        // A log that was set aside without the format file has no watermark either. That of a running host is ahead of the replay.
         let mut found = replay(&paths.main)?;
         let damage = found.take_damage(&paths.place());
         (found, damage)
@@ -87,7 +101,7 @@ struct Log {
     files: Files,
     losses: Losses,
     is_corrupt: bool,
-    _lock: DirectoryLock,
+    _lock: Option<DirectoryLock>,
 }
 
 impl Log {

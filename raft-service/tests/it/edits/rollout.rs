@@ -229,6 +229,7 @@ impl Rollout {
             "cluster = 'test'
              id = {node}
              http = '127.0.0.1:1'
+             peers.{node} = {{ raft = '127.0.0.1:2', http = '127.0.0.1:1' }}
              raft = {{ listen = '127.0.0.1:2', transport = 'tcp', directory = {directory} }}"
         );
 
