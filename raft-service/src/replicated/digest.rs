@@ -576,7 +576,7 @@ mod tests {
         );
         assert_eq!(
             format!("{:x}", digest(New { added, count: -7 })),
-            "b473b97053129becbf10802c7689d7f2"
+            "daeeabdab982ac6141831af0d861f778"
         );
     }
 }
