@@ -381,7 +381,7 @@ impl Exchange {
                 });
             }
 
-            let knows = self.record.is_read_by(member, &command.variants);
+            let knows = self.record.is_read_by(member, &command.contained);
             (!knows).then(|| self.unknown_to(member, command))
         })
     }

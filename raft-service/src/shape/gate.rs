@@ -41,6 +41,8 @@ pub(super) struct FirstUse {
     pub(super) group: GroupId,
     /// Its variants that were never used, or that a host lacks.
     pub(super) variants: Variants,
+    /// All its variants. A comparison reaches a nested one only through those around it.
+    pub(super) contained: Variants,
     pub(super) version: u16,
     pub(super) reply: oneshot::Sender<Result<(), ProposeError>>,
 }
@@ -104,8 +106,8 @@ impl Gate {
         };
     }
 
-    /// `None` if the payload has no held variant.
-    fn held_in(&self, payload: &Bytes) -> Option<Variants> {
+    /// The held variants of a payload, and all its variants. `None` if it has no held one.
+    fn held_in(&self, payload: &Bytes) -> Option<(Variants, Variants)> {
         if !self.holds_any.load(Ordering::Relaxed) {
             return None;
         }
@@ -118,7 +120,15 @@ impl Gate {
                 found.insert(variant);
             }
         });
-        (!found.is_empty()).then_some(found)
+        if found.is_empty() {
+            return None;
+        }
+
+        let mut contained = Variants::new();
+        self.shape.0.command.scan(&command, &mut |variant| {
+            contained.insert(variant);
+        });
+        Some((found, contained))
     }
 
     fn known(&self) -> RwLockReadGuard<'_, Known> {
@@ -139,7 +149,7 @@ impl ProgramHooks for Gate {
         version: &dyn Fn() -> Option<u16>,
         within: Option<Duration>,
     ) -> Option<Admission> {
-        let variants = self.held_in(payload)?;
+        let (variants, contained) = self.held_in(payload)?;
         let version = version()?;
 
         let queue = self.first_uses.clone();
@@ -149,6 +159,7 @@ impl ProgramHooks for Gate {
                 .send(FirstUse {
                     group,
                     variants,
+                    contained,
                     version,
                     reply,
                 })

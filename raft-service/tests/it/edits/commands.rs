@@ -114,7 +114,7 @@ fn append_variant() -> Edit {
     )
 }
 
-fn append_nested_variant() -> Edit {
+pub(super) fn append_nested_variant() -> Edit {
     #[derive(Serialize, Deserialize)]
     enum Shipping {
         Post,

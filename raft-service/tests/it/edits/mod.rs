@@ -65,6 +65,11 @@ async fn edits_of_values_with_names_work_or_are_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_variant_inside_an_old_command_waits() {
+    check(vec![commands::append_nested_variant()], 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_enum_after_a_validated_value_cannot_be_sorted() {
     check(vec![commands::sort_after_validated_value()], 1).await;
 }
