@@ -56,7 +56,7 @@ async fn a_diverged_member_is_named_everywhere_until_it_agrees_again() {
     }
 
     succeeds(group.node(1).propose("the same")).await;
-    // The finding ends by itself.
+    group.done("verify", EQUAL).await;
     group.done("wait", "healthy").await;
 }
 

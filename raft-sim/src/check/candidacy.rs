@@ -9,7 +9,8 @@ use super::{CheckResult, broken};
 impl Step<'_> {
     /// A node campaigns when it has heard no leader for too long, if it has a vote in its newest membership, or
     /// in one that is in force until that is committed. It may be the only node that can lead (thesis §4.2.2).
-    pub(crate) fn campaigns_when_due(&self) -> CheckResult {
+    /// One that waits for an upgrade leaves the first timeouts to the others.
+    pub(crate) fn campaigns_when_due(&self, is_outdated: bool) -> CheckResult {
         let Moment {
             local,
             took,
@@ -28,8 +29,9 @@ impl Step<'_> {
         let membership = self.raft.membership();
         let own = membership.priority(self.node);
         let mut voters = membership.voters().union(membership.outgoing());
-        let defers =
-            self.raft.is_drained() || voters.any(|voter| membership.priority(*voter) > own);
+        let defers = is_outdated
+            || self.raft.is_drained()
+            || voters.any(|voter| membership.priority(*voter) > own);
         let must = self.raft.has_any_vote()
             && self.raft.is_free_to_campaign()
             && !defers

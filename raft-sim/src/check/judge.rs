@@ -68,7 +68,7 @@ impl Checks {
         step.has_no_long_lease(watched)?;
 
         step.campaigns_rightly(watched, step.replica.is_installing_snapshot())?;
-        step.campaigns_when_due()?;
+        step.campaigns_when_due(node.is_outdated())?;
         step.votes_as_who_it_is(node)?;
         step.claims_what_it_knows(node)?;
         step.strikes_off_who_is_over(nodes)?;
