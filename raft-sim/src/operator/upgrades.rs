@@ -39,8 +39,10 @@ pub(crate) struct Upgrades {
 
 /// The version of the commands that only the newer program knows.
 const NEWER: u16 = 1;
-/// The rate at which the operator upgrades a node that waits, for each millisecond, in a million.
-const UPGRADE_RATE: u64 = 300;
+/// The rate at which the operator looks for nodes that wait, for each millisecond, in a million.
+const LOOK_RATE: u64 = 10_000;
+/// It upgrades one of them at one look in this many.
+const LOOKS_PER_UPGRADE: u64 = 30;
 
 impl Upgrades {
     pub(crate) fn new(seed: u64) -> Option<Self> {
@@ -68,7 +70,9 @@ impl Upgrades {
     }
 
     fn prepare_start(&self, cluster: &mut Cluster, id: NodeId) {
-        if self.chance.coin() || self.is_complete.get() {
+        // Old programs must outlast some restarts to become a waiting majority.
+        let is_chosen = self.chance.coin() && (!self.waits || self.chance.coin());
+        if is_chosen || self.is_complete.get() {
             upgrade(cluster, id);
         }
 
@@ -89,7 +93,7 @@ impl Upgrades {
 
 impl Fault for Upgrades {
     fn tick(&self, cluster: &mut Cluster) -> CheckResult {
-        if !self.waits || !self.chance.is_time_for(UPGRADE_RATE) {
+        if !self.waits || !self.chance.is_time_for(LOOK_RATE) {
             return Ok(());
         }
 
@@ -104,7 +108,9 @@ impl Fault for Upgrades {
         if 2 * waiting.len() > cluster.members().len() {
             cluster.count("majorities that wait for an upgrade");
         }
-        if let Some(id) = self.chance.with(|chance| chance.pick(&waiting).copied()) {
+        if self.chance.below(LOOKS_PER_UPGRADE) == 0
+            && let Some(id) = self.chance.with(|chance| chance.pick(&waiting).copied())
+        {
             cluster.count("upgrades of waiting members");
             restart_upgraded(cluster, id);
         }
@@ -135,7 +141,7 @@ impl Fault for Upgrades {
         if is_upgraded(cluster, id) && self.chance.below(4) == 0 {
             write.version = NEWER;
         }
-        if self.waits && is_upgraded(cluster, id) && self.chance.below(50) == 0 {
+        if self.waits && is_upgraded(cluster, id) && self.chance.below(8) == 0 {
             write.use_relaxed_key();
         }
     }
