@@ -190,14 +190,14 @@ async fn a_new_rate_applies_to_a_snapshot_on_its_way_and_its_progress_only_grows
         config.snapshot_rate = Some(ByteSize(1 << 10));
     });
     let two = End::start(2);
-    // This would take more than two hours.
-    one.send_snapshot(&two, whole(&state(8 << 20)));
+    // This would take half an hour.
+    one.send_snapshot(&two, whole(&state(2 << 20)));
 
     let mut before = 0;
     loop {
         match one.control().await {
             Inbound::SnapshotProgressed { confirmed, .. } => {
-                assert!(before < confirmed && confirmed <= 8 << 20, "{confirmed}");
+                assert!(before < confirmed && confirmed <= 2 << 20, "{confirmed}");
                 before = confirmed;
                 one.transport.set_snapshot_rate(None);
             }
