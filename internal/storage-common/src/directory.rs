@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-pub use raft_core::internal::stores::exists;
 use raft_core::internal::stores::{
     WriteSize, host_format_files, record_format, share_host_directory, with_reserve,
 };
@@ -150,6 +149,15 @@ impl Paths {
         );
         Err(StoreError::damaged(place, "the watermark", &detail))
     }
+}
+
+/// Whether something is at `path`.
+///
+/// # Errors
+/// [`StoreError::Io`] if the system cannot tell.
+pub fn exists(path: &Path) -> Result<bool, StoreError> {
+    // The API check does not follow a re-export from a different crate.
+    raft_core::internal::stores::exists(path)
 }
 
 /// Completes an interrupted rebuild, and creates the store if the directory is new.
