@@ -3,6 +3,7 @@
 use std::fs::{read_dir, read_to_string};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
 /// The costs of one call on all members together.
@@ -60,6 +61,11 @@ impl Meter {
             bytes_written: each(bytes_written().saturating_sub(bytes_before)),
         }
     }
+}
+
+/// `TMPDIR` may be in memory, where a log is not preallocated and writes more than [`WRITE_BYTES`].
+pub(crate) fn directory_on_disk() -> TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
 /// Fails if no round stays within the expected costs. Heartbeats and elections add to a round, the more the slower the

@@ -12,7 +12,9 @@ use raft_store_wal::{WalConfig, open_host};
 use raft_transport_tcp::{TcpTransport, TransportConfig};
 use tokio::runtime::Handle;
 
-use crate::costs::{CALLS, Costs, Counters, Meter, PAYLOAD_BYTES, WRITE_BYTES, assert_costs};
+use crate::costs::{
+    CALLS, Costs, Counters, Meter, PAYLOAD_BYTES, WRITE_BYTES, assert_costs, directory_on_disk,
+};
 
 const GROUP: GroupId = GroupId::new(7);
 /// No stall of the machine lasts this long.
@@ -45,7 +47,7 @@ async fn start(directory: &Path) -> Vec<Host> {
 
 #[test]
 fn a_write_on_a_host_costs_no_more_than_before() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = directory_on_disk();
     let meter = Meter::new();
     let hosts = meter.runtime.block_on(start(directory.path()));
     let leader = hosts[0].node(GROUP).unwrap();

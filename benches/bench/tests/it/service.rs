@@ -10,7 +10,9 @@ use raft_kv::server::{ServeOptions, serve};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, interval};
 
-use crate::costs::{CALLS, Costs, Counters, Meter, PAYLOAD_BYTES, WRITE_BYTES, assert_costs};
+use crate::costs::{
+    CALLS, Costs, Counters, Meter, PAYLOAD_BYTES, WRITE_BYTES, assert_costs, directory_on_disk,
+};
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -110,7 +112,7 @@ async fn leader(ports: &[u16]) -> u16 {
 
 #[test]
 fn a_request_through_a_service_costs_no_more_than_before() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = directory_on_disk();
     let meter = Meter::new();
     let ports = start(&meter, directory.path());
 
