@@ -98,8 +98,8 @@ pub fn corrupt_paths(error: &dyn Error) -> Option<&[PathBuf]> {
     cause_of_type::<Corruption>(error).map(|corruption| corruption.paths.as_slice())
 }
 
-/// The error by which `apply` says that this program cannot understand an entry, although a newer one may. `cause` names the
-/// entry and what the program lacks. No effect of that entry may be durable.
+/// The error by which `apply` or `restore` says that this program cannot understand an entry or a snapshot, although a newer one
+/// may. `cause` names it and what the program lacks. No effect of it may be durable.
 ///
 /// Under a service the replica waits for an upgrade, and never calls its machine again. Any other node stops.
 #[cold]

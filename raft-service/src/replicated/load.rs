@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 
 use raft_core::StateMachineError;
+use raft_core::internal::program::not_understood;
 use raft_core::internal::states::skip_sessions;
 
 use super::builds::Builds;
@@ -14,7 +15,8 @@ use super::permission::may_drop;
 use super::state_type::{Decoded, Encoding, State, StateType, input};
 
 impl StateType {
-    /// Fails if a stored value would be dropped without [permission](super::permission).
+    /// Fails if a stored value would be dropped without [permission](super::permission). A replica that has received such a
+    /// state, or one that it cannot decode, waits for an upgrade.
     pub(super) fn load(self, builds: &Builds, from: &mut dyn Read) -> Decoded {
         let mut stored = Vec::new();
         from.read_to_end(&mut stored)?;
@@ -144,7 +146,7 @@ fn split_sessions(backup: &[u8]) -> Result<(&[u8], &[u8]), StateMachineError> {
 
 fn accept(dropped: &[DroppedField]) -> Result<(), StateMachineError> {
     if let Some(DroppedField { path, name, .. }) = dropped.iter().find(|it| !it.is_allowed) {
-        return Err(StateMachineError::new(format!(
+        return Err(not_understood(format!(
             "this program would lose the data in `{}` of the stored state. Start the program that wrote it. To rename the field, \
              give it #[serde(rename = {name:?})]. To delete its data, add {name:?} to Replicated::RETIRED_FIELDS",
             path.escape_debug()
@@ -158,7 +160,7 @@ fn accept(dropped: &[DroppedField]) -> Result<(), StateMachineError> {
 }
 
 fn unreadable(error: &StateMachineError) -> StateMachineError {
-    StateMachineError::new(format!(
+    not_understood(format!(
         "this program cannot read the stored state: {error}. Start the program that wrote it. In a new one, keep the types, keep \
          the stored names with #[serde(rename)], and give new fields #[serde(default)]"
     ))

@@ -38,6 +38,10 @@ trait Command: Serialize + DeserializeOwned + Send + Sync + 'static {}
 #[derive(Serialize, Deserialize)]
 struct Tally<C>(u64, PhantomData<C>);
 
+/// Keeps its commands.
+#[derive(Default, Serialize, Deserialize)]
+struct Codes<const LENGTH: usize>(Vec<Code<LENGTH>>);
+
 /// Each start gives it a different value, as a default from the clock does.
 #[derive(Default, Serialize, Deserialize)]
 struct Stamped {
@@ -99,6 +103,15 @@ impl<C: Command> Replicated for Tally<C> {
     }
 }
 
+impl<const LENGTH: usize> Replicated for Codes<LENGTH> {
+    type Command = Code<LENGTH>;
+    type Response = ();
+
+    fn apply(&mut self, _: EntryMeta, code: Self::Command) {
+        self.0.push(code);
+    }
+}
+
 impl Replicated for Stamped {
     type Command = ();
     type Response = ();
@@ -147,14 +160,19 @@ impl Fleet {
     /// Three members that have a replica and a vote each.
     async fn of<S: Replicated + Default>(is_hosted: bool) -> (Self, Vec<Group<S>>) {
         let mut fleet = Self::new(3, is_hosted);
+        let groups = fleet.found().await;
+        (fleet, groups)
+    }
+
+    async fn found<S: Replicated + Default>(&mut self) -> Vec<Group<S>> {
         let mut groups = Vec::new();
-        for handle in fleet.start_all::<S>(1..=3).await {
+        for handle in self.start_all::<S>(1..=3).await {
             groups.push(handle.group().await);
         }
 
         let node = groups[0].node().await.unwrap();
         until(async || membership(&node).await.voters().len() == 3).await;
-        (fleet, groups)
+        groups
     }
 
     async fn start<S: Replicated + Default>(&mut self, id: usize) -> Handle<S> {
@@ -277,6 +295,42 @@ async fn an_old_majority_waits_at_a_relaxed_validation_and_may_be_upgraded() {
             assert_eq!(upgraded.group().await.read(|it| it.0).await, Ok(2));
         }
         fleet.verdict_says(&["healthy"]).await;
+    }
+}
+
+#[tokio::test]
+async fn an_old_member_waits_with_a_snapshot_that_it_cannot_decode_also_after_a_restart() {
+    for is_hosted in [false, true] {
+        let mut fleet = Fleet::new(3, is_hosted);
+        for id in 1..=3 {
+            let short_log = "raft.tuning = { snapshots_retained = 1, trailing_entries = 0,";
+            fleet.cluster.edit(id, "raft.tuning = {", short_log);
+        }
+        fleet.found::<Codes<4>>().await;
+
+        let mut new = Vec::new();
+        for id in [1, 2] {
+            new.push(fleet.start::<Codes<8>>(id).await.group().await);
+        }
+        fleet.stop(3).await;
+
+        // Afterwards only the snapshots have the command.
+        new[0].execute(Code("12345678".into())).await.unwrap();
+        for group in &new {
+            group.read(|_| ()).await.unwrap();
+            let node = group.node().await.unwrap();
+            let end = node.snapshot().await.unwrap().id().index;
+            until(async || node.status().await.unwrap().raft.purged >= end).await;
+        }
+
+        let words = ["waits for an upgrade", "cannot read the stored state"];
+        for _ in 0..2 {
+            fleet.start::<Codes<4>>(3).await;
+            fleet.group_shows(new[0].id(), "/cluster", &words).await;
+        }
+
+        let upgraded = fleet.start::<Codes<8>>(3).await.group().await;
+        assert_eq!(upgraded.read(|it| it.0.len()).await, Ok(1));
     }
 }
 
