@@ -88,7 +88,7 @@ pub struct PendingGroup {
 pub enum RestoreStep {
     /// Makes these groups answer 503, whether they exist or not.
     Reserve(Vec<PendingGroup>),
-    /// Completes the list of reservations. Waits until each host has them on its disk, or its lease for writes is over.
+    /// Completes the list of reservations. Waits until each host that answers has them on its disk.
     Seal,
     /// Lets a group whose backup was rejected serve again, if it has existed before the restore.
     Release(Subject),

@@ -39,7 +39,6 @@ pub(super) struct Local {
     pub(super) full_hosts: Mutex<BTreeMap<u64, (Instant, String)>>,
     /// The groups into which this host is loading a backup.
     pub(super) loading: Mutex<BTreeSet<u64>>,
-    pub(super) write_leases: Mutex<WriteLeases>,
     /// The forgotten groups of which this host keeps a replica without a leader.
     pub(super) forgotten: Mutex<BTreeSet<u64>>,
     /// Whether this process has told a directory all its groups, because it has joined or because of a census.
@@ -56,15 +55,6 @@ pub(super) struct View {
     /// The replica of the directory with the greatest id, which supersedes all others.
     pub(super) directory: Option<ReplicaView>,
     pub(super) superseded: Vec<GroupId>,
-}
-
-/// The times at which this host is known to have missed no reservation of a restore.
-#[derive(Default)]
-pub(super) struct WriteLeases {
-    /// Confirmed by the directory, for all groups.
-    pub(super) of_host: Option<Instant>,
-    /// Confirmed by each group's voters, while the directory does not answer.
-    pub(super) of_groups: BTreeMap<u64, Instant>,
 }
 
 /// One for each task.
@@ -118,7 +108,6 @@ impl Local {
             waits: Mutex::default(),
             full_hosts: Mutex::default(),
             loading: Mutex::default(),
-            write_leases: Mutex::default(),
             forgotten: Mutex::default(),
             has_told_groups: AtomicBool::new(false),
             inboxes: Inboxes::default(),

@@ -93,17 +93,8 @@ pub(super) enum RestoreQuestion {
     IsStopped(u64),
     /// Set the replica of this group aside, if a restore has reserved it.
     Discard(Lineage),
-    /// May the sender acknowledge this write? The answer is `Rejected` if a restore discards it.
-    KeepsWrite(CommittedWrite),
-}
-
-/// A write that its group has committed, and that is not acknowledged yet.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct CommittedWrite {
-    pub(super) group: u64,
-    pub(super) index: u64,
-    /// The revision of the restores in the writer's copy, before it has proposed the write.
-    pub(super) revision: u64,
+    /// A host of 0.1.4 asks this before it acknowledges a write, with fields that are ignored. The answer is `Done`.
+    KeepsWrite {},
 }
 
 /// The response to a [`Request`].

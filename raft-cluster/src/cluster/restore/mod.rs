@@ -12,7 +12,6 @@ mod load;
 mod peers;
 mod prepare;
 mod set_aside;
-mod writes;
 
 use futures_util::future::{BoxFuture, join_all};
 use raft_core::Node;
@@ -23,7 +22,6 @@ pub(super) use self::peers::answer;
 use self::set_aside::set_aside;
 use super::creation::check_label;
 use super::local::{Local, invalid, rejected};
-use super::messages::CommittedWrite;
 use super::reserved;
 use super::state::{
     Command, Lineage, ReservationChange, RestoreChange, RestoreEntry, Stage, State,
@@ -89,15 +87,14 @@ impl<'a> Restores<'a> {
             .map_or(0, |it| it.read().restores.revision)
     }
 
-    /// Whether a client may be told that its write has succeeded, which the group has committed as `entry`. `false` if a restore
-    /// may discard it. `revision` is the [revision](Self::revision) before the proposal. This rarely needs I/O.
-    pub async fn may_acknowledge(self, group: GroupId, entry: LogId, revision: u64) -> bool {
-        let write = CommittedWrite {
-            group: group.get(),
-            index: entry.index.get(),
-            revision,
-        };
-        writes::may_acknowledge(self.local, write).await
+    /// Whether [`Self::check`] passes.
+    #[deprecated(
+        since = "0.1.5",
+        note = "call `check` before the proposal: a restore discards every write since its backup"
+    )]
+    #[expect(clippy::unused_async, reason = "the signature is released")]
+    pub async fn may_acknowledge(self, group: GroupId, _entry: LogId, _revision: u64) -> bool {
+        self.check(group).is_ok()
     }
 
     /// All restores that have not ended.

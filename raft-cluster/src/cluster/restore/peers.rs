@@ -4,10 +4,8 @@ use futures_util::future::join_all;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::Holding;
-use tokio::time::sleep;
 
 use super::commit::ready;
-use super::writes::{LEASE, is_discarded};
 use crate::api::Problem;
 use crate::api::directory::HostState;
 use crate::cluster::local::{ANSWER_WITHIN, Local};
@@ -15,7 +13,7 @@ use crate::cluster::messages::{Answer, Question, RestoreQuestion};
 use crate::cluster::state::Lineage;
 
 /// A host serves from its own copy, and after a restart from that copy's snapshot. A host that fails here learns of the
-/// reservations when it renews its lease.
+/// reservations when its copy catches up.
 pub(super) async fn persist_everywhere(local: &Local) {
     let hosts: Vec<u64> = local
         .roster()
@@ -24,11 +22,7 @@ pub(super) async fn persist_everywhere(local: &Local) {
         .map(|it| it.id)
         .collect();
 
-    let confirmed = confirming(local, &hosts, RestoreQuestion::Persist).await;
-    if confirmed.len() < hosts.len() {
-        // The margin is for a clock that runs slower than this one.
-        sleep(LEASE + LEASE / 10).await;
-    }
+    confirming(local, &hosts, RestoreQuestion::Persist).await;
 }
 
 /// Asks those of the hosts that are heard, and returns the ones that answer [`Answer::Done`].
@@ -67,10 +61,7 @@ pub(in crate::cluster) async fn answer(
             _ => Ok(Answer::Failed("no replica has stopped here".to_owned())),
         },
         RestoreQuestion::Discard(group) => discard(local, group).await,
-        RestoreQuestion::KeepsWrite(write) if is_discarded(local, write) => {
-            Ok(Answer::Rejected("a restore discards the write".to_owned()))
-        }
-        RestoreQuestion::KeepsWrite(_) => Ok(Answer::Done),
+        RestoreQuestion::KeepsWrite {} => Ok(Answer::Done),
     }
 }
 

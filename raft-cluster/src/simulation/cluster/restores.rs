@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft_core::consensus::TransferTarget;
 use raft_core::id::{GroupId, LogId};
 use raft_core::node::ProposeOptions;
 use raft_core::{Node, codec};
@@ -19,7 +18,7 @@ use super::troubles;
 use super::world::{SECOND, World, simulate};
 use crate::api::Problem;
 use crate::api::restore::{NewRestore, PendingGroup, RestoreStep, RestoreTarget, Subject};
-use crate::cluster::Directory;
+use crate::cluster::{Answer, Directory};
 use crate::group_name::ids_of;
 
 const NAMES: [&str; 4] = ["lost-a", "lost-b", "lost-c", "lost-d"];
@@ -322,90 +321,22 @@ fn a_cancellation_frees_a_name_only_when_its_group_cannot_return() {
     });
 }
 
-/// Commits a write through a host as a service does, and returns whether the host acknowledges it.
-async fn is_acknowledged(world: &World, host: u64, group: GroupId) -> bool {
-    let directory = world.directory(host).unwrap();
-    let node = world.host(host).unwrap().node(group).unwrap();
-
-    let revision = directory.restores().revision();
-    let (entry, _) = propose(&node, PAYMENT, ProposeOptions::new().forward())
-        .await
-        .unwrap();
-    directory
-        .restores()
-        .may_acknowledge(group, entry, revision)
-        .await
-}
-
 #[test]
-fn a_host_that_has_missed_the_reservation_acknowledges_no_write() {
+fn a_host_of_release_0_1_4_may_acknowledge_its_write() {
     simulate(0, async |world: &World| {
         let directory = start_hosts(world).await;
-        let record = directory.get_or_create(NAMES[0]).await.unwrap();
-        let group = GroupId::new(record.id);
-        restore_calm(world).await;
+        let cluster = world.host(1).unwrap().identity().cluster.to_string();
+        let write = serde_json::json!({ "group": 7, "index": 9, "revision": 0 });
+        let request = serde_json::json!({
+            "cluster": cluster,
+            "from": 2,
+            "to": 1,
+            "question": { "restore": { "keeps_write": write } },
+        });
 
-        // One voter loses the directory's leader, and leads the group with the help of a different one.
-        let leader = directory
-            .replica()
-            .unwrap()
-            .watch()
-            .borrow()
-            .leader
-            .unwrap()
-            .get();
-        let late = *record.voters.iter().find(|it| **it != leader).unwrap();
-        let node = replicas(world, group)
-            .find(|it| it.watch().borrow().leader == Some(it.id()))
-            .unwrap();
-        if node.id().get() != late {
-            node.transfer_leadership(TransferTarget::Node(late.into()))
-                .await
-                .unwrap();
-        }
-        world
-            .network
-            .state()
-            .cuts
-            .extend([(leader, late), (late, leader)]);
-        sleep(3 * SECOND).await;
-        assert!(is_acknowledged(world, late, group).await);
-
-        let directory = world.directory(leader).unwrap();
-        let restore = reserve(&directory).await;
-        assert!(!is_acknowledged(world, late, group).await);
-        assert!(!world.directory(late).unwrap().restores().has_name(NAMES[0]));
-
-        let cancel = RestoreStep::Cancel(vec![Subject::Name(NAMES[0].to_owned())]);
-        directory.step_restore(restore, cancel).await.unwrap();
-        sleep(SECOND).await;
-        assert!(is_acknowledged(world, late, group).await);
-    });
-}
-
-#[test]
-fn a_write_whose_response_is_overtaken_by_a_whole_restore_is_not_acknowledged() {
-    simulate(0, async |world: &World| {
-        let directory = start_hosts(world).await;
-        let group = GroupId::new(directory.get_or_create(NAMES[0]).await.unwrap().id);
-        let node = replicas(world, group).next().unwrap();
-        let restores = directory.restores();
-        let revision = restores.revision();
-        sleep(SECOND).await;
-
-        let write = async || {
-            propose(&node, 0, ProposeOptions::new().forward())
-                .await
-                .unwrap()
-                .0
-        };
-        let restore = reserve(&directory).await;
-        let before = write().await;
-        upload(world, restore, group, SECOND).await.unwrap();
-        let after = write().await;
-
-        assert!(!restores.may_acknowledge(group, before, revision).await);
-        assert!(restores.may_acknowledge(group, after, revision).await);
+        let request = serde_json::from_value(request).unwrap();
+        let answer = directory.answer(request).await;
+        assert!(matches!(answer, Answer::Done), "{answer:?}");
     });
 }
 

@@ -10,7 +10,6 @@ use axum::middleware::{Next, from_fn};
 use axum::response::IntoResponse as _;
 use axum::routing::get;
 use axum::{Json, Router};
-use raft_core::node::Outcome;
 use tokio::net::TcpListener;
 
 use super::application::{CounterFile, Filed};
@@ -237,8 +236,6 @@ async fn a_reserved_group_serves_neither_by_its_name_nor_through_an_earlier_hand
     let groups = handle();
     let _application = cluster.embed(1, service(&groups)).await;
     let group = groups.get_or_create(NAME).await.unwrap();
-    let id = group.node().await.unwrap().identity().group;
-    let replica = groups.replicas().await.unwrap().get(id).await.unwrap();
 
     let directory = groups.directory().await.unwrap();
     let new = json!({ "key": "", "command": "", "is_whole": true });
@@ -264,15 +261,6 @@ async fn a_reserved_group_serves_neither_by_its_name_nor_through_an_earlier_hand
         assert!(problem.message.contains("is being restored"), "{problem}");
     }
     assert_eq!(cluster.send(1, "GET", PATH).await.0, 503);
-
-    // Like a proposal that is under way, this one has passed every check before its commit.
-    let command = crate::replica::encode(&0_u64, false).unwrap();
-    let error = replica
-        .with_timeout(DEADLINE)
-        .execute_idempotent(command)
-        .await
-        .unwrap_err();
-    assert_eq!(error.outcome(), Outcome::Unknown);
 
     take(json!({ "cancel": [subject] })).await.unwrap();
     assert_eq!(group.execute(1).await.unwrap(), 1);
