@@ -16,7 +16,7 @@
 //! | a candidate has won | `election/mod.rs` | `outcome` |
 //! | an entry is truncated | `replication/follower.rs` | `on_append` |
 //! | a membership may change | `membership/mod.rs` | `may_step`, `check_quorum` |
-//! | a read may be served | `read/mod.rs` | `await_round`, `release_reads` |
+//! | a read may be served | `read/mod.rs` | `await_round`, `on_read_index`, `release_reads` |
 //! | the log is purged | `snapshot/mod.rs` | `purge_unneeded` |
 //! | the log skips ahead | `snapshot/jump.rs` | `close_jump` |
 //! | a leader in a host sends no heartbeats | `replication/idle.rs` | `needs_round`, `is_idle` |
@@ -60,6 +60,7 @@ pub use reasons::{LeadershipReason, Obstacle};
 pub use snapshot::restore::{Backup, Gathered, Gathering};
 pub(crate) use state::Integrity;
 pub(crate) use state::quorum::has_majority;
+pub(crate) use status::LogEnd;
 pub use status::{PeerStatus, RaftStatus};
 pub use stored_state::{Recovery, RecoveryError};
 

@@ -103,6 +103,17 @@ pub struct PeerStatus {
     pub command_version: Option<u16>,
 }
 
+/// The last entry of a log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogEnd {
+    pub(crate) id: LogId,
+    pub(crate) time: ClusterTime,
+    /// Whether it is of the current term, and not committed.
+    pub(crate) is_in_flight: bool,
+    /// Whether this node leads.
+    pub(crate) is_own: bool,
+}
+
 impl Raft {
     /// Whether a leadership transfer is in progress that rejects proposals.
     pub fn is_transferring(&self) -> bool {
@@ -198,12 +209,16 @@ impl Raft {
         (self.state.term(), self.state.committed)
     }
 
-    /// The index of the last entry, and its time if it is an uncommitted entry of the current term.
-    pub(crate) fn last_index_and_time_in_flight(&self) -> (LogIndex, Option<ClusterTime>) {
+    /// The last entry, as far as it tells the group's time.
+    pub(crate) fn log_end(&self) -> LogEnd {
         let log = &self.state.log;
-        let last = log.last().id;
-        let is_in_flight = last.term == self.state.term() && last.index > self.state.committed;
-        (last.index, is_in_flight.then(|| log.last_time()))
+        let id = log.last().id;
+        LogEnd {
+            id,
+            time: log.last_time(),
+            is_in_flight: id.term == self.state.term() && id.index > self.state.committed,
+            is_own: self.role.as_leader().is_some(),
+        }
     }
 
     /// The end of this leader's lease, and the last time as of which this node has applied every commit.

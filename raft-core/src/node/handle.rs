@@ -156,8 +156,8 @@ impl Node {
     /// An estimate of the group's current time, as `now` for a [named request](crate::sessions::execute_named). It costs no message,
     /// and advances while the group is idle.
     ///
-    /// It may be behind by the delay of a message. It is ahead by 0.1 % of the time without writes, and after an election by up to
-    /// all of that time, so never use it to decide that something has expired.
+    /// It is an upper bound, so never use it to decide that something has expired. It is ahead by 0.1 % of the time since this
+    /// node's last own command, and after an election or a restart by up to all of that time.
     ///
     /// `None` until this node has seen an entry before its commit, after its start and after it has installed a snapshot or a
     /// backup. Use [`ReadMode::Timed`] then.

@@ -65,7 +65,19 @@ impl Replica {
                 self.latency.appended(last, count, self.now);
             }
             Effect::Refused { count, .. } => self.counters.proposals_refused += count as u64,
-            Effect::Forwarded { count, .. } => self.counters.proposals_forwarded += count as u64,
+            Effect::Forwarded { forward, count } => {
+                self.counters.proposals_forwarded += count as u64;
+                self.group_clock.forwarded(forward, self.now);
+            }
+            Effect::ForwardAnswered {
+                forward,
+                term,
+                indexes,
+                ..
+            } if !indexes.is_empty() => {
+                let first = LogId::new(term, indexes.start);
+                self.group_clock.appended(forward, first);
+            }
             Effect::ForwardResponded { responses } => self.on_responses_accepted(&responses),
             // These need only an answer to their callers.
             Effect::ForwardAnswered { .. }
@@ -195,7 +207,10 @@ impl Replica {
 
     fn leaderless(&mut self, lasts: Duration, reason: LeadershipReason) {
         let node = self.identity.node;
-        log!(self, warn, %node, ?lasts, %reason, "no leader is known");
+        // A sole voter has reported its obstacle, which says more.
+        if !self.raft.waits_to_be_founded() {
+            log!(self, warn, %node, ?lasts, %reason, "no leader is known");
+        }
         self.publish(NodeEvent::Leaderless { lasts, reason });
     }
 

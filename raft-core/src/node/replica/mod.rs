@@ -208,7 +208,7 @@ impl Replica {
             applied: status.applied,
             published: Arc::new(Published::new()),
             view: None,
-            group_clock: published::GroupClock::default(),
+            group_clock: published::GroupClock::new(now),
             last_write: Sequence::default(),
             installed: LogIndex::ZERO,
             retention: Retention::new(status.snapshot.map_or(LogIndex::ZERO, |last| last.index)),
@@ -439,15 +439,14 @@ impl Replica {
 
     /// Lets the handles estimate the group's time.
     fn publish_time(&mut self) {
-        let (last, in_flight) = self.raft.last_index_and_time_in_flight();
-        if let Some(sample) = self.group_clock.observe(last, in_flight, self.now) {
+        if let Some(sample) = self.group_clock.observe(self.raft.log_end(), self.now) {
             self.published.set_time_sample(Some(sample));
         }
     }
 
     /// A new state may come from a backup, which moves the group's time forward.
     fn forget_time(&mut self) {
-        self.group_clock = published::GroupClock::default();
+        self.group_clock.forget();
         self.published.set_time_sample(None);
     }
 
