@@ -27,7 +27,7 @@ use raft_core::time::ClusterTime;
 use tokio::time::{Instant, timeout_at};
 
 use crate::gather::gather;
-use crate::request::{note_effect, note_failure};
+use crate::request::{Name, note_effect, note_failure};
 use crate::session::{LIMITS, LazySession};
 
 /// The local node, with commands as bytes. [`Group`](crate::Group) is the typed handle. A clone is a handle to the same node
@@ -129,11 +129,15 @@ impl Replica {
     /// [`Replica::named_requests`].
     ///
     /// # Errors
-    /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied.
+    /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied. An occasional
+    /// command has no session, so the answer to a later one does not settle that.
     pub async fn execute(&self, command: impl Into<Bytes>) -> Result<Bytes, SessionError> {
         let command = command.into();
         gather().await;
-        noted(self.session.execute(&command, self.timeout).await)
+
+        let time = || self.node().estimated_time();
+        let executed = self.session.execute_or_name(&command, self.timeout, time);
+        noted(executed.await)
     }
 
     /// As [`Replica::execute`], if the node's machine is an `M`.
@@ -184,12 +188,14 @@ impl Replica {
         })
     }
 
-    /// Asks the leader for the time from which a name's lifetime counts. In an idle group this takes a commit.
+    /// Asks the leader for a time that the group's has not passed. In an idle group this takes a commit.
     async fn read_time(&self, limits: NamedLimits) -> Result<ClusterTime, ReadError> {
         let within = limits.lifetime / 100;
+        let asked = Instant::now();
+
         // Boxed, so that this rare step does not enlarge the future of every command.
         let point = Box::pin(self.read_point(ReadMode::Timed { within })).await?;
-        Ok(point.time)
+        Ok(point.time.plus(within).plus(asked.elapsed()))
     }
 
     /// Applies a command at least once, without a session.
@@ -271,20 +277,17 @@ impl NamedRequests<'_> {
     /// # Errors
     /// As [`execute_named_with`].
     pub async fn execute(&self, name: u128, command: Bytes) -> Result<Bytes, SessionError> {
-        self.execute_from(name, None, command).await
+        self.execute_from(Name::new(name), command).await
     }
 
     /// As [`Self::execute`]. With the hash of the client's request, a retry may have a different command.
     pub(crate) async fn execute_from(
         &self,
-        name: u128,
-        request_hash: Option<u64>,
+        name: Name,
         command: Bytes,
     ) -> Result<Bytes, SessionError> {
         gather().await;
-        let mut executed = self
-            .execute_at(self.now, name, request_hash, command.clone())
-            .await;
+        let mut executed = self.execute_at(self.now, name, &command).await;
 
         // The estimate of the time was too early. A new deadline is safe only if no attempt can have been applied, because the
         // group has forgotten the name by now.
@@ -294,7 +297,7 @@ impl NamedRequests<'_> {
             && let Ok(Ok(now)) =
                 timeout_at(self.deadline, self.replica.read_time(self.limits)).await
         {
-            executed = self.execute_at(now, name, request_hash, command).await;
+            executed = self.execute_at(now, name, &command).await;
         }
         noted(executed)
     }
@@ -302,18 +305,32 @@ impl NamedRequests<'_> {
     async fn execute_at(
         &self,
         now: ClusterTime,
-        name: u128,
-        request_hash: Option<u64>,
-        command: Bytes,
+        name: Name,
+        command: &Bytes,
     ) -> Result<Bytes, SessionError> {
         let proposer = self.replica.session.proposer();
-        let left = self.deadline.saturating_duration_since(Instant::now());
-        match request_hash {
-            Some(hash) => {
-                execute_named_from(proposer, name, hash, command, self.limits, now, left).await
+        let limits = self.limits;
+        let left = || self.deadline.saturating_duration_since(Instant::now());
+
+        // The lifetime counts from the entry, which the leader may append at any time until the caller gives up.
+        let latest = now.plus(self.replica.timeout.min(limits.lifetime));
+
+        let Some(hash) = name.request_hash else {
+            let command = command.clone();
+            return execute_named_with(proposer, name.key, command, limits, latest, left()).await;
+        };
+
+        // A node of 0.1.4 has stored the anonymous hash, and so has any node that was asked at its own address.
+        for hash in [hash].into_iter().chain(name.anonymous_hash) {
+            let command = command.clone();
+            let call =
+                execute_named_from(proposer, name.key, hash, command, limits, latest, left());
+            match call.await {
+                Err(SessionError::NameReused) => {}
+                executed => return executed,
             }
-            None => execute_named_with(proposer, name, command, self.limits, now, left).await,
         }
+        Err(SessionError::NameReused)
     }
 }
 
@@ -364,29 +381,12 @@ impl Proposer for Local {
             None => options.forward(),
         };
 
-        let directory = self.directory.as_ref();
-        let revision = directory.map_or(0, |it| it.restores().revision());
         let proposed = self.node.propose_with(command, options).await;
         if let Err(ProposeError::TooNew { .. } | ProposeError::NewVariant { .. }) = proposed {
             // Fails outside of `unless_too_new`.
             let _ = IS_TOO_NEW.try_with(|is| is.set(true));
         }
-        let applied = proposed?;
-
-        if let Some(directory) = directory {
-            let group = self.node.identity().group;
-            if !directory
-                .restores()
-                .may_acknowledge(group, applied.id, revision)
-                .await
-            {
-                // The outcome is unknown, because the write stays if the restore is cancelled.
-                return Err(ProposeError::TimedOut {
-                    appended: Some(applied.id),
-                });
-            }
-        }
-        Ok(applied)
+        proposed
     }
 
     fn is_gone(&self) -> bool {

@@ -57,6 +57,7 @@ pub(crate) struct Parts {
     pub(crate) configuration: Option<ReadText>,
     pub(crate) admin: Box<dyn Fn(AdminOptions) -> AdminOptions + Send + Sync>,
     pub(crate) sessions: SessionLimits,
+    pub(crate) hashes_requests: bool,
     /// The shape, if it is known before the application is opened.
     pub(crate) shape: Option<Shape>,
     /// The type of a `Replicated` state, if it is known before the application is opened.
@@ -306,6 +307,13 @@ impl<A> Service<A> {
         self.parts.sessions = limits;
         self
     }
+
+    /// Saves the hash of each write, for routes that use no [`IdempotencyKey`](crate::IdempotencyKey).
+    #[doc(hidden)]
+    pub fn without_request_hashes(mut self) -> Self {
+        self.parts.hashes_requests = false;
+        self
+    }
 }
 
 impl Parts {
@@ -324,6 +332,7 @@ impl Parts {
             configuration: None,
             admin: Box::new(|options| options),
             sessions: SESSION_LIMITS,
+            hashes_requests: true,
             shape: None,
             stored_state: None,
             members: Members::Required,

@@ -5,8 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::node::{Outcome, ProposeError};
-use raft_core::sessions::{Proposer, SessionClient, SessionError, SessionLimits};
+use raft_core::sessions::{
+    NamedLimits, Proposer, SessionClient, SessionError, SessionLimits, execute_named_with,
+};
+use raft_core::time::ClusterTime;
 use tokio::time::{Instant, timeout_at};
+
+use crate::request::Name;
 
 /// Applies any number of concurrent commands exactly once each. The first one opens the session, as does the first
 /// one after a long pause, in which the session has expired.
@@ -14,10 +19,25 @@ use tokio::time::{Instant, timeout_at};
 pub struct LazySession<P> {
     proposer: P,
     limits: SessionLimits,
-    open: Mutex<Option<Arc<SessionClient<P>>>>,
+    slot: Mutex<Slot<P>>,
     /// Held while the session is being opened. Commands in an open session do not queue for it.
     opening: tokio::sync::Mutex<()>,
 }
+
+#[derive(Debug)]
+struct Slot<P> {
+    session: Option<Arc<SessionClient<P>>>,
+    last_command_at: Instant,
+    /// The number of commands that have found no session since `counted_since`.
+    commands: u32,
+    counted_since: Instant,
+}
+
+/// This many commands within [`STREAM_WITHIN`] are a stream. For that, a session is cheaper than a name for each command.
+const STREAM_COMMANDS: u32 = 16;
+const STREAM_WITHIN: Duration = Duration::from_secs(10);
+/// The time by which a random name outlasts the retries of its command.
+const NAME_MARGIN: Duration = Duration::from_secs(5);
 
 impl<P: Proposer + Clone> LazySession<P> {
     /// A session with the [`LIMITS`] that is not open yet.
@@ -27,10 +47,18 @@ impl<P: Proposer + Clone> LazySession<P> {
 
     /// As [`LazySession::new`], with different limits.
     pub fn with_limits(proposer: P, limits: SessionLimits) -> Self {
+        let now = Instant::now();
+        let slot = Slot {
+            session: None,
+            last_command_at: now,
+            commands: 0,
+            counted_since: now,
+        };
+
         Self {
             proposer,
             limits,
-            open: Mutex::default(),
+            slot: Mutex::new(slot),
             opening: tokio::sync::Mutex::default(),
         }
     }
@@ -53,7 +81,7 @@ impl<P: Proposer + Clone> LazySession<P> {
         let deadline = Instant::now() + within;
         let mut left = within;
         loop {
-            let open = self.slot().clone();
+            let open = self.slot().session.clone();
             let session = match open {
                 Some(session) => session,
                 None => {
@@ -74,10 +102,92 @@ impl<P: Proposer + Clone> LazySession<P> {
         }
     }
 
+    /// As [`Self::execute`], but an occasional command gets a random name, so that it takes one entry and waits for no session.
+    /// `time` estimates the group's time.
+    pub(crate) async fn execute_or_name(
+        &self,
+        command: &Bytes,
+        within: Duration,
+        time: impl FnOnce() -> Option<ClusterTime>,
+    ) -> Result<Bytes, SessionError> {
+        if let Some(count @ ..=STREAM_COMMANDS) = self.count_without_session()
+            && let Some(now) = time()
+        {
+            let begins_stream = count == STREAM_COMMANDS;
+            // Boxed, so that it does not enlarge the future of every command of a stream.
+            return Box::pin(self.execute_named(command, within, now, begins_stream)).await;
+        }
+        self.execute(command, within).await
+    }
+
+    /// Counts a command, and returns its number among the recent ones. `None` if a session is in use.
+    fn count_without_session(&self) -> Option<u32> {
+        let now = Instant::now();
+        let mut slot = self.slot();
+
+        // It would take an entry to find out that the session has expired.
+        if now - slot.last_command_at > self.limits.lifetime / 2 {
+            slot.session = None;
+        }
+        slot.last_command_at = now;
+        if slot.session.is_some() {
+            return None;
+        }
+
+        if now - slot.counted_since > STREAM_WITHIN {
+            slot.counted_since = now;
+            slot.commands = 0;
+        }
+        slot.commands = slot.commands.saturating_add(1);
+        Some(slot.commands)
+    }
+
+    async fn execute_named(
+        &self,
+        command: &Bytes,
+        within: Duration,
+        now: ClusterTime,
+        begins_stream: bool,
+    ) -> Result<Bytes, SessionError> {
+        let deadline = Instant::now() + within;
+
+        let mut limits = NamedLimits::default();
+        limits.lifetime = self.limits.lifetime.min(within + NAME_MARGIN);
+        limits.response_bytes_max = self.limits.response_bytes_max;
+        // A table full of idempotency keys must not stop other commands. The count of a stream bounds these names.
+        limits.table_bytes_max = u64::MAX;
+
+        let name = Name::random().key;
+        let named = execute_named_with(&self.proposer, name, command.clone(), limits, now, within);
+        let opening = async {
+            if begins_stream {
+                // If this fails, the next command tries again and reports the error.
+                drop(self.open_until(deadline).await);
+            }
+        };
+
+        match tokio::join!(named, opening).0 {
+            // A restore has moved the group's time forward, or the command fits only behind the shorter header of a session.
+            Err(
+                SessionError::Expired {
+                    outcome: Outcome::NeverApplied,
+                }
+                | SessionError::Unanswered {
+                    outcome: Outcome::NeverApplied,
+                    cause: ProposeError::TooLarge { .. },
+                },
+            ) => {
+                let left = deadline.saturating_duration_since(Instant::now());
+                self.execute(command, left).await
+            }
+            executed => executed,
+        }
+    }
+
     /// Ends the session, if it is open and no command is in progress. Otherwise it expires some time later.
     pub async fn close(&self, within: Duration) {
         let opening = self.opening.lock().await;
-        let session = self.slot().take();
+        let session = self.slot().session.take();
         drop(opening);
         if let Some(session) = session.and_then(Arc::into_inner) {
             // If this fails, the session expires.
@@ -97,20 +207,20 @@ impl<P: Proposer + Clone> LazySession<P> {
     /// Concurrent callers open the session only once.
     async fn open_once(&self, deadline: Instant) -> Result<Arc<SessionClient<P>>, SessionError> {
         let _opening = self.opening.lock().await;
-        if let Some(session) = self.slot().clone() {
+        if let Some(session) = self.slot().session.clone() {
             return Ok(session);
         }
         let within = deadline.saturating_duration_since(Instant::now());
         let opened = SessionClient::open(self.proposer.clone(), self.limits, within).await?;
-        Ok(Arc::clone(self.slot().insert(Arc::new(opened))))
+        Ok(Arc::clone(self.slot().session.insert(Arc::new(opened))))
     }
 
     fn forget(&self, expired: &Arc<SessionClient<P>>) {
-        self.slot().take_if(|now| Arc::ptr_eq(now, expired));
+        self.slot().session.take_if(|now| Arc::ptr_eq(now, expired));
     }
 
-    fn slot(&self) -> MutexGuard<'_, Option<Arc<SessionClient<P>>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    fn slot(&self) -> MutexGuard<'_, Slot<P>> {
+        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,6 +11,7 @@ use raft_core::sessions::{NamedLimits, SessionError};
 use tokio::time::timeout;
 
 use crate::replica::{Replica, unless_too_new};
+use crate::request::Name;
 
 /// A command, and the way in which its retries are made safe.
 pub(crate) struct Submission {
@@ -23,29 +24,13 @@ pub(crate) struct Submission {
     pub(crate) has_fallback: bool,
 }
 
-/// Identifies the repetitions of a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Name {
-    /// The hash of the idempotency key.
-    pub(crate) key: u128,
-    /// The hash of the client's request. `None` if only the commands can be compared.
-    pub(crate) request_hash: Option<u64>,
-}
-
 /// The reason why a [`Submission`] has no response.
 pub(crate) struct Failed {
     pub(crate) problem: Problem,
     /// Whether the command of an earlier version may succeed, and is safe to submit.
     pub(crate) needs_fallback: bool,
-}
-
-impl Name {
-    pub(crate) fn new(key: u128) -> Self {
-        Self {
-            key,
-            request_hash: None,
-        }
-    }
+    /// Whether the group is unavailable until an operator acts, so that the call should not wait.
+    pub(crate) is_lasting: bool,
 }
 
 impl Submission {
@@ -68,6 +53,13 @@ impl Submission {
         }
         executed.map_err(|error| Failed {
             needs_fallback: self.has_fallback && needs_fallback(&error, has_sessions),
+            is_lasting: matches!(
+                error,
+                SessionError::Unanswered {
+                    cause: ProposeError::Unprepared { .. },
+                    ..
+                }
+            ),
             problem: problem_of(error),
         })
     }
@@ -91,9 +83,7 @@ impl Submission {
             return Ok(replica.execute(command).await);
         };
         let requests = replica.named_requests(self.limits).await?;
-        Ok(requests
-            .execute_from(name.key, name.request_hash, command)
-            .await)
+        Ok(requests.execute_from(name, command).await)
     }
 }
 
@@ -102,6 +92,7 @@ impl<E: Into<Problem>> From<E> for Failed {
         Self {
             problem: error.into(),
             needs_fallback: false,
+            is_lasting: false,
         }
     }
 }

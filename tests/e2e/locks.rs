@@ -133,12 +133,14 @@ pub(crate) fn token_of((status, answer): &(u16, Value)) -> u64 {
     answer["granted"]["token"].as_u64().expect("it is granted")
 }
 
+/// Whether the session layer has a session or a named request.
 pub(crate) async fn has_sessions(nodes: &Processes, id: u64) -> bool {
     let metrics = text_of(nodes, id, "GET /raft/metrics").await;
-    let gauge = metrics
-        .lines()
-        .find(|line| line.starts_with("raft_sessions"));
-    !gauge.unwrap().ends_with(" 0")
+    let is_used = |name| {
+        let gauge = metrics.lines().find(|line| line.starts_with(name));
+        !gauge.unwrap().ends_with(" 0")
+    };
+    is_used("raft_sessions{") || is_used("raft_named_requests{")
 }
 
 async fn text_of(nodes: &Processes, id: u64, request: &str) -> String {

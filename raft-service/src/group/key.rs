@@ -9,8 +9,7 @@ use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use crate::request::{self, IDEMPOTENCY_KEY};
-use crate::submission::Name;
+use crate::request::{self, IDEMPOTENCY_KEY, Name};
 
 /// The key of a request that a client may repeat, for [`Group::execute_keyed`](crate::Group::execute_keyed). The default is
 /// no key.
@@ -18,9 +17,9 @@ use crate::submission::Name;
 /// As an argument of a handler, it is the header `Idempotency-Key`, or no key if the request lacks that. All clients and
 /// routes of a group share the keys, so use random ones.
 ///
-/// A call with a known key is a retry if it has the same command, or if it handles the same HTTP request: the same method, path,
-/// query, body and headers, apart from those of connections, proxies and traces. So a handler may put a `HashMap`, the time or a
-/// random ID into its command.
+/// A call with a known key is a retry if it has the same command, or if it handles the same HTTP request: the same site, client
+/// certificate, method, path, query, body and headers, apart from those of connections, proxies and traces. So a handler may put
+/// a `HashMap`, the time or a random ID into its command. If customers share a group, put the customer into the command too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IdempotencyKey(Key);
 
@@ -45,7 +44,7 @@ impl IdempotencyKey {
     }
 
     /// The same key, with the bytes that identify the client's request. They take the place of the HTTP request when a retry is
-    /// compared with the first attempt, so include everything that the client can choose.
+    /// compared with the first attempt, so include who is asking, and everything that the client can choose.
     ///
     /// Use it where the service does not see the request: in a spawned task, in a route that was not given to the
     /// [`Service`](crate::Service), or with a different protocol. Without it, only the commands are compared there.
@@ -73,10 +72,8 @@ impl IdempotencyKey {
                 Err(Problem::new(StatusCode::BAD_REQUEST, "refused", &text))
                     .inspect_err(request::note_failure)
             }
-            Key::Given(Name { key, request_hash }) => Ok(Some(Name {
-                key,
-                request_hash: request_hash.or_else(|| request::hash_for_key(group, key)),
-            })),
+            Key::Given(name) if name.request_hash.is_some() => Ok(Some(name)),
+            Key::Given(name) => Ok(Some(request::name_for_key(group, name.key))),
         }
     }
 }

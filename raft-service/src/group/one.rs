@@ -23,8 +23,8 @@ use super::subscription::Subscription;
 use super::target::Target;
 use crate::replica::{Replica, decode, encode};
 use crate::replicated::{InMemory, Replicated};
-use crate::request::note_failure;
-use crate::submission::{Name, Submission, of_both};
+use crate::request::{Name, note_failure};
+use crate::submission::{Submission, of_both};
 
 /// The handle through which a program uses a Raft group: commands, reads, leader tasks and subscriptions.
 ///
@@ -50,8 +50,12 @@ impl<S: Replicated> Group<S> {
     /// The group of a node that you have started yourself, without a service, as in a test. Its machine must be
     /// `Sessions::new(TypedAdapter(state.share()))`: reads of any other `state` would see no command.
     pub fn of_node(node: Node, state: &InMemory<S>) -> Self {
+        Self::of_replica(Replica::new(node), state)
+    }
+
+    pub(crate) fn of_replica(replica: Replica, state: &InMemory<S>) -> Self {
         Self::pinned(Local {
-            replica: Replica::new(node),
+            replica,
             view: state.view(),
         })
     }

@@ -2,7 +2,6 @@
 //!
 //! The body is the encoded command, and that of a successful answer the encoded response. A header has the rest.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use axum::Router;
@@ -20,7 +19,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::replicas::Replicas;
-use crate::submission::{Failed, Name, Submission};
+use crate::request::Name;
+use crate::submission::{Failed, Submission};
 
 /// A [`Submission`] without its command, as JSON. A later release may add fields.
 #[derive(Serialize, Deserialize)]
@@ -32,6 +32,8 @@ struct Envelope {
     name: u128,
     /// Missing if the sender is of 0.1.3.
     request_hash: Option<u64>,
+    /// Missing if the sender is of 0.1.4 or earlier.
+    anonymous_hash: Option<u64>,
     lifetime: Duration,
     response_bytes_max: u32,
     table_bytes_max: u64,
@@ -42,6 +44,7 @@ struct Envelope {
 const PATH: &str = "/commands";
 const ENVELOPE: HeaderName = HeaderName::from_static("raft-command");
 const NEEDS_FALLBACK: HeaderName = HeaderName::from_static("raft-needs-fallback");
+const IS_LASTING: HeaderName = HeaderName::from_static("raft-is-lasting");
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 /// The time for the other host to report its own timeout, which tells the outcome more exactly.
 const GRACE: Duration = Duration::from_secs(1);
@@ -53,13 +56,14 @@ pub(super) async fn submit(
     submission: &mut Submission,
     within: Duration,
 ) -> Result<Bytes, Failed> {
-    let name = *submission.name.get_or_insert_with(random_name);
+    let name = *submission.name.get_or_insert_with(Name::random);
     let envelope = Envelope {
         cluster: replicas.host().identity().cluster.to_string(),
         group,
         timeout: within,
         name: name.key,
         request_hash: name.request_hash,
+        anonymous_hash: name.anonymous_hash,
         lifetime: submission.limits.lifetime,
         response_bytes_max: submission.limits.response_bytes_max,
         table_bytes_max: submission.limits.table_bytes_max,
@@ -99,18 +103,13 @@ async fn read_answer(answer: Response) -> Result<Bytes, Failed> {
     Err(Failed {
         problem: Problem::new(head.status, &problem.code, &problem.message),
         needs_fallback: head.headers.contains_key(NEEDS_FALLBACK),
+        is_lasting: head.headers.contains_key(IS_LASTING),
     })
 }
 
 fn unknown(what: &str) -> Problem {
     let text = format!("the host of the group {what}: the command may have been applied");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", &text)
-}
-
-fn random_name() -> Name {
-    // The standard library takes the 128-bit key of this hash from the system's random numbers.
-    let random = RandomState::new();
-    Name::new(u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1)))
 }
 
 /// The receiving end, without a check of the permission.
@@ -162,6 +161,7 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Response, Fail
         name: Some(Name {
             key: envelope.name,
             request_hash: envelope.request_hash,
+            anonymous_hash: envelope.anonymous_hash,
         }),
         limits,
         sessions_since: envelope.sessions_since,
@@ -176,7 +176,8 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Response, Fail
 
 impl IntoResponse for Failed {
     fn into_response(self) -> Response {
-        let header = self.needs_fallback.then_some([(NEEDS_FALLBACK, "true")]);
-        (header, self.problem).into_response()
+        let fallback = self.needs_fallback.then_some([(NEEDS_FALLBACK, "true")]);
+        let lasting = self.is_lasting.then_some([(IS_LASTING, "true")]);
+        (fallback, lasting, self.problem).into_response()
     }
 }

@@ -90,7 +90,7 @@ fn hash_of_headers(headers: &HeaderMap) -> u64 {
 /// Whether a header describes the connection, the route through proxies, or a trace.
 ///
 /// Any other header may name the user or change the command. Ignoring such a one would acknowledge a write that was never applied,
-/// which is worse than rejecting a retry.
+/// which is worse than rejecting a retry. `asker.rs` takes the site from those that name it.
 fn varies_between_attempts(name: &str) -> bool {
     const PREFIXES: [&str; 4] = ["raft-", "x-b3-", "x-datadog-", "x-envoy-"];
     const NAMES: [&str; 28] = [

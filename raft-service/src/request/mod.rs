@@ -3,7 +3,9 @@
 //! Handlers do not pass their request to a [`Group`](crate::Group), so the guard keeps this in a task-local variable. Outside of a
 //! handler's task, the functions here do nothing.
 
+mod asker;
 mod hash;
+mod name;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,13 +16,17 @@ use raft_admin::server::Problem;
 use raft_core::id::GroupId;
 use raft_core::node::Outcome;
 
+pub(crate) use self::asker::name_in_address;
 use self::hash::RequestHash;
+pub(crate) use self::name::Name;
 
 /// The record of one request.
 #[derive(Default)]
 pub(crate) struct RequestRecord {
     /// `None` for a read without a key.
     hash: Option<RequestHash>,
+    /// The hash of the site and the client's certificate. `None` if the request has neither.
+    asker: Option<u64>,
     used_keys: BTreeSet<(GroupId, u128)>,
     /// Whether a command was applied, or may have been.
     pub(crate) has_effect: bool,
@@ -35,12 +41,16 @@ tokio::task_local! {
 }
 
 impl RequestRecord {
-    pub(crate) fn new(request: &mut Request) -> Self {
+    /// `is_node` tells whether a host name is that of a node, and not of a site.
+    pub(crate) fn new(request: &mut Request, is_node: impl Fn(&str) -> bool) -> Self {
         // A handler may also take a key from the path or the body.
-        let may_have_key =
-            !request.method().is_safe() || request.headers().contains_key(IDEMPOTENCY_KEY);
+        if request.method().is_safe() && !request.headers().contains_key(IDEMPOTENCY_KEY) {
+            return Self::default();
+        }
+
         Self {
-            hash: may_have_key.then(|| RequestHash::attach(request)),
+            hash: Some(RequestHash::attach(request)),
+            asker: asker::hash_of(request, is_node),
             ..Self::default()
         }
     }
@@ -52,13 +62,15 @@ impl RequestRecord {
     }
 }
 
-/// The hash of the request, for its first command with this key. A second command gets none, or it would pass for a retry of the
-/// first.
-pub(crate) fn hash_for_key(group: GroupId, key: u128) -> Option<u64> {
-    with_current(|record| {
+/// The name of a command with this key. Only the first such command gets the hashes of the request, or a second one would pass
+/// for its retry.
+pub(crate) fn name_for_key(group: GroupId, key: u128) -> Name {
+    let of_request = with_current(|record| {
         let hash = record.hash.as_ref()?;
-        record.used_keys.insert((group, key)).then(|| hash.get())
-    })?
+        let is_first = record.used_keys.insert((group, key));
+        is_first.then(|| Name::of_request(key, hash.get(), record.asker))
+    });
+    of_request.flatten().unwrap_or(Name::new(key))
 }
 
 /// Records that a command was applied, or may have been.

@@ -11,13 +11,14 @@ use raft_core::{Host, Membership};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::guard::guard_host;
+use super::guard::{Hashing, guard_host};
 use super::process::connections_max;
 use super::tuning::Tuning;
 use crate::config::ServiceConfig;
 use crate::group::{Engine, remote_routes, state_bytes};
 use crate::replica::Replica;
 use crate::replicas::Replicas;
+use crate::request::name_in_address;
 use crate::service::Parts;
 
 /// The settings of the API. Clones share those that a reload changes.
@@ -89,7 +90,8 @@ impl Api {
         let options = options.join(config.joins_at());
         let admin = router(replica.node().clone(), (parts.admin)(options));
         let access = self.access_to_routes(parts, config);
-        let routes = replica.guard_with(routes, access, Arc::clone(&parts.permission));
+        let permission = Arc::clone(&parts.permission);
+        let routes = replica.guard_with(routes, access, permission, hashing(parts, config));
         routes.nest("/raft", admin)
     }
 
@@ -120,7 +122,8 @@ impl Api {
         routes: Router,
     ) -> Router {
         let access = self.access_to_routes(parts, config);
-        let routes = guard_host(routes, (replicas, Arc::clone(tuning)), access, parts);
+        let host = (replicas, Arc::clone(tuning));
+        let routes = guard_host(routes, host, access, parts, hashing(parts, config));
         let commands = replicas
             .admin()
             .guard(remote_routes(replicas.clone()), Right::Operate);
@@ -193,4 +196,20 @@ fn listed(config: &ServiceConfig) -> Result<Membership, String> {
     let own = (config.id, config.backends().network.advertise);
     let all = config.other_raft_addresses().chain([own]);
     Membership::of_voters(all).map_err(|error| error.to_string())
+}
+
+fn hashing(parts: &Parts, config: &ServiceConfig) -> Hashing {
+    if !parts.hashes_requests {
+        return Hashing::Off;
+    }
+
+    let own = config.own();
+    let node_names = config
+        .peers
+        .values()
+        .chain([&own])
+        .flat_map(|node| [&node.http, &node.raft])
+        .map(|address| name_in_address(&address.to_string()).to_owned())
+        .collect();
+    Hashing::On { node_names }
 }

@@ -21,7 +21,7 @@ use super::errors;
 use super::tuning::Tuning;
 use crate::replica::Replica;
 use crate::replicas::{IS_WRITE, Replicas};
-use crate::request::{RequestRecord, note_failure};
+use crate::request::{RequestRecord, name_in_address, note_failure};
 use crate::routing::Routing;
 use crate::service::{Parts, Permission, permission_by_method};
 
@@ -31,7 +31,10 @@ impl Replica {
     /// one, honour `Prefer: wait`, turn errors in plain text into a [`Problem`], and add the headers `raft-epoch` and `raft-role`.
     /// Without `access`, anybody may use the routes.
     pub fn guard(&self, routes: Router, access: Option<Access>) -> Router {
-        self.guard_with(routes, access, Arc::new(permission_by_method))
+        let hashing = Hashing::On {
+            node_names: Vec::new(),
+        };
+        self.guard_with(routes, access, Arc::new(permission_by_method), hashing)
     }
 
     pub(super) fn guard_with(
@@ -39,6 +42,7 @@ impl Replica {
         routes: Router,
         access: Option<Access>,
         permission: Permission,
+        hashing: Hashing,
     ) -> Router {
         let target = Target::Lone(Lone {
             node: self.node().clone(),
@@ -48,6 +52,7 @@ impl Replica {
         Guard {
             access,
             permission,
+            hashing,
             target,
         }
         .around(routes)
@@ -60,6 +65,7 @@ pub(super) fn guard_host(
     (replicas, tuning): (&Replicas, Arc<Tuning>),
     access: Option<Access>,
     parts: &Parts,
+    hashing: Hashing,
 ) -> Router {
     let permission = Arc::clone(&parts.permission);
     let target = Target::Host(Hosted {
@@ -70,6 +76,7 @@ pub(super) fn guard_host(
     Guard {
         access,
         permission,
+        hashing,
         target,
     }
     .around(routes)
@@ -78,7 +85,17 @@ pub(super) fn guard_host(
 struct Guard {
     access: Option<Access>,
     permission: Permission,
+    hashing: Hashing,
     target: Target,
+}
+
+/// Whether a request gets the hash by which its retry is recognised.
+pub(super) enum Hashing {
+    Off,
+    On {
+        /// The host names of the nodes in the configuration.
+        node_names: Vec<String>,
+    },
 }
 
 /// The node or host on which the routes work.
@@ -114,11 +131,19 @@ struct BodyLimit {
 }
 
 async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
+    let mut forwarded_within = None;
     if let Target::Host(host) = &guard.target {
+        forwarded_within = request.headers().contains_key(HOPS).then_some(host);
         host.replicas.admin().receive(&mut request);
     }
 
-    let record = RequestRecord::new(&mut request);
+    let record = match &guard.hashing {
+        Hashing::Off => RequestRecord::default(),
+        Hashing::On { node_names } => RequestRecord::new(&mut request, |name| {
+            node_names.iter().any(|it| it.eq_ignore_ascii_case(name))
+                || forwarded_within.is_some_and(|host| host.has_peer_named(name))
+        }),
+    };
     let (answer, record) = record.during(pin!(guard.run(request, next))).await;
 
     let mut answer = errors::complete(answer.into_response(), &record).await;
@@ -206,6 +231,15 @@ impl Lone {
 }
 
 impl Hosted {
+    /// A client may have asked a host that has joined later, and that this host's configuration therefore lacks.
+    fn has_peer_named(&self, name: &str) -> bool {
+        let hosts = self.replicas.directory().hosts();
+        hosts
+            .iter()
+            .flat_map(|host| host.url.iter().chain([&host.address]))
+            .any(|address| name_in_address(address).eq_ignore_ascii_case(name))
+    }
+
     /// Passes a request on if its group runs only on different hosts.
     async fn run(&self, mut request: Request, next: Next) -> Response {
         let Some(routing) = &self.routing else {
@@ -278,6 +312,7 @@ impl BodyLimit {
 }
 
 const EPOCH: HeaderName = HeaderName::from_static("raft-epoch");
+const HOPS: HeaderName = HeaderName::from_static("raft-hops");
 const ROLE: HeaderName = HeaderName::from_static("raft-role");
 const BODY_BYTES_MIN: usize = 1 << 20;
 
@@ -327,7 +362,7 @@ mod tests {
             "/draw" => Some(Right::Write),
             _ => None,
         };
-        let by_path = replica.guard_with(routes, None, Arc::new(needed));
+        let by_path = replica.guard_with(routes, None, Arc::new(needed), Hashing::Off);
         assert_eq!(status(&by_method, ("PUT", "/"), String::new()).await, 200);
 
         let operate = "secret".to_owned();

@@ -12,6 +12,7 @@ mod new_build;
 mod one_handle;
 mod requests;
 mod rollouts;
+mod round_trips;
 
 use std::fs;
 use std::time::Duration;

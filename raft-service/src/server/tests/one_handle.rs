@@ -124,7 +124,9 @@ impl<S: TypedState<Command = u64, Response = u64>> Members<S> {
         }
         assert_eq!(first.execute_keyed(key, 3).await.unwrap_err().status(), 422);
         let status = first.node().await.unwrap().status().await.unwrap();
-        assert_eq!(status.sessions.unwrap().named_requests, 1);
+        // The first command has a random name, unless its node has not known the group's time yet.
+        let usage = status.sessions.unwrap();
+        assert_eq!(usage.sessions + usage.named_requests, 2);
 
         self.check_leader_tasks().await;
         assert_eq!(first.execute(8).await.unwrap(), 57);

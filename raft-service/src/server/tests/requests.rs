@@ -9,10 +9,10 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
-use raft_admin::http::HttpClient;
+use raft_admin::http::{ClientCertificate, HttpClient};
 use raft_core::TypedAdapter;
 use raft_core::sessions::{NamedLimits, Sessions};
-use raft_test_support::{Cluster as Fixture, cluster_test};
+use raft_test_support::{Cluster as Fixture, cluster_test, known_leader};
 use tokio::time::interval;
 use tower_service::Service as _;
 
@@ -48,6 +48,40 @@ async fn only_the_same_request_gets_the_first_response_to_a_command_that_varies(
         let answer = call(&routes, request("/a", &[(KEY.0, empty)], "tea")).await;
         assert_eq!(code(answer), "400 refused");
     }
+}
+
+#[cluster_test(start_paused = true)]
+async fn the_site_and_the_certificate_belong_to_a_request() {
+    let add = async |group: Shared, key: IdempotencyKey| {
+        group.execute_keyed(key, unique_amount()).await.map(Json)
+    };
+    let (_members, routes) = guarded(Router::new().fallback(add)).await;
+    let order = async |key: &str, site: &str, client: Option<&str>| {
+        let mut request = request("/", &[(KEY.0, key), ("host", site)], "");
+        if let Some(client) = client {
+            let mut certificate = ClientCertificate::default();
+            certificate.names = vec![client.to_owned()];
+            request.extensions_mut().insert(certificate);
+        }
+        call(&routes, request).await
+    };
+
+    let first = order("1", "acme.example", None).await;
+    assert_eq!(first.0, 200);
+    assert_eq!(order("1", "acme.example", None).await, first);
+    let other_site = order("1", "globex.example", None).await;
+    assert_eq!(code(other_site), "422 refused");
+
+    let first = order("2", "10.0.0.1:8001", Some("ann")).await;
+    assert_eq!(first.0, 200);
+    assert_eq!(order("2", "10.0.0.2:8002", Some("ann")).await, first);
+    let other_client = order("2", "10.0.0.1:8001", Some("bob")).await;
+    assert_eq!(code(other_client), "422 refused");
+
+    // This stores what a node of 0.1.4 stores for any site.
+    let first = order("3", "10.0.0.1:8001", None).await;
+    assert_eq!(first.0, 200);
+    assert_eq!(order("3", "acme.example", None).await, first);
 }
 
 #[tokio::test]
@@ -150,12 +184,35 @@ async fn a_key_takes_one_entry_at_any_member_of_an_idle_group_and_lasts_for_its_
 }
 
 #[cluster_test(start_paused = true)]
+async fn the_lifetime_of_a_key_counts_from_its_entry_and_then_ends() {
+    let (cluster, groups) = members().await;
+    let node = groups[0].node().await.unwrap();
+    let leader = known_leader(&node).await.get();
+    let (follower, group) = (1..).zip(&groups).find(|(id, _)| *id != leader).unwrap();
+    let group = group.with_named_limits(lifetime_of(10));
+    let key = IdempotencyKey::new("order-17");
+
+    cluster.network.isolate(follower);
+    let heal = async {
+        pass(6).await;
+        cluster.network.heal();
+    };
+    let (first, ()) = tokio::join!(group.execute_keyed(key, 1), heal);
+    assert_eq!(first.unwrap(), 1);
+
+    pass(9).await;
+    assert_eq!(group.execute_keyed(key, 1).await.unwrap(), 1);
+    pass(10).await;
+    assert_eq!(group.execute_keyed(key, 1).await.unwrap(), 2);
+}
+
+#[cluster_test(start_paused = true)]
 async fn a_request_whose_time_was_too_early_gets_a_new_deadline() {
     let (_cluster, groups) = members().await;
     let replica = Replica::new(groups[0].node().await.unwrap()).with_timeout(DEADLINE);
     let requests = replica.named_requests(lifetime_of(1)).await.unwrap();
 
-    pass(2).await;
+    pass(3).await;
     let command = crate::replica::encode(&5_u64, false).unwrap();
     requests.execute(7, command).await.unwrap();
     assert_eq!(groups[0].read(|counter| counter.0).await.unwrap(), 5);
@@ -208,7 +265,7 @@ fn lifetime_of(seconds: u64) -> NamedLimits {
 }
 
 /// Lets simulated time pass.
-async fn pass(seconds: u64) {
+pub(super) async fn pass(seconds: u64) {
     let mut ticks = interval(Duration::from_secs(1));
     for _ in 0..=seconds {
         ticks.tick().await;
