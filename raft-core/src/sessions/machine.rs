@@ -15,7 +15,7 @@ use crate::id::LogId;
 use crate::membership::Membership;
 use crate::node::SessionMeter;
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::stamp::{Envelope, STAMP_VERSION, Stamps};
+use crate::state_machine::stamp::{Envelope, Stamps};
 use crate::state_machine::{
     Capabilities, CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
     StateMachineError,
@@ -92,7 +92,7 @@ impl<M: StateMachine> Sessions<M> {
         }
         let apply = self.keeping.apply;
         let responses = apply(&mut self.machine, &taken, through, &mut self.table)?;
-        self.meter.set(self.table.usage());
+        self.meter.set(self.table.reading());
         Ok(taken.replies(&responses))
     }
 
@@ -119,7 +119,7 @@ impl<M: DurableSessions> Sessions<M> {
     ) -> Result<Self, StateMachineError> {
         let table = saved::from_records(records)?;
         let meter = SessionMeter::default();
-        meter.set(table.usage());
+        meter.set(table.reading());
         Ok(Self {
             table,
             meter,
@@ -181,7 +181,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         table.end_after(meta.id().index);
         let mut from = own.bytes(from);
         (self.keeping.restore)(&mut self.machine, &own.meta(meta), &mut from, &table)?;
-        self.meter.set(table.usage());
+        self.meter.set(table.reading());
         self.table = table;
         Ok(())
     }
@@ -230,7 +230,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
             };
             match Envelope::decode(command) {
                 Envelope::Bare(_) => Some(version),
-                _ if machine.stamping.is_some() => version.checked_add(STAMP_VERSION),
+                layer if machine.stamping.is_some() => version.checked_add(layer.added_version()),
                 _ => None,
             }
         })

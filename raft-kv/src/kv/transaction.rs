@@ -27,8 +27,11 @@ pub(crate) enum Test {
     NoneOf(Vec<Condition>),
 }
 
-/// The latest command version: 0 is a [`Command`], and 1 has guards.
-pub(super) const VERSION: u16 = 1;
+/// The version of a command with guards. That of a plain [`Command`] is 0.
+const GUARDS_VERSION: u16 = 1;
+/// The latest command version. No command has it, so it never prevents a rollback. It tells the other servers that this one
+/// recognises a write whose `Idempotency-Key` has no reservation.
+pub(crate) const VERSION: u16 = 2;
 /// The first byte of a command with guards. Those of [`Command`] are lower.
 const FORMAT: u8 = 4;
 
@@ -108,7 +111,7 @@ impl Transaction {
 /// The command version of encoded bytes. `None` if they may not be proposed.
 pub(super) fn version_of(bytes: &[u8]) -> Option<u16> {
     let (guards, command) = split(bytes).ok()?;
-    Command::is_known(command).then_some(guards.map_or(0, |_| VERSION))
+    Command::is_known(command).then_some(guards.map_or(0, |_| GUARDS_VERSION))
 }
 
 /// The encoded [`Command`] within a command of any version.

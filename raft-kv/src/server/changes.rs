@@ -1,7 +1,6 @@
 //! The requests that change keys.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{FromRequest as _, Path, Request, State};
@@ -10,11 +9,10 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use raft_admin::server::Problem;
-use raft_core::node::{Outcome, ProposeError};
-use raft_core::sessions::{NamedLimits, SessionError};
+use raft_core::node::ProposeError;
 use serde::{Deserialize, Deserializer};
-use xxhash_rust::xxh3::Xxh3;
 
+use super::keyed;
 use super::preconditions::{Preconditions, condition_failed, etag};
 use super::service::{Service, bad_request, failed, too_large};
 use crate::api::Changed;
@@ -137,7 +135,7 @@ impl Service {
                 ));
             }
             // Boxed, so that it does not enlarge the future of every change.
-            Some(header) => Box::pin(self.change_named(header, transaction, command)).await?,
+            Some(header) => Box::pin(keyed::execute(self, header, transaction, command)).await?,
         };
         let Done { id, effect } = Done::decode(&response).map_err(|error| failed(&error))?;
         match effect {
@@ -173,78 +171,7 @@ impl Service {
             false => Err(ProposeError::TooLarge { bytes, bytes_max }.into()),
         }
     }
-
-    /// Makes two named requests. The first reserves the header for these changes of these keys. The second
-    /// makes the changes, under the name that servers of every release give them, so that a retry during a
-    /// rolling upgrade is recognized.
-    async fn change_named(
-        &self,
-        header: &HeaderValue,
-        transaction: &Transaction,
-        command: Bytes,
-    ) -> Result<Bytes, Problem> {
-        let mut limits = NamedLimits::default();
-        limits.lifetime = REMEMBERED;
-        limits.response_bytes_max = RESPONSE_BYTES_MAX;
-        limits.table_bytes_max = TABLE_BYTES_MAX;
-        let requests = self.replica.named_requests(limits).await?;
-        let mut name = Xxh3::new();
-        name.update(header.as_bytes());
-        name.update(&command);
-        let name = name.digest128();
-        let reserved = requests
-            .execute(reservation_name(header, transaction), reservation(name)?)
-            .await;
-        reserved.map_err(not_reserved)?;
-        Ok(requests.execute(name, command).await?)
-    }
 }
 
 /// The header by which a client marks repetitions of a request.
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// How long a change with that header is remembered.
-const REMEMBERED: Duration = Duration::from_secs(700);
-/// More than any [`Done`] takes.
-const RESPONSE_BYTES_MAX: u32 = 64;
-/// Room for 1,400 changes a second.
-const TABLE_BYTES_MAX: u64 = 512 << 20;
-
-/// The name of a header's reservation. The same header may be used for different keys.
-fn reservation_name(header: &HeaderValue, transaction: &Transaction) -> u128 {
-    let mut hash = Xxh3::with_seed(1);
-    let keys = transaction.keys().map(str::as_bytes);
-    for part in [header.as_bytes()].into_iter().chain(keys) {
-        hash.update(&(part.len() as u64).to_le_bytes());
-        hash.update(part);
-    }
-    hash.digest128()
-}
-
-/// A command that differs for each `name`, and changes nothing, because its condition never holds.
-fn reservation(name: u128) -> Result<Bytes, Problem> {
-    let change = Change {
-        key: format!("{name:032x}"),
-        value: None,
-        condition: Condition::ChangedBy(u64::MAX),
-    };
-    Command(vec![change])
-        .encode()
-        .map_err(|error| failed(&error))
-}
-
-/// The answer if a header was not reserved. The changes were not proposed then.
-fn not_reserved(error: SessionError) -> Problem {
-    match error {
-        SessionError::NameReused => {
-            let text = "nothing was changed: this Idempotency-Key was used for a different change of the same \
-                        keys. Give each change its own";
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "refused", &text)
-        }
-        SessionError::Unanswered { cause, .. } if cause.outcome() == Outcome::NeverApplied => {
-            cause.into()
-        }
-        other => Problem::unavailable(&format!(
-            "nothing was changed: cannot reserve the Idempotency-Key: {other}"
-        )),
-    }
-}

@@ -1,6 +1,7 @@
 //! `kv serve`: runs one node of the key-value store, and serves its clients.
 
 mod changes;
+mod keyed;
 mod openapi;
 mod preconditions;
 mod reads;

@@ -42,7 +42,7 @@ pub(crate) fn runtime() -> raft_service::Service {
         let routes = |replica| Service::on(replica, state).routes();
         Ok(App::new(Sessions::new(machine), routes))
     });
-    service.sessions(LIMITS)
+    service.sessions(LIMITS).without_request_hashes()
 }
 
 /// Waits until the standard input ends. This happens when the parent process has ended in any way. After

@@ -1,6 +1,5 @@
 //! The HTTP API on nodes in this process.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -51,7 +50,7 @@ impl Server {
         .initial_membership(members.unwrap());
         let node = node.start().await.unwrap();
         let replica = Replica::new(node.clone()).with_timeout(TIMEOUT);
-        let api = Arc::new(Service { replica, state }).router(None);
+        let api = Service::on(replica, state).router(None);
         Self { node, api }
     }
 

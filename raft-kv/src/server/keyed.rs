@@ -1,0 +1,282 @@
+//! Applies a write with an `Idempotency-Key` once.
+//!
+//! The write is one named request, whose name is made of the header and the written keys. So the group answers a repetition, and
+//! rejects a different write under that name.
+//!
+//! Servers before 0.1.5 use that name for a *reservation*, a command that changes nothing. They then apply the write under a second
+//! name, and 0.1.1 uses only that one. While a retry may reach such a server, or the group remembers a write of 0.1.1, this server
+//! does the same. Both forms begin with the same name, so the first attempt decides the form for all others.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::http::{HeaderValue, StatusCode};
+use bytes::Bytes;
+use raft_admin::server::Problem;
+use raft_core::internal::program::{do_peers_know, may_have_uncompared_names};
+use raft_core::node::{Outcome, ReadMode};
+use raft_core::sessions::{NamedLimits, SessionError};
+use raft_service::NamedRequests;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::service::{Service, failed};
+use crate::kv::{Change, Command, Condition, Transaction, VERSION};
+
+/// How long a write is remembered.
+const REMEMBERED: Duration = Duration::from_secs(700);
+/// More than any [`Done`](crate::kv::Done) takes.
+const RESPONSE_BYTES_MAX: u32 = 64;
+/// Room for 2,800 writes a second.
+const TABLE_BYTES_MAX: u64 = 512 << 20;
+
+/// One attempt of a client.
+struct Write<'a> {
+    requests: NamedRequests<'a>,
+    header: &'a HeaderValue,
+    name: u128,
+    command: Bytes,
+}
+
+#[derive(Clone, Copy)]
+enum Form {
+    Direct,
+    Reserved,
+}
+
+/// Returns the response to the first write with this header and these keys. `command` is the encoded transaction.
+pub(super) async fn execute(
+    service: &Service,
+    header: &HeaderValue,
+    transaction: &Transaction,
+    command: Bytes,
+) -> Result<Bytes, Problem> {
+    let forms = if needs_reservations(service).await? {
+        [Form::Reserved, Form::Direct]
+    } else {
+        [Form::Direct, Form::Reserved]
+    };
+
+    let mut limits = NamedLimits::default();
+    limits.lifetime = REMEMBERED;
+    limits.response_bytes_max = RESPONSE_BYTES_MAX;
+    limits.table_bytes_max = TABLE_BYTES_MAX;
+    let write = Write {
+        requests: service.replica.named_requests(limits).await?,
+        header,
+        name: name_of(header, transaction),
+        command,
+    };
+
+    for form in forms {
+        let response = match form {
+            Form::Direct => write.directly().await?,
+            Form::Reserved => write.after_reservation().await?,
+        };
+        if let Some(response) = response {
+            return Ok(response);
+        }
+    }
+
+    let text = "nothing was changed: this Idempotency-Key was used for a different change of the same keys. Give each change \
+                its own";
+    Err(Problem::new(
+        StatusCode::UNPROCESSABLE_ENTITY,
+        "refused",
+        &text,
+    ))
+}
+
+async fn needs_reservations(service: &Service) -> Result<bool, Problem> {
+    if service.has_left_reservations.load(Ordering::Relaxed) {
+        return Ok(false);
+    }
+
+    let node = service.node();
+    let membership = node.status().await?.raft.membership;
+    if !membership.contains(node.id()) || !do_peers_know(node, &membership, VERSION) {
+        return Ok(true);
+    }
+
+    // Afterwards this replica has all that the former servers have written.
+    service.replica.read_point(ReadMode::Linearizable).await?;
+    if may_have_uncompared_names(node) {
+        return Ok(true);
+    }
+
+    service.has_left_reservations.store(true, Ordering::Relaxed);
+    Ok(false)
+}
+
+impl Write<'_> {
+    /// `None` if the name has a different command.
+    async fn directly(&self) -> Result<Option<Bytes>, Problem> {
+        match self.requests.execute(self.name, self.command.clone()).await {
+            Err(SessionError::NameReused) => Ok(None),
+            executed => Ok(Some(executed?)),
+        }
+    }
+
+    /// `None` if the name has a different command.
+    async fn after_reservation(&self) -> Result<Option<Bytes>, Problem> {
+        let mut hash = Xxh3::new();
+        hash.update(self.header.as_bytes());
+        hash.update(&self.command);
+        let second_name = hash.digest128();
+
+        let reservation = reservation_of(second_name)?;
+        match self.requests.execute(self.name, reservation).await {
+            Ok(_) => {}
+            Err(SessionError::NameReused) => return Ok(None),
+            Err(error) => return Err(not_reserved(error)),
+        }
+
+        let executed = self.requests.execute(second_name, self.command.clone());
+        Ok(Some(executed.await?))
+    }
+}
+
+/// The same header may be used for different keys.
+fn name_of(header: &HeaderValue, transaction: &Transaction) -> u128 {
+    let mut hash = Xxh3::with_seed(1);
+    let keys = transaction.keys().map(str::as_bytes);
+    for part in [header.as_bytes()].into_iter().chain(keys) {
+        hash.update(&(part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    hash.digest128()
+}
+
+/// A command that differs for each `name`, and changes nothing, because its condition never holds.
+fn reservation_of(name: u128) -> Result<Bytes, Problem> {
+    let change = Change {
+        key: format!("{name:032x}"),
+        value: None,
+        condition: Condition::ChangedBy(u64::MAX),
+    };
+    Command(vec![change])
+        .encode()
+        .map_err(|error| failed(&error))
+}
+
+/// The answer if a header was not reserved. The changes were not proposed then.
+fn not_reserved(error: SessionError) -> Problem {
+    match error {
+        SessionError::Unanswered { cause, .. } if cause.outcome() == Outcome::NeverApplied => {
+            cause.into()
+        }
+        other => Problem::unavailable(&format!(
+            "nothing was changed: cannot reserve the Idempotency-Key: {other}"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use raft_core::id::NodeId;
+    use raft_core::internal::program::{LastVersions, ProgramHooks, hooks_of_node};
+    use raft_core::internal::sim::{Once, Request};
+    use raft_core::sessions::Sessions;
+    use raft_test_support::{
+        Cluster, DistantTransport, cluster_test, known_leader, round_trips, succeeds,
+    };
+
+    use super::*;
+    use crate::kv::{Done, KvMachine};
+
+    /// All members have announced this command version.
+    struct Announced(u16);
+
+    impl ProgramHooks for Announced {
+        fn hear(&self, _: NodeId, _: Vec<u8>) {}
+
+        fn last_versions(&self) -> Arc<LastVersions> {
+            Arc::new((1..=3).map(|id| (NodeId::new(id), self.0)).collect())
+        }
+    }
+
+    /// Three distant servers, with the leader first. Each believes that its peers have the version at its position.
+    async fn servers(versions: [u16; 3]) -> (Cluster, Vec<Arc<Service>>) {
+        let cluster = Cluster::stopped(3).await;
+        let mut servers = Vec::new();
+        for id in 1..=3 {
+            let (machine, state) = KvMachine::new();
+            let transport = DistantTransport::new(cluster.network.transport(id));
+            let builder = cluster.builder(id, Sessions::new(machine));
+            let node = succeeds(builder.transport(transport).start()).await;
+            servers.push(Service::new(node, state));
+        }
+
+        // The first leader may still hand over to a preferred one.
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let leader = known_leader(servers[0].node()).await;
+        servers.sort_by_key(|it| it.node().id() != leader);
+        for (server, version) in servers.iter().zip(versions) {
+            hooks_of_node(server.node()).set(Arc::new(Announced(version)));
+        }
+        (cluster, servers)
+    }
+
+    fn transaction(value: &'static str) -> Transaction {
+        Transaction::of_key(Change::put("city", value), Vec::new())
+    }
+
+    /// The index of the write, or the status of the error.
+    async fn put(server: &Service, key: &str, value: &'static str) -> Result<u64, StatusCode> {
+        let header = HeaderValue::from_str(key).unwrap();
+        let transaction = transaction(value);
+        let command = transaction.encode().unwrap();
+
+        let executed = execute(server, &header, &transaction, command).await;
+        let response = executed.map_err(|problem| problem.status())?;
+        Ok(Done::decode(&response).unwrap().id.index.get())
+    }
+
+    #[cluster_test(start_paused = true)]
+    async fn a_keyed_write_takes_one_entry_and_the_round_trips_of_any_other() {
+        let (_cluster, servers) = servers([VERSION; 3]).await;
+
+        for (server, expected_trips) in servers.iter().zip([1, 2]) {
+            let key = |name| format!("{name}-{expected_trips}");
+            let before = put(server, &key("first"), "Delft").await.unwrap();
+            let (index, trips) = round_trips(put(server, &key("second"), "Gouda")).await;
+            assert_eq!((index, trips), (Ok(before + 1), expected_trips));
+        }
+    }
+
+    #[cluster_test(start_paused = true)]
+    async fn a_server_reserves_while_a_peer_is_older_and_each_form_recognises_the_other() {
+        let (_cluster, servers) = servers([VERSION, VERSION - 1, VERSION]).await;
+        let (direct, reserving) = (&servers[0], &servers[1]);
+
+        let before = put(direct, "direct", "Delft").await.unwrap();
+        assert_eq!(put(reserving, "reserved", "Delft").await, Ok(before + 2));
+
+        for server in [direct, reserving] {
+            for (key, first) in [("direct", before), ("reserved", before + 2)] {
+                assert_eq!(put(server, key, "Delft").await, Ok(first));
+                let different = put(server, key, "Gouda").await;
+                assert_eq!(different, Err(StatusCode::UNPROCESSABLE_ENTITY));
+            }
+        }
+    }
+
+    #[cluster_test(start_paused = true)]
+    async fn a_write_of_release_0_1_1_is_recognised_without_a_reservation() {
+        let (_cluster, servers) = servers([VERSION; 3]).await;
+        let node = servers[0].node();
+
+        let command = transaction("Delft").encode().unwrap();
+        let once = Once {
+            token: xxhash_rust::xxh3::xxh3_128(&[b"old".as_slice(), &command].concat()),
+            until: node.estimated_time().unwrap().plus(REMEMBERED),
+            sessions_max: 10_000,
+            response_bytes_max: RESPONSE_BYTES_MAX,
+        };
+        let released = Request::Once { once, command }.encode();
+        let first = node.propose(released).await.unwrap().id.index.get();
+
+        assert_eq!(put(&servers[1], "old", "Delft").await, Ok(first));
+    }
+}
