@@ -100,6 +100,7 @@ pub fn open_read_only(
     directory: impl AsRef<Path>,
     config: &RedbConfig,
 ) -> Result<ReadOnlyStores, StoreError> {
+    Redb::reject_other_store(directory.as_ref())?;
     let lock = DirectoryLock::share(directory.as_ref())?;
     let paths = Paths::new::<Redb<'_>>(directory.as_ref());
     let place = paths.place();
@@ -132,6 +133,7 @@ pub fn open_host_read_only(
     directory: impl AsRef<Path>,
     config: &RedbConfig,
 ) -> Result<ReadOnlyHostStore, StoreError> {
+    Redb::reject_other_store(directory.as_ref())?;
     let lock = share_with_readers(directory.as_ref())?;
     let paths = Paths::new::<Redb<'_>>(directory.as_ref());
     let database = Database::open_host_read_only(&paths, overlay(&paths)?, config, lock)?;

@@ -101,6 +101,7 @@ pub fn open_read_only(
     config: &RocksdbConfig,
 ) -> Result<ReadOnlyStores, StoreError> {
     let directory = directory.as_ref();
+    Rocksdb::reject_other_store(directory)?;
     let lock = DirectoryLock::share(directory)?;
     let original = Paths::new::<Rocksdb<'_>>(directory);
     let (aside, copied) = copy(&original)?;
@@ -119,6 +120,7 @@ pub fn open_host_read_only(
     config: &RocksdbConfig,
 ) -> Result<ReadOnlyHostStore, StoreError> {
     let directory = directory.as_ref();
+    Rocksdb::reject_other_store(directory)?;
     let lock = share_with_readers(directory)?;
     let original = Paths::new::<Rocksdb<'_>>(directory);
     let (aside, copied) = copy(&original)?;

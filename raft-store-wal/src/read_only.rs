@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raft_core::entry::Entry;
 use raft_core::id::{GroupId, LogIndex};
 use raft_core::store::{DirectoryLock, LogReader, ReadOnlySnapshots, ReadOnlyStores, StoreError};
-use raft_storage_common::{Paths, by_key};
+use raft_storage_common::{Format, Paths, by_key};
 
 use crate::directory::{Segments, snapshots_of};
 use crate::reader::{SpanReader, read_range};
@@ -36,6 +36,7 @@ pub fn open_group_read_only(
     group: GroupId,
 ) -> Result<ReadOnlyStores, StoreError> {
     let directory = directory.as_ref();
+    Segments::reject_other_store(directory)?;
     let lock = DirectoryLock::share(directory)?;
     let paths = Paths::new::<Segments>(directory);
 

@@ -5,7 +5,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use raft_core::internal::stores::{
-    WriteSize, host_format_files, record_format, share_host_directory, with_reserve,
+    WriteSize, host_format_files, record_format, reject_any_other_store, share_host_directory,
+    with_reserve,
 };
 use raft_core::recover::Remains;
 use raft_core::store::records::StableRecords;
@@ -49,11 +50,20 @@ pub trait Format: Sized {
         Ok(false)
     }
 
+    /// Rejects the directory of a different store. Every way to open or rebuild this one begins here, before it takes the lock.
+    ///
+    /// # Errors
+    /// [`StoreError::Misuse`], [`StoreError::Io`].
+    fn reject_other_store(directory: &Path) -> Result<(), StoreError> {
+        reject_any_other_store(directory, Self::NAME)
+    }
+
     /// Locks the directory, completes an interrupted rebuild, and creates the store if the directory is new.
     ///
     /// # Errors
     /// [`StoreError::InUse`], [`StoreError::Damaged`] if the store is missing from a used directory, [`StoreError::Io`].
     fn prepare(&self, directory: &Path) -> Result<(Paths, DirectoryLock), StoreError> {
+        Self::reject_other_store(directory)?;
         create_directory(directory)?;
         let lock = DirectoryLock::acquire(directory)?;
         record_format(directory)?;
@@ -65,6 +75,7 @@ pub trait Format: Sized {
     /// # Errors
     /// Those of [`Rebuild`], and [`StoreError::Misuse`] if other groups share the store.
     fn rebuild(&self, directory: &Path, reason: &str) -> Result<(), StoreError> {
+        Self::reject_other_store(directory)?;
         create_directory(directory)?;
         let lock = DirectoryLock::acquire(directory)?;
         let paths = Paths::new::<Self>(directory);
@@ -78,6 +89,7 @@ pub trait Format: Sized {
         }
         let rebuild = Rebuild::new(directory, &lock, Self::NAME, Self::COMPANIONS);
         rebuild.begin(reason, || self.salvage(&paths))?;
+        record_format(directory)?;
         rebuild.finish(|stable| create_atomically(self, &paths, stable))
     }
 }
@@ -217,7 +229,7 @@ pub fn reject_directory_per_group<F: Format>(directory: &Path) -> Result<(), Sto
     }
     Err(StoreError::Misuse {
         place: directory.display().to_string(),
-        detail: "it has a directory for each group: open it with `DirectoryPerGroup`, or choose an empty directory".to_owned(),
+        detail: "it has a directory for each group: open it with `DirectoryPerGroup`, or `migrate` it to an empty directory".to_owned(),
     })
 }
 

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_core::internal::stores::{WriteSize, lock_host_directory, unless_corrupt, with_reserve};
+use raft_core::internal::stores::{
+    WriteSize, lock_host_directory, record_format, unless_corrupt, with_reserve,
+};
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, ReadOnlyHostStore, StoreError, Stores, create_directory,
 };
@@ -152,8 +154,12 @@ fn open_shared<F: DatabaseFormat>(
     directory: &Path,
 ) -> Result<(F::Database, Paths), StoreError> {
     reject_directory_per_group::<F>(directory)?;
+    F::reject_other_store(directory)?;
     create_directory(directory)?;
     let lock = lock_host_directory(directory)?;
+    if !is_of_host(directory)? {
+        record_format(directory)?;
+    }
     rebuild::finish::<F>(directory)?;
     let paths = prepare_locked(format, directory, &lock)?;
     Ok((format.open(&paths, lock, Layout::Host)?, paths))

@@ -1,11 +1,10 @@
 //! Tells a store's files from the others in a data directory.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(crate) use raft_core::internal::stores::{exists, place, rename};
+pub(crate) use raft_core::internal::stores::{exists, names_in, place, rename};
 use raft_core::store::{DirectoryPerGroup, StoreError, sync_directory};
 
 pub(crate) const LOCK: &str = "lock";
@@ -102,25 +101,6 @@ pub(crate) fn is_bookkeeping(name: &str) -> bool {
 pub(crate) fn is_snapshot(path: &Path) -> bool {
     path.extension()
         .is_some_and(|extension| extension == "snap")
-}
-
-/// The sorted names in a directory. There are none if it is missing or is not a directory.
-pub(crate) fn names_in(directory: &Path) -> Result<Vec<String>, StoreError> {
-    let failed = || StoreError::io(place(directory), "list");
-    let items = match fs::read_dir(directory) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            return Ok(Vec::new());
-        }
-        listed => listed.map_err(failed())?,
-    };
-
-    let mut names = Vec::new();
-    for item in items {
-        let name = item.map_err(failed())?.file_name();
-        names.push(name.to_string_lossy().into_owned());
-    }
-    names.sort();
-    Ok(names)
 }
 
 /// Durably creates an empty file.

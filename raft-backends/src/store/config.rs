@@ -334,7 +334,11 @@ impl StoreConfig {
             .map_err(|source| OpenError::of(&self.directory, source))
     }
 
-    fn reject_other_store(&self) -> Result<(), OpenError> {
+    /// Checks that the directory does not hold a different store, as every opening does. Takes no lock, and writes nothing.
+    ///
+    /// # Errors
+    /// [`OpenError`], which names the store that is there.
+    pub fn reject_other_store(&self) -> Result<(), OpenError> {
         let found = match detect::store_in(&self.directory, Some(self.name())) {
             // The store without a name may be this one, within a function of the program.
             Err(OpenError::Unnamed { .. } | OpenError::Store { .. }) if !self.is_durable() => None,
@@ -379,10 +383,10 @@ fn misuse(directory: &Path, detail: &str) -> StoreError {
 
 #[cfg(test)]
 mod tests {
+    use raft_core::internal::stores::MAIN_FILES;
     use raft_core::memory::MemoryStores;
 
     use super::*;
-    use crate::store::detect::MAIN_FILES;
 
     #[test]
     fn every_store_is_found_by_its_files_and_by_no_other_kind() {
@@ -466,12 +470,12 @@ mod tests {
 
     #[test]
     fn a_store_that_was_not_compiled_is_recognised_and_names_its_feature() {
-        for (kind, file) in MAIN_FILES {
+        for (name, file) in MAIN_FILES {
             let place = tempfile::tempdir().unwrap();
             std::fs::create_dir(place.path().join(file)).unwrap();
             let found = StoreConfig::detect(place.path()).unwrap();
-            assert_eq!(found.kind, kind);
-            if let Err(missing) = kind.compiled() {
+            assert_eq!(found.name().as_str(), name);
+            if let Err(missing) = found.kind.compiled() {
                 let error = found.open().unwrap_err();
                 assert_eq!(error.to_string(), missing.to_string());
             }

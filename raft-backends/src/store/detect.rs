@@ -2,28 +2,15 @@
 
 use std::path::Path;
 
-use raft_core::internal::stores::host_format_files;
+use raft_core::internal::stores::{MAIN_FILES, has_foreign_store, host_format_files, store_of};
 use raft_core::store::{DirectoryPerGroup, StoreError};
 
 use super::error::OpenError;
 use super::record::Record;
 use crate::kinds::StoreKind;
 use crate::names::StoreName;
-use crate::provider::files::{
-    CATALOG, FORMAT_PREFIX, GROUPS, LOCK, StoreFiles, WATERMARK, is_bookkeeping, is_common,
-    names_in,
-};
+use crate::provider::files::{GROUPS, StoreFiles, WATERMARK, names_in};
 use crate::registry::UNNAMED;
-
-/// The file or folder whose name records a built-in store. It is known also to a build without that store.
-pub(super) const MAIN_FILES: [(StoreKind, &str); 3] = [
-    (StoreKind::Redb, "raft.redb"),
-    (StoreKind::Wal, "raft.wal"),
-    (StoreKind::Rocksdb, "raft.rocksdb"),
-];
-
-/// The beginnings of other names that a directory may have while its built-in store is created or rebuilt.
-const NEUTRAL_PREFIXES: [&str; 4] = ["lost+found", "damaged-", "beginning-anew", "host-snapshots"];
 
 /// The store in `directory`. If there is no record and several stores own its files, `expected` is preferred.
 pub(super) fn store_in(
@@ -45,17 +32,21 @@ pub(super) fn store_in(
     }
 
     let expected = expected.filter(|name| name.kind().is_none());
-    if let Some((kind, file)) = MAIN_FILES
+    if let Some((built_in, file)) = MAIN_FILES
         .into_iter()
         .find(|(_, file)| directory.join(file).exists())
     {
         // A registered store may be a wrapper of this one.
         let wrapper =
             expected.filter(|name| name.provider().is_ok_and(|provider| provider.owns(file)));
-        return Ok(Some(wrapper.unwrap_or(kind.into())));
+        let mut kinds = StoreKind::ALL.into_iter().map(StoreName::from);
+        return Ok(wrapper.or_else(|| kinds.find(|name| name.as_str() == built_in)));
     }
 
-    let is_used = record.is_some() || has_unrecorded_store(directory).map_err(failed)?;
+    // A program may open its store without a record, as all did before 0.1.4.
+    let names = names_in(directory).map_err(failed)?;
+    let has_engine = names.iter().any(|name| store_of(name).is_some());
+    let is_used = record.is_some() || has_engine || has_foreign_store(directory).map_err(failed)?;
     // A copy of a store may lack the lock. Only the built-in stores have a format file.
     let is_copy = directory.join(WATERMARK).exists()
         && !host_format_files(directory)
@@ -74,28 +65,6 @@ pub(super) fn store_in(
         return Err(OpenError::Unnamed { directory });
     }
     Ok(None)
-}
-
-/// Whether a store that is not built in has locked the directory, and has left files there. Releases before 0.1.4 wrote no
-/// record. Without a lock, the files are taken for the application's.
-fn has_unrecorded_store(directory: &Path) -> Result<bool, StoreError> {
-    let names = names_in(directory)?;
-    if !directory.join(LOCK).exists() || names.iter().any(|name| name.starts_with(FORMAT_PREFIX)) {
-        return Ok(false);
-    }
-    if directory.join(CATALOG).is_dir() {
-        return Ok(!names_in(&directory.join(GROUPS))?.is_empty());
-    }
-
-    let is_neutral = |name: &str| {
-        is_common(name)
-            || is_bookkeeping(name)
-            || NEUTRAL_PREFIXES
-                .iter()
-                .any(|prefix| name.starts_with(prefix))
-            || MAIN_FILES.iter().any(|(_, file)| name.starts_with(file))
-    };
-    Ok(!names.iter().all(|name| is_neutral(name)))
 }
 
 fn has_files(files: &StoreFiles) -> Result<bool, StoreError> {

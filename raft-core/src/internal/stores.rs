@@ -4,7 +4,7 @@ use crate::store::StoreError;
 
 pub use crate::host::catalog::LOST_RECORD;
 pub use crate::host::recovered_record::recovered_record;
-pub use crate::migrate::replica::copy_replica;
+pub use crate::migrate::replica::{copy_replica, copy_replica_with_progress};
 pub use crate::recover::scan::{read_what_is_left, scan_files};
 pub use crate::remedy::without_remedy;
 pub use crate::store::directory_per_group::replace_corrupt_records;
@@ -19,7 +19,10 @@ pub use crate::store::support::directory::{lock_host_directory, share_host_direc
 pub use crate::store::support::directory_format::{
     MIGRATED_FILE, UNFINISHED_FILE, host_format_files, record_format,
 };
-pub use crate::store::support::paths::{exists, place, remove_directory, rename};
+pub use crate::store::support::other_store::{
+    ENGINE_PREFIX, MAIN_FILES, has_foreign_store, reject_any_other_store, store_of,
+};
+pub use crate::store::support::paths::{exists, names_in, place, remove_directory, rename};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 
 /// Appends the checksum that all [records](crate::store::records) have.

@@ -1,9 +1,10 @@
-//! Copies one replica of a host. A host moves as a whole, so its directories are marked, and not its replicas.
+//! Copies one replica, for a caller that marks whole data directories.
 
 use super::compare::compare;
 use super::contents::Contents;
 use super::copy::copy;
 use super::error::MigrateError;
+use super::progress::ProgressFn;
 use crate::store::{MigrationMarker, StableRecord as _, Stores};
 
 /// Copies a replica, reads it back and compares it. `to` is empty or holds an earlier attempt. The caller must ensure that only
@@ -12,10 +13,22 @@ use crate::store::{MigrationMarker, StableRecord as _, Stores};
 /// # Errors
 /// [`MigrateError`]. The source is never changed.
 pub fn copy_replica(from: &Stores, to: &mut Stores) -> Result<(), MigrateError> {
+    copy_replica_with_progress(from, to, &mut |_| {})
+}
+
+/// As [`copy_replica`], and shows its progress to `watch`.
+///
+/// # Errors
+/// As [`copy_replica`].
+pub fn copy_replica_with_progress(
+    from: &Stores,
+    to: &mut Stores,
+    watch: ProgressFn<'_>,
+) -> Result<(), MigrateError> {
     MigrationMarker::check(from.stable.as_ref())?;
     let found = Contents::of(from)?;
-    copy(from, to, &found, &mut |_| {})?;
-    compare(from, to, &found, &mut |_| {})?;
+    copy(from, to, &found, watch)?;
+    compare(from, to, &found, watch)?;
     found.identity.save(to.stable.as_mut())?;
     Ok(())
 }

@@ -13,9 +13,13 @@ use bytes::Bytes;
 
 use super::error::StoreError;
 use super::host::HostStore;
+use super::log::{LogBounds, LogReader, LogStore};
+use super::space::SpaceUse;
 use super::stores::Stores;
 use super::support::directory::{DirectoryLock, create_directory, publish, sync_directory};
-use crate::id::GroupId;
+use super::support::other_store::reject_other_store;
+use crate::entry::{Entries, Entry, LogOutline};
+use crate::id::{ChainLink, GroupId, LogIndex};
 
 /// A [`HostStore`] that opens a store of one group for each group, in a directory of its own. So any store serves a host
 /// unchanged.
@@ -53,6 +57,7 @@ impl DirectoryPerGroup {
         open: impl FnMut(&Path) -> Result<Stores, StoreError> + Send + 'static,
     ) -> Result<Self, StoreError> {
         let root = directory.into();
+        reject_other_store(&root, CATALOG)?;
         create_directory(&root)?;
         let lock = DirectoryLock::acquire(&root)?;
 
@@ -61,8 +66,9 @@ impl DirectoryPerGroup {
             && let Some(name) = names(&root)?.into_iter().find(is_foreign)
         {
             let detail = format!(
-                "it has `{name}`, and is not the directory of a host: choose an empty directory. To adopt the stores \
-                 of a lone node, create `{CATALOG}` there, and move them to `{GROUPS}/ID`, with the id of their group"
+                "it has `{name}`, and is not the directory of a host: choose an empty directory, and `migrate` the data of \
+                 a different store to it. To adopt the stores of a lone node, create `{CATALOG}` there, and move them to \
+                 `{GROUPS}/ID`, with the id of their group"
             );
             return Err(StoreError::misuse(root.display().to_string(), &detail));
         }
@@ -146,7 +152,12 @@ impl HostStore for DirectoryPerGroup {
     fn open(&mut self, group: GroupId) -> Result<Stores, StoreError> {
         let directory = self.path(GROUPS, group);
         create_directory(&directory)?;
-        (self.open)(&directory)
+
+        let stores = (self.open)(&directory)?;
+        Ok(Stores {
+            log: Box::new(OwnLog(stores.log)),
+            ..stores
+        })
     }
 
     fn erase(&mut self, group: GroupId) -> Result<(), StoreError> {
@@ -173,6 +184,59 @@ impl fmt::Debug for DirectoryPerGroup {
         f.debug_struct("DirectoryPerGroup")
             .field("directory", &self.root)
             .finish_non_exhaustive()
+    }
+}
+
+/// The log of one group. No commit of the host reaches it, so it must not leave anything staged.
+struct OwnLog(Box<dyn LogStore>);
+
+#[warn(
+    clippy::missing_trait_methods,
+    reason = "every method must reach the log"
+)]
+impl LogStore for OwnLog {
+    fn bounds(&self) -> Result<LogBounds, StoreError> {
+        self.0.bounds()
+    }
+
+    fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        self.0.append(entries)
+    }
+
+    fn append_shared(&mut self, entries: &Entries) -> Result<(), StoreError> {
+        self.0.append_shared(entries)
+    }
+
+    fn truncate_suffix(&mut self, from: LogIndex) -> Result<(), StoreError> {
+        self.0.truncate_suffix(from)
+    }
+
+    fn purge_prefix(&mut self, through: ChainLink) -> Result<(), StoreError> {
+        self.0.purge_prefix(through)
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        self.0.sync()
+    }
+
+    fn stage(&mut self) -> Result<(), StoreError> {
+        self.0.sync()
+    }
+
+    fn reader(&self) -> Result<Box<dyn LogReader>, StoreError> {
+        self.0.reader()
+    }
+
+    fn outline(&mut self) -> Result<LogOutline, StoreError> {
+        self.0.outline()
+    }
+
+    fn reclaim(&mut self, space: SpaceUse) -> Result<(), StoreError> {
+        self.0.reclaim(space)
+    }
+
+    fn may_block(&self) -> bool {
+        self.0.may_block()
     }
 }
 

@@ -47,6 +47,7 @@ pub(crate) use stores::contents;
 pub use support::directory::{
     DirectoryLock, create_directory, file_bytes, free_bytes, publish, sync_directory,
 };
+pub use support::other_store::reject_other_store;
 pub use support::records;
 pub use support::stored::{StoredRange, check_ends, stored_entry};
 pub use support::sync_counter::{SyncCounter, SyncMark};

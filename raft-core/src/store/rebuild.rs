@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use super::file_snapshot::{FileSnapshotStore, ReadOnlySnapshots};
 use super::support::directory::{DirectoryLock, create_directory, publish, sync_directory};
+use super::support::other_store::reject_other_store;
 use super::support::records::StableRecords;
 use super::support::reserve::{WriteSize, with_reserve};
 use super::{MigrationMarker, SnapshotStore, StableKey, StableRecord, StoreError};
@@ -91,6 +92,7 @@ impl<'a> Rebuild<'a> {
     /// owner of the stores. If they are corrupt too, or there is no database, the owner is unknown.
     ///
     /// # Errors
+    /// [`StoreError::Misuse`] if the directory holds a [different store](reject_other_store),
     /// [`StoreError::KeepsFailing`] if this directory was rebuilt too often, [`StoreError::Moved`] or
     /// [`StoreError::Unfinished`] if its node runs on other stores, [`StoreError::Format`] for a snapshot
     /// of a later build, and any other error of `records`, because its cause may be fixed. Nothing has
@@ -100,6 +102,8 @@ impl<'a> Rebuild<'a> {
         reason: &str,
         records: impl FnOnce() -> Result<StableRecords, StoreError>,
     ) -> Result<(), StoreError> {
+        reject_other_store(self.directory, self.database)?;
+
         let reason = without_remedy(reason);
         // A snapshot of an unknown format must stop the rebuild before it has moved anything.
         ReadOnlySnapshots::open(self.path(SNAPSHOTS))?.list()?;
@@ -487,6 +491,20 @@ mod tests {
         let refused = beginning.announce(former(true)).unwrap_err();
         assert!(refused.to_string().contains("replace"), "{refused}");
         assert!(!refused.is_damage() && !beginning.is_under_way().unwrap());
+    }
+
+    #[test]
+    fn the_directory_of_a_different_store_is_not_rebuilt() {
+        let directory = damaged();
+        let path = directory.path();
+        fs::rename(path.join("db"), path.join("raft.redb")).unwrap();
+        let lock = DirectoryLock::acquire(path).unwrap();
+        let rebuild = Rebuild::new(path, &lock, "db", &["floor"]);
+
+        let begun = rebuild.begin("it is missing", || Ok(StableRecords::new()));
+
+        assert!(begun.unwrap_err().to_string().contains("migrate"));
+        assert!(!rebuild.is_under_way().unwrap());
     }
 
     #[test]

@@ -128,6 +128,12 @@ impl<'a> Runtime<'a> {
             );
         }
         config.backup.check().map_err(|error| Failure::of(&error))?;
+        if self.parts.has_configured_store() {
+            let store = config.raft.store_config();
+            store
+                .reject_other_store()
+                .map_err(|error| Failure::of(&error))?;
+        }
         history(self.parts, &config)?;
         stored_states::check(self.parts, &config, !is_lone)?;
         credentials(&config, true).map(drop)

@@ -124,6 +124,7 @@ fn open(
 /// Locks the directory, and makes it that of a host.
 fn prepare(directory: &Path, config: &WalConfig) -> Result<(Paths, DirectoryLock), StoreError> {
     reject_directory_per_group::<Segments>(directory)?;
+    Segments::reject_other_store(directory)?;
     let paths = Paths::new::<Segments>(directory);
     let lock = match is_of_host(directory)? {
         true => lock_host_directory(directory)?,

@@ -12,7 +12,9 @@ use raft_core::store::{
     DirectoryLock, LogReader, ReadOnlyHostStore, ReadOnlySnapshots, ReadOnlyStores, SnapshotRead,
     SnapshotSink, SnapshotStore, StoreError,
 };
-use raft_storage_common::{Paths, affected_group, by_key, exists, is_of_host, share_with_readers};
+use raft_storage_common::{
+    Format, Paths, affected_group, by_key, exists, is_of_host, share_with_readers,
+};
 
 use super::files::Files;
 use super::group::decode_stable;
@@ -37,6 +39,7 @@ use crate::directory::Segments;
 /// an interrupted adoption or rebuild, [`StoreError::Format`], [`StoreError::Io`].
 pub fn open_host_read_only(directory: impl AsRef<Path>) -> Result<ReadOnlyHostStore, StoreError> {
     let directory = directory.as_ref().to_owned();
+    Segments::reject_other_store(&directory)?;
     let lock = share_with_readers(&directory)?;
     open(directory, Some(lock))
 }

@@ -7,7 +7,7 @@ use raft_test_support::sampled;
 
 use super::raftctl;
 use crate::cluster::Cluster;
-use crate::common::{kv, refused, succeeds};
+use crate::common::{fails, kv, refused, succeeds};
 
 const IDS: [u64; 3] = [1, 2, 3];
 
@@ -22,7 +22,10 @@ async fn change_store(cluster: &mut Cluster, id: u64, store: StoreKind, key: &st
     let mut config = cluster.config(id);
     config.raft.store = store;
     fs::write(cluster.config_path(id), config.to_string()).unwrap();
-    refused(&cluster.config_path(id), &["migrate"]).await;
+    let file = cluster.config_path(id);
+    let checked = kv(&["check", "--config", file.to_str().unwrap()]);
+    fails(&checked, &["migrate"]);
+    refused(&file, &["migrate"]).await;
 
     let new = cluster.file(key);
     let from = config.raft.directory.to_str().unwrap();

@@ -36,7 +36,7 @@ use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::store::{
     DirectoryLock, FileSnapshotStore, LogBounds, LogReader, LogStore, SnapshotStore as _,
-    StableKey, StableStore, StoreError, Stores, WriteBuffer, create_directory,
+    StableKey, StableStore, StoreError, Stores, WriteBuffer, create_directory, reject_other_store,
 };
 use raft_core::units::ByteSize;
 use raft_service::backends::StoreProvider;
@@ -81,6 +81,7 @@ pub fn open(directory: impl AsRef<Path>) -> Result<Stores, StoreError> {
 }
 
 fn open_with(directory: &Path, settings: &FileStore) -> Result<Stores, StoreError> {
+    reject_other_store(directory, "log")?;
     create_directory(directory)?;
     let lock = DirectoryLock::acquire(directory)?;
     let snapshots = FileSnapshotStore::open(directory.join("snapshots"))?.within(directory);

@@ -4,6 +4,7 @@
 pub(crate) mod directory;
 pub(crate) mod directory_format;
 mod open_file;
+pub(crate) mod other_store;
 pub(crate) mod paced_file;
 pub(crate) mod paths;
 pub mod records;

@@ -1,7 +1,8 @@
 //! Looks for, moves and removes the files of a store, with errors that name them.
 
+use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
-use std::{fs, io};
 
 use super::directory::sync_directory;
 use crate::store::StoreError;
@@ -18,6 +19,28 @@ pub fn place(path: &Path) -> String {
 pub fn exists(path: &Path) -> Result<bool, StoreError> {
     path.try_exists()
         .map_err(StoreError::io(place(path), "look for"))
+}
+
+/// The sorted names in a directory. There are none if it is missing or is not a directory.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn names_in(directory: &Path) -> Result<Vec<String>, StoreError> {
+    let failed = || StoreError::io(place(directory), "list");
+    let items = match fs::read_dir(directory) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(Vec::new());
+        }
+        listed => listed.map_err(failed())?,
+    };
+
+    let mut names = Vec::new();
+    for item in items {
+        let name = item.map_err(failed())?.file_name();
+        names.push(name.to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
 }
 
 /// Durably moves a file or a directory. The new name is fsynced first, so that a crash cannot lose both.
@@ -38,7 +61,7 @@ pub fn rename(from: &Path, to: &Path) -> Result<(), StoreError> {
 /// [`StoreError::Io`].
 pub fn remove_directory(path: &Path) -> Result<(), StoreError> {
     match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(StoreError::io(place(path), "remove")),
     }
 }

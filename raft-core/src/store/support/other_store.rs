@@ -1,0 +1,109 @@
+//! Recognises the data directory of a different kind of store.
+//!
+//! To a store that finds its own files missing, such a directory looks new or corrupt. Either way it would open empty, and the
+//! node would run without its votes and entries.
+
+use std::path::Path;
+
+use super::paths::{exists, names_in, place};
+use crate::store::StoreError;
+
+/// The names of the built-in stores, each with the file or folder that holds its log.
+pub const MAIN_FILES: [(&str, &str); 3] = [
+    ("redb", "raft.redb"),
+    ("wal", "raft.wal"),
+    ("rocksdb", "raft.rocksdb"),
+];
+
+/// Followed by the name of a key-value engine, it names the folder of the store on that engine.
+pub const ENGINE_PREFIX: &str = "raft-engine-";
+
+/// The names that a data directory may have without any store.
+const NEUTRAL_NAMES: [&str; 5] = ["lock", "reserve", "floor", "floor.tmp", "snapshots"];
+
+/// The beginnings of such names, and of those that a store leaves while it is created or rebuilt.
+const NEUTRAL_PREFIXES: [&str; 6] = [
+    "raft-store-",
+    "raft-replacing",
+    "lost+found",
+    "damaged-",
+    "beginning-anew",
+    "host-snapshots",
+];
+
+/// Rejects a data directory that holds one of this project's stores, unless it has `own`, the file or folder with the log of
+/// the calling store. A store calls this first whenever it is opened. It writes nothing.
+///
+/// # Errors
+/// [`StoreError::Misuse`], which names `migrate`, and [`StoreError::Io`].
+pub fn reject_other_store(directory: &Path, own: &str) -> Result<(), StoreError> {
+    let names = names_in(directory)?;
+    if names.iter().any(|name| name == own) {
+        return Ok(());
+    }
+
+    match names.iter().find_map(|name| store_of(name)) {
+        Some(store) => Err(holds(directory, &format!("a {store} store"))),
+        None => Ok(()),
+    }
+}
+
+/// As [`reject_other_store`], and also rejects a store that is [not one of this project's](has_foreign_store). Only for a
+/// store that records its format as soon as it has locked the directory.
+///
+/// # Errors
+/// As [`reject_other_store`].
+pub fn reject_any_other_store(directory: &Path, own: &str) -> Result<(), StoreError> {
+    reject_other_store(directory, own)?;
+
+    if has_foreign_store(directory)? && !exists(&directory.join(own))? {
+        return Err(holds(directory, "a different kind of store"));
+    }
+    Ok(())
+}
+
+/// Whether a store without a format file has locked the directory, and has left files there. Without a lock, the files are
+/// taken for the application's.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn has_foreign_store(directory: &Path) -> Result<bool, StoreError> {
+    let names = names_in(directory)?;
+    let is_locked = names.iter().any(|name| name == "lock");
+    let has_format = names.iter().any(|name| name.starts_with("raft-format-"));
+    if !is_locked || has_format {
+        return Ok(false);
+    }
+
+    // The layout of `DirectoryPerGroup`.
+    if directory.join("catalog").is_dir() {
+        return Ok(!names_in(&directory.join("groups"))?.is_empty());
+    }
+    Ok(!names.iter().all(|name| is_neutral(name)))
+}
+
+/// The store of this project that keeps its log under this name.
+pub fn store_of(name: &str) -> Option<&str> {
+    if let Some(engine) = name.strip_prefix(ENGINE_PREFIX) {
+        // A temporary folder has no data yet.
+        return (!engine.ends_with(".tmp")).then_some(engine);
+    }
+
+    let found = MAIN_FILES.iter().find(|(_, file)| *file == name);
+    found.map(|(store, _)| *store)
+}
+
+fn is_neutral(name: &str) -> bool {
+    let mut prefixes = NEUTRAL_PREFIXES
+        .into_iter()
+        .chain(MAIN_FILES.map(|(_, file)| file));
+    NEUTRAL_NAMES.contains(&name) || prefixes.any(|prefix| name.starts_with(prefix))
+}
+
+fn holds(directory: &Path, store: &str) -> StoreError {
+    let detail = format!(
+        "it holds {store}, and nothing was changed: open it with that store, or move the data to a new data directory \
+         first (`raftctl migrate`, or `raft_core::migrate`)"
+    );
+    StoreError::misuse(place(directory), &detail)
+}
