@@ -141,7 +141,23 @@ async fn a_node_moves(from: StoreKind, to: StoreKind) {
     fails(&kv(&command), &["in use"]);
     cluster.kill(1);
     let before = json(&data);
+    fs::create_dir(data.join("state")).unwrap();
+    fs::write(data.join("state/app.db"), "rows").unwrap();
+
+    let dry_run = kv(&[&command[..], &["--dry-run"]].concat());
+    mentions(&succeeds(&dry_run), &["would be copied"]);
+    assert!(!new.exists());
+
     mentions(&succeeds(&kv(&command)), &["done: node 1"]);
+    assert_eq!(fs::read(new.join("state/app.db")).unwrap(), b"rows");
+
+    // A crash after the source was retired, with a part of the copy in its place.
+    let source = data.canonicalize().unwrap();
+    fs::write(new.join("raft-format-unfinished"), source.to_str().unwrap()).unwrap();
+    fs::create_dir(new.join("migrating")).unwrap();
+    fs::rename(new.join("floor"), new.join("migrating/floor")).unwrap();
+    mentions(&succeeds(&kv(&command)), &["done: node 1"]);
+
     let again = texts(&kv(&[&command[..], &["--json"]].concat())).0;
     let again: Value = serde_json::from_str(&again).unwrap();
     assert_eq!(again["was_complete"], true);

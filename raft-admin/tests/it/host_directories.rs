@@ -249,7 +249,7 @@ async fn a_tool_that_cannot_use_a_host_changes_nothing_and_names_the_alternative
         ("migrate --from 1 --to 1/new --to-store redb", "is within"),
         (
             "migrate --from 2 --to 4 --to-store redb --dry-run",
-            "leave --dry-run out",
+            "nothing to move",
         ),
         ("recover 2 --lost 3 --yes", "leave --lost"),
         ("migrate --from 2 --to 1 --to-store wal", "a new directory"),

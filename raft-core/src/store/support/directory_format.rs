@@ -7,7 +7,7 @@
 //!
 //! Format 3 is the write-ahead log of a host. Only its own store opens it.
 //!
-//! The migration of a host marks its two directories with names of the same form, so that earlier builds reject them too.
+//! A migration marks its directories with names of the same form, so that earlier builds reject them too.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -21,7 +21,7 @@ const HOST_VERSION: &str = "3";
 
 /// Marks the directory that a host has left. The file contains the path of the new one.
 pub const MIGRATED_FILE: &str = "raft-format-migrated";
-/// Marks a directory into which a host is being copied. The file contains the path of the original.
+/// Marks a directory into which a node or a host is being copied. The file contains the path of the original.
 pub const UNFINISHED_FILE: &str = "raft-format-unfinished";
 
 /// Rejects a directory whose format this build does not know, and that of a host unless `is_host`. Writes nothing.

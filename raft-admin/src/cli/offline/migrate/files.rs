@@ -1,4 +1,4 @@
-//! The marks of a host's migration, and the files in its directory that are not part of the store.
+//! The marks of a migration, and the files in a data directory that are not part of the store.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};

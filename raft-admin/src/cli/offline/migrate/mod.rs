@@ -2,18 +2,20 @@
 
 mod files;
 mod host;
+mod lone;
+mod procedure;
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use indicatif::ProgressBar;
-use raft_core::migrate::{MigrationPaths, Progress, Stage, migrate};
+use raft_core::migrate::MigrationReport;
 use serde::Serialize;
 
-use self::host::HostMigration;
+use self::procedure::Migration;
 use super::hosted::reject_unknown_store;
 use crate::cli::failure::{Failure, OrFail};
-use crate::cli::terminal::{progress, say, say_json};
+use crate::cli::terminal::{say, say_json};
 use raft_backends::{StoreConfig, StoreName};
 
 /// The data to move, and its new place.
@@ -28,7 +30,7 @@ pub struct MigrateOptions {
     /// The new store backend.
     #[arg(long)]
     to_store: StoreName,
-    /// For a host: only check the directories and the groups.
+    /// Only check the directories and the groups.
     #[arg(long)]
     dry_run: bool,
     /// Print JSON, for programs.
@@ -36,7 +38,7 @@ pub struct MigrateOptions {
     json: bool,
 }
 
-/// The result of a move.
+/// The result of a lone node's move.
 #[derive(Serialize)]
 struct Report {
     node: u64,
@@ -79,118 +81,78 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
         reject_unknown_store(directory)?;
     }
 
-    let host_in = |it: &Path| StoreConfig::detect(it).filter(StoreConfig::is_of_host);
-    if let Some(source) = host_in(&from) {
-        return move_host(options, source, &to);
-    }
-
-    if options.dry_run {
-        return Err(Failure::new(format!(
-            "{} is not the directory of a host: leave --dry-run out, or check it with `inspect --verify`",
-            from.display()
-        )));
-    }
-    if host_in(&to).is_some() {
-        return Err(Failure::new(format!(
-            "{} is the directory of a host; nothing was changed. Give --to a new directory",
-            to.display()
-        )));
-    }
-
     let Some(source) = StoreConfig::detect(&from) else {
         return Err(Failure::new(format!(
             "{} holds no store: name the directory that the node's configuration names",
             from.display()
         )));
     };
-    let open = |store: &StoreConfig| store.open().map_err(|error| Failure::of(&error));
-    let mut source = open(&source)?;
-    let mut target = open(&target)?;
-    let places = (from.display().to_string(), to.display().to_string());
-    let places = MigrationPaths {
-        from: &places.0,
-        to: &places.1,
-    };
+    let migration = Migration::new(source, &to, options.to_store)?;
+    let is_host = migration.source.is_of_host();
 
-    let mut shown: Option<(Stage, ProgressBar)> = None;
-    let watch = &mut |now: Progress| {
-        // A bar that is dropped is cleared.
-        shown.take_if(|(stage, _)| *stage != now.stage);
-        let begin = || (now.stage, progress(name_of(now.stage), now.total));
-        shown.get_or_insert_with(begin).1.set_position(now.done);
-    };
-    let moved = migrate(&mut source, &mut target, places, watch);
-    drop(shown);
-    let moved = moved.or_fail(|| format!("cannot move {} to {}", from.display(), to.display()))?;
-    // The stores are closed before the user is told to start the node.
-    drop((source, target));
-
-    let report = Report {
-        node: moved.identity.node.get(),
-        from,
-        to,
-        store: options.to_store.as_str(),
-        first_entry: moved.bounds.range().start.get(),
-        last_entry: moved.bounds.last.id.index.get(),
-        checksum: format!("{:08x}", moved.bounds.last.checksum),
-        snapshots: moved.snapshots,
-        was_complete: moved.was_complete,
-    };
-
-    if options.json {
-        return say_json(&report);
-    }
-    say(format_args!(
-        "{}: node {} is in {}, a {} store: entries {} to {}, {} snapshots, all read back and compared\n\
-         in its configuration write directory = {:?} and store = \"{}\"; {} is retired, no node starts \
-         there any more; files of the state machine were not copied, so move any that are in it",
-        if report.was_complete {
-            "done before"
-        } else {
-            "done"
-        },
-        report.node,
-        report.to.display(),
-        report.store,
-        report.first_entry,
-        report.last_entry,
-        report.snapshots,
-        report.to.display().to_string(),
-        report.store,
-        report.from.display()
-    ));
-    Ok(())
-}
-
-fn move_host(options: &MigrateOptions, mut source: StoreConfig, to: &Path) -> Result<(), Failure> {
-    let resolve = |it: &Path| files::resolve(it).or_fail(|| format!("cannot use {}", it.display()));
-    source.directory = resolve(&source.directory)?;
-    let migration = HostMigration {
-        source: &source,
-        to: &resolve(to)?,
-        store: options.to_store,
-    };
     if options.dry_run {
-        return migration.preview()?.conclude(options.json);
+        let preview = if is_host {
+            host::preview
+        } else {
+            lone::preview
+        };
+        return preview(&migration)?.conclude(options.json);
     }
-    migration.run()?.conclude(options.json)?;
+
+    let result = if is_host {
+        host::run(&migration)?.conclude(options.json)?;
+        "done: all groups were read back and compared, and the other files were copied".to_owned()
+    } else {
+        let report = Report::new(&lone::run(&migration)?, &from, &target);
+        if options.json {
+            return say_json(&report);
+        }
+        report.to_string()
+    };
+
     if !options.json {
         say(format_args!(
-            "done: all groups were read back and compared, and the other files were copied\n\
-             in the host's configuration write directory = {:?} and store = \"{}\"; {} is retired",
+            "{result}\nin the configuration write directory = {:?} and store = \"{}\"; {} is retired",
             to.display().to_string(),
             options.to_store,
-            source.directory.display()
+            from.display()
         ));
     }
     Ok(())
 }
 
-fn name_of(stage: Stage) -> &'static str {
-    match stage {
-        Stage::CopySnapshots => "copying snapshots",
-        Stage::CopyLog => "copying the log",
-        Stage::CompareSnapshots => "comparing snapshots",
-        Stage::CompareLog => "comparing the log",
+impl Report {
+    fn new(moved: &MigrationReport, from: &Path, target: &StoreConfig) -> Self {
+        Self {
+            node: moved.identity.node.get(),
+            from: from.to_owned(),
+            to: target.directory.clone(),
+            store: target.name().as_str(),
+            first_entry: moved.bounds.range().start.get(),
+            last_entry: moved.bounds.last.id.index.get(),
+            checksum: format!("{:08x}", moved.bounds.last.checksum),
+            snapshots: moved.snapshots,
+            was_complete: moved.was_complete,
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}: node {} is in {}, a {} store: entries {} to {}, {} snapshots, all read back and compared",
+            if self.was_complete {
+                "done before"
+            } else {
+                "done"
+            },
+            self.node,
+            self.to.display(),
+            self.store,
+            self.first_entry,
+            self.last_entry,
+            self.snapshots,
+        )
     }
 }
