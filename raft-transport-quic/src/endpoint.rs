@@ -17,8 +17,10 @@ const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// The largest packet that the discovery of a path's MTU tries. Most of the CPU time is spent per packet, and data centres often have
 /// jumbo frames. The stack sends ten packets in one system call, which takes less than 64 KiB.
 pub(crate) const PACKET_BYTES_MAX: u16 = 6_500;
-/// The amount of data on one stream that the receiver may not have read yet. Enough for a fast network.
-const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+/// The amount of data on one stream that the receiver may not have read yet, and so the most that a round trip moves. Twice
+/// the largest send buffer of TCP on Linux by default. More would risk the connection at a burst of losses: the stack closes it
+/// if a stream has more than 1,024 gaps.
+const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// The number of streams for messages from one dialer. Twice the number of lanes, because the old streams
 /// end while the new ones begin.
 const MESSAGE_STREAMS: usize = 4;
@@ -109,4 +111,40 @@ pub(crate) fn bind(listen: &str) -> io::Result<UdpSocket> {
         tracing::warn!(listen, %error, "small socket buffers: a busy node will lose packets");
     }
     Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use quinn::Endpoint;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn each_stream_takes_eight_mebibytes_before_an_answer_and_no_more() {
+        let settings = Settings::new(&TransportConfig::default());
+        let own = rcgen::generate_simple_self_signed(["node.test".to_owned()]).unwrap();
+        let certificate = own.cert.der().clone();
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(certificate.clone()).unwrap();
+
+        let mut client = ClientConfig::with_root_certificates(Arc::new(roots)).unwrap();
+        client.transport_config(settings.dialed);
+        let mut server =
+            ServerConfig::with_single_cert(vec![certificate], own.signing_key.into()).unwrap();
+        server.transport_config(settings.accepted);
+
+        let local = "127.0.0.1:0".parse().unwrap();
+        let endpoint = Endpoint::server(server, local).unwrap();
+        let dialed = endpoint.connect_with(client, endpoint.local_addr().unwrap(), "node.test");
+        let accepted = async { endpoint.accept().await.unwrap().await };
+        let (dialed, _reads_nothing) = tokio::try_join!(dialed.unwrap(), accepted).unwrap();
+
+        let snapshot = vec![0; 9 << 20];
+        let mut streams = Vec::new();
+        for _ in 0..2 {
+            let (mut send, receive) = dialed.open_bi().await.unwrap();
+            assert_eq!(send.write(&snapshot).await.unwrap(), 8 << 20);
+            streams.push((send, receive));
+        }
+    }
 }

@@ -31,6 +31,10 @@
 //! **Floods.** While many handshakes are in progress, a dialer has to prove first that it is reached at its
 //! address (Retry). The numbers of handshakes, connections and streams are limited.
 //!
+//! **Memory.** A stream has at most 8 MiB in flight, which each end may hold. So a round trip moves at most that much of a
+//! snapshot, and the snapshots of a node take at most that times
+//! [`snapshot_streams_max`](TransportConfig::snapshot_streams_max) in each direction.
+//!
 //! **Costs.** Without jumbo frames, QUIC takes two to three times the processor time of TLS over TCP, for each byte and for each
 //! message, and a round trip on a fast network takes half as long again. The reason is that the program
 //! makes the packets, and not the kernel or the network card. Choose QUIC for networks that lose packets,
