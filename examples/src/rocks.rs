@@ -60,9 +60,10 @@ impl Rocks {
     }
 
     /// Freezes the state. The path is that of the checkpoint's files.
-    fn checkpoint(&self) -> Result<(Checkpoint, PathBuf), DurableError> {
+    fn checkpoint(&self) -> Result<(Checkpoint, PathBuf), StateMachineError> {
         let database = self.database();
-        let maker = rocksdb::checkpoint::Checkpoint::new(&*database)?;
+        let maker = rocksdb::checkpoint::Checkpoint::new(&*database);
+        let maker = self.health.check(maker)?;
         let mut files = PathBuf::new();
         let checkpoint = self.directory.checkpoint(|path| {
             files = path.to_owned();
@@ -105,7 +106,13 @@ impl DurableStateMachine for Rocks {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, DurableError> {
-        let (checkpoint, files) = self.checkpoint()?;
+        let (checkpoint, files) = match self.checkpoint() {
+            Ok(frozen) => frozen,
+            Err(error) if error.is_corruption() => return Err(error.into()),
+            // The state is intact, as on a full disk, so the node keeps its log and tries again later.
+            Err(error) => return Ok(SnapshotView::declined(error)),
+        };
+
         let health = self.health.clone();
         let check = move || health.check(scan(&files, |_, _| Ok(())));
         Ok(SnapshotView::from(checkpoint).checked(check))

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::sessions::Sessions;
 use raft_core::store::SnapshotStore;
-use raft_core::typed::{Durable, TypedNode};
+use raft_core::typed::{Durable, DurableStateMachine as _, TypedNode};
 use raft_core::{Config, Membership, MembershipChange, MemoryStores, ReadMode};
 use raft_examples::rocks::Rocks;
 use raft_transport_tcp::{TcpTransport, TransportConfig};
@@ -132,4 +132,21 @@ async fn a_member_that_lags_receives_little_more_than_what_changed() {
     // The bytes that are on their way when the member reports its files: at most the buffers of both sockets.
     assert!(when_lagging < state / 20 + (32 << 20));
     assert!(disk[1] < state + state / 5);
+}
+
+#[test]
+fn a_checkpoint_that_fails_is_declined_and_the_next_one_succeeds() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("state");
+    let away = root.path().join("away");
+    let mut rocks = Rocks::open(&path).unwrap();
+
+    fs::rename(&path, &away).unwrap();
+    fs::write(&path, "no checkpoint can be made below a file").unwrap();
+    let declined = rocks.snapshot().unwrap().write(&mut Vec::new());
+    assert!(declined.unwrap_err().to_string().contains("declines"));
+
+    fs::remove_file(&path).unwrap();
+    fs::rename(&away, &path).unwrap();
+    rocks.snapshot().unwrap().write(&mut Vec::new()).unwrap();
 }
