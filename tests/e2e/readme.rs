@@ -18,3 +18,13 @@ fn the_hello_program_runs() {
     let said = crate::common::succeeds(&output);
     assert_eq!(said.matches("reads 42\n").count(), 3, "{said}");
 }
+
+#[cfg(all(feature = "redb", feature = "quic"))]
+#[test]
+fn the_example_of_the_core_api_runs_on_redb_and_quic() {
+    let output = Command::new(env!("CARGO_BIN_EXE_register"))
+        .output()
+        .unwrap();
+    let said = crate::common::succeeds(&output);
+    assert_eq!(said.matches("reads wednesday\n").count(), 3, "{said}");
+}
