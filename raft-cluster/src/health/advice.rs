@@ -575,6 +575,17 @@ mod tests {
     }
 
     #[test]
+    fn a_node_without_a_leader_is_unready_because_of_its_obstacle() {
+        let mut report = follower(3);
+        report.leader = None;
+        report.obstacle = Some("it waits for `found`".into());
+
+        let reason = readiness(&report, true, 0).unwrap_err();
+
+        assert_eq!(reason, "it waits for `found`");
+    }
+
+    #[test]
     fn a_ready_node_has_a_vote_room_and_the_newest_epoch() {
         let mut report = follower(3);
         assert_eq!(readiness(&report, true, 0), Ok(()));

@@ -217,7 +217,10 @@ pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), 
     let mut evidence = own_evidence(report, epoch);
     // A fault of the node itself explains more than the lack of a leader.
     if evidence.fault().is_none() {
-        report.leader.ok_or("no leader is known")?;
+        let obstacle = report.obstacle.as_deref();
+        report
+            .leader
+            .ok_or(obstacle.unwrap_or("no leader is known"))?;
         let member = report.members.iter().find(|member| member.id == report.id);
         let member = member.ok_or("this node is not a member of the group")?;
         evidence.lacks_vote = member.voter && !has_vote;

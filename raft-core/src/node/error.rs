@@ -11,7 +11,7 @@ use crate::config::ConfigError;
 use crate::consensus::{ChangeRefusal, Fault, RecoveryError, Refusal, TransferError};
 use crate::hard_state::Identity;
 use crate::id::{LogId, LogIndex, NodeId, Term};
-use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
+use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST, UNTIL_FOUND};
 use crate::state_machine::StateMachineError;
 use crate::store::StoreError;
 
@@ -217,6 +217,13 @@ pub enum ProposeError {
         variant: Box<str>,
         /// The member or host that may not know it.
         member: NodeId,
+    },
+    /// The state is not fit for the command, because a migration of `raft-sqlite` has failed on it. Propose the command again
+    /// when an operator has corrected that.
+    #[error("{reason}")]
+    Unprepared {
+        /// The migration and its error, for people.
+        reason: Box<str>,
     },
 }
 
@@ -615,6 +622,7 @@ impl ProposeError {
             | Self::Overwritten { .. }
             | Self::TooNew { .. }
             | Self::NewVariant { .. }
+            | Self::Unprepared { .. }
             | Self::UnknownCommand
             | Self::TooLarge { .. } => Outcome::NeverApplied,
             Self::TimedOut { appended: None } => Outcome::NeverApplied,
@@ -632,7 +640,10 @@ impl ProposeError {
     pub fn is_retryable(&self) -> bool {
         !matches!(
             self,
-            Self::TooLarge { .. } | Self::TermChanged { .. } | Self::UnknownCommand
+            Self::TooLarge { .. }
+                | Self::TermChanged { .. }
+                | Self::UnknownCommand
+                | Self::Unprepared { .. }
         )
     }
 
@@ -686,7 +697,7 @@ impl RestoreError {
 fn hint(leader: &Option<NodeId>) -> String {
     match leader {
         Some(leader) => format!("; try node {leader}"),
-        None => "; no leader is known".into(),
+        None => format!("; no leader is known{UNTIL_FOUND}"),
     }
 }
 

@@ -7,7 +7,9 @@ use raft_core::change::MembershipChange;
 use raft_core::consensus::ChangeRefusal;
 use raft_core::id::LogIndex;
 use raft_core::membership::Membership;
-use raft_core::node::{BackupDescription, ChangeMembershipError, FoundError, ReadError, ReadMode};
+use raft_core::node::{
+    BackupDescription, ChangeMembershipError, FoundError, ProposeError, ReadError, ReadMode,
+};
 use raft_core::sessions::Sessions;
 use raft_test_support::{
     AlteredTransport, Book, Cluster, assert_matches, cluster_test, fails, found_if_new, id,
@@ -83,6 +85,9 @@ async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
     cluster.stop_node(1).await;
     cluster.disks[&1].crash();
     cluster.join(1).await;
+    let early = fails(cluster.node(1).propose("early")).await;
+    assert_matches!(early, ProposeError::NotLeader { leader: None });
+    assert!(early.to_string().contains("only after `found`"), "{early}");
     succeeds(cluster.node(1).found()).await;
     cluster.write(1, 0..1).await;
 }
