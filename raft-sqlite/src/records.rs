@@ -6,6 +6,9 @@ use rusqlite::Connection;
 use crate::error::Error;
 use crate::statements::cached;
 
+/// The keys and values of all records.
+pub(crate) type All = Vec<(u64, Vec<u8>)>;
+
 /// This text is stored in the schema, and tells the table from a user's table of the same name.
 const CREATE: &str = "CREATE TABLE _raft(key INTEGER PRIMARY KEY, value BLOB)";
 
@@ -22,10 +25,25 @@ pub(crate) fn create(sql: &Connection) -> Result<(), Error> {
     }
 }
 
-pub(crate) fn read(sql: &Connection) -> Result<Vec<(u64, Vec<u8>)>, Error> {
+pub(crate) fn read(sql: &Connection) -> Result<All, Error> {
+    Ok(read_up_to(sql, usize::MAX)?.unwrap_or_default())
+}
+
+/// `None` if the values have more than `bytes_max` together.
+pub(crate) fn read_up_to(sql: &Connection, bytes_max: usize) -> Result<Option<All>, Error> {
     let mut select = sql.prepare("SELECT key, value FROM _raft")?;
-    let records = select.query_map([], |row| row.try_into())?;
-    Ok(records.collect::<Result<_, _>>()?)
+    let mut records = Vec::new();
+    let mut bytes = 0;
+
+    for record in select.query_map([], |row| row.try_into())? {
+        let (key, value): (u64, Vec<u8>) = record?;
+        bytes += value.len();
+        if bytes > bytes_max {
+            return Ok(None);
+        }
+        records.push((key, value));
+    }
+    Ok(Some(records))
 }
 
 pub(crate) fn write(sql: &Connection, records: Records) -> Result<(), Error> {

@@ -1,15 +1,17 @@
 //! The records of a host's idle databases in one file, so that a start need not open them.
 //!
-//! An entry counts only while the database and its directory have the entry's stamps. So nothing here must be durable or
-//! current: after a crash, a rollback of the program or the loss of this file, a start only opens more databases.
+//! An entry counts only while the database, its WAL and its directory have the entry's stamps. So nothing here must be
+//! durable or current: after a crash, a rollback of the program or the loss of this file, a start only opens more databases.
+//! But a stamp can survive a power failure without the file's content, so the database must be durable before it gets an entry.
 //!
 //! ```text
-//! file:   | "raft-sqlite cache 1\n" | frame | frame | ..
+//! file:   | "raft-sqlite cache 2\n" | frame | frame | ..
 //! frame:  | length of the body (4) | crc32c of the body (4) | body |
 //! body:   | group (8) | entry, in the codec of raft-core |
 //! ```
 //!
-//! Numbers are little-endian. The last frame of a group counts.
+//! Numbers are little-endian. The last frame of a group counts. An entry of format 1 lacks the last field, because such a
+//! database had no WAL. Those entries stay when the file gets format 2.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,8 +23,9 @@ use raft_core::codec;
 use raft_core::id::GroupId;
 use serde::{Deserialize, Serialize};
 
-use super::files::{ignore_missing, with_suffix};
+use super::files::{Files, ignore_missing, with_suffix};
 use super::stamp::Stamp;
+use crate::records;
 
 pub(super) struct Cache {
     path: PathBuf,
@@ -36,21 +39,56 @@ pub(super) struct Cache {
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// It changes when a WAL, a restored state or a scratch file appears.
-    pub(super) directory: Stamp,
-    pub(super) main: Stamp,
-    pub(super) records: Vec<(u64, Vec<u8>)>,
+    /// It changes when a restored state or a scratch file appears.
+    directory: Stamp,
+    main: Stamp,
+    pub(super) records: records::All,
+    pub(super) wal: Option<Stamp>,
 }
 
-const HEADER: &[u8] = b"raft-sqlite cache 1\n";
+const HEADER: &[u8] = b"raft-sqlite cache 2\n";
+const HEADER_OF_FORMAT_1: &[u8] = b"raft-sqlite cache 1\n";
 const FRAME_HEADER_BYTES: u64 = 8;
 /// The codec writes at most half of this.
 const BODY_BYTES_MAX: u32 = 2 << 20;
 /// The file may exceed twice its live bytes by this much.
 const SLACK_BYTES: u64 = 1 << 20;
 
+impl Entry {
+    pub(super) fn of(files: &Files, records: records::All) -> io::Result<Self> {
+        Ok(Self {
+            directory: Stamp::of(&files.directory)?,
+            main: Stamp::of(&files.main)?,
+            records,
+            wal: Stamp::if_exists(&files.wal())?,
+        })
+    }
+
+    /// Whether a start may use this entry.
+    pub(super) fn is_current(&self, files: &Files) -> bool {
+        Stamp::of(&files.directory).is_ok_and(|found| found == self.directory)
+            && self.matches_database(files)
+    }
+
+    /// As [`Entry::is_current`], whatever else the directory contains.
+    pub(super) fn matches_database(&self, files: &Files) -> bool {
+        Stamp::of(&files.main).is_ok_and(|found| found == self.main)
+            && Stamp::if_exists(&files.wal()).is_ok_and(|found| found == self.wal)
+    }
+
+    /// Makes an entry that matches the database current, until the next change of any file.
+    pub(super) fn seal(self, files: &Files) -> io::Result<Self> {
+        Ok(Self {
+            directory: Stamp::of(&files.directory)?.seal(&files.directory)?,
+            main: self.main.seal(&files.main)?,
+            records: self.records,
+            wal: self.wal.map(|wal| wal.seal(&files.wal())).transpose()?,
+        })
+    }
+}
+
 impl Cache {
-    /// Drops everything from the first byte that it cannot read, and so the whole of a different format.
+    /// Drops everything from the first byte that it cannot read, and so the whole of an unknown format.
     pub(super) fn open(path: PathBuf) -> io::Result<Self> {
         let mut file = File::options()
             .read(true)
@@ -62,18 +100,20 @@ impl Cache {
         let mut frames = BTreeMap::new();
         let mut end = HEADER.len() as u64;
         let mut from = BufReader::new(&file);
-        if read_array::<{ HEADER.len() }>(&mut from).is_some_and(|header| header == HEADER) {
+        let header = read_array::<{ HEADER.len() }>(&mut from).unwrap_or_default();
+        if header == HEADER || header == HEADER_OF_FORMAT_1 {
             while let Some((group, body)) = read_frame(&mut from) {
                 let start = end;
                 end += FRAME_HEADER_BYTES + body.len() as u64;
                 frames.insert(group, start..end);
             }
-        } else {
-            file.set_len(0)?;
+        }
+
+        file.set_len(end)?;
+        if header != HEADER {
             file.rewind()?;
             file.write_all(HEADER)?;
         }
-        file.set_len(end)?;
 
         Ok(Self {
             live_bytes: frames.values().map(|frame| frame.end - frame.start).sum(),
@@ -87,7 +127,7 @@ impl Cache {
     /// `None` also if the entry cannot be read.
     pub(super) fn get(&mut self, group: GroupId) -> Option<Entry> {
         let body = self.body(group)?;
-        codec::decode("cache entry", body.get(size_of::<u64>()..)?).ok()
+        codec::decode_grown("cache entry", body.get(size_of::<u64>()..)?).ok()
     }
 
     /// Fails if the entry exceeds 1 MiB.
@@ -191,7 +231,44 @@ mod tests {
             directory: stamp,
             main: stamp,
             records: vec![(0, vec![7; bytes])],
+            wal: Some(stamp),
         }
+    }
+
+    #[test]
+    fn both_formats_are_pinned() {
+        let place = raft_conformance::directory();
+        let path = place.path().join("cache");
+        let numbers =
+            |numbers: &[u64]| Vec::from_iter(numbers.iter().flat_map(|n| n.to_le_bytes()));
+        let frame = |body: &[u8]| {
+            let length = u32::try_from(body.len()).unwrap();
+            [
+                &length.to_le_bytes(),
+                &crc32c::crc32c(body).to_le_bytes(),
+                body,
+            ]
+            .concat()
+        };
+
+        let stamp = [numbers(&[1, 2]), vec![0; 12]].concat();
+        let without_wal = [&stamp[..], &stamp, &numbers(&[1, 0, 1]), &[7]].concat();
+        let former = frame(&[&numbers(&[1])[..], &without_wal].concat());
+        let current = frame(&[&numbers(&[2])[..], &without_wal, &[1], &stamp].concat());
+        fs::write(&path, [&b"raft-sqlite cache 1\n"[..], &former].concat()).unwrap();
+
+        let mut cache = Cache::open(path.clone()).unwrap();
+        cache.insert(TWO, &entry(1)).unwrap();
+        let expected = [&b"raft-sqlite cache 2\n"[..], &former, &current].concat();
+        assert_eq!(fs::read(&path).unwrap(), expected);
+
+        let mut cache = Cache::open(path).unwrap();
+        let of_format_1 = Entry {
+            wal: None,
+            ..entry(1)
+        };
+        assert_eq!(cache.get(ONE), Some(of_format_1));
+        assert_eq!(cache.get(TWO), Some(entry(1)));
     }
 
     #[test]

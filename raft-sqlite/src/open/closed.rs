@@ -1,69 +1,59 @@
-//! Makes sure that a database which is opened again is the one that was closed.
+//! The facts that a host remembers of a closed database.
 //!
 //! The node continues from the position that it has in memory. So it would not notice by itself that a file was removed
-//! or replaced while no descriptor held it.
+//! or replaced while no descriptor held it. Only the position in the database can tell that: a different process that
+//! merely reads it may checkpoint it, which changes all of its files.
 
 use std::fs::{self, File};
-use std::io::ErrorKind;
 
 use super::cache::Entry;
 use super::files::Files;
-use super::stamp::Stamp;
-use super::writer::{POSITION_KEY, Wal, Writer};
+use super::writer::{POSITION_KEY, Writer};
 use crate::error::Error;
 use crate::options::Options;
+use crate::records;
 
-#[derive(Clone)]
 pub(super) struct Closed {
     /// The library's record with the applied index. `None` before the first command.
     position: Option<Vec<u8>>,
-    pub(super) main: Stamp,
-    pub(super) has_wal: bool,
+    /// The database as it was closed, until it has stayed closed long enough to be worth an fsync and a place in the cache.
+    pub(super) uncached: Option<Entry>,
 }
 
-impl Closed {
-    pub(super) fn close(writer: Writer, files: &Files, wal: Wal) -> Result<Self, Error> {
-        let position = writer.position()?;
-        let main = writer.close(files, wal)?;
+/// Each closing reads the records. If there are more, it is cheaper to let a start open the database.
+const RECORD_BYTES_MAX: usize = 64 << 10;
 
-        Ok(Self {
-            position,
-            main,
-            has_wal: files.wal().try_exists()?,
-        })
+impl Closed {
+    pub(super) fn close(writer: Writer, files: &Files) -> Result<Self, Error> {
+        let position = writer.position()?;
+        let records = records::read_up_to(writer.committed()?, RECORD_BYTES_MAX)?;
+        let keeps_wal = writer.keep_short_wal(files)?;
+        drop(writer);
+
+        // A reader or a full disk can keep SQLite from removing a WAL.
+        let uncached = records
+            .and_then(|records| Entry::of(files, records).ok())
+            .filter(|entry| keeps_wal || entry.wal.is_none());
+        Ok(Self { position, uncached })
     }
 
-    /// `None` if the files have changed since the entry was made.
-    pub(super) fn of_entry(entry: Entry, files: &Files) -> Option<Self> {
-        let is_current = Stamp::of(&files.directory).ok()? == entry.directory
-            && Stamp::of(&files.main).ok()? == entry.main;
+    pub(super) fn of_entry(entry: Entry) -> Self {
         let position = entry
             .records
             .into_iter()
             .find(|(key, _)| *key == POSITION_KEY);
 
-        is_current.then(|| Self {
+        Self {
             position: position.map(|(_, value)| value),
-            main: entry.main,
-            has_wal: false,
-        })
+            uncached: None,
+        }
     }
 
     pub(super) fn reopen(&self, files: &Files, options: &Options) -> Result<Writer, Error> {
-        let found = match Stamp::of(&files.main) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                // A repair needs a file to move aside.
-                fs::create_dir_all(&files.directory)?;
-                File::create_new(&files.main)?;
-                return Err(changed());
-            }
-            found => found?,
-        };
-
-        // A different process that reads the database checkpoints and removes its WAL.
-        let may_be_checkpointed =
-            || self.has_wal && found.inode == self.main.inode && !files.wal().exists();
-        if found != self.main && !may_be_checkpointed() {
+        if !files.main.try_exists()? {
+            // A repair needs a file to move aside.
+            fs::create_dir_all(&files.directory)?;
+            File::create_new(&files.main)?;
             return Err(changed());
         }
 
@@ -77,6 +67,8 @@ impl Closed {
 
 fn changed() -> Error {
     Error::Corrupt(
-        "the database was removed, replaced or changed while its host was running".into(),
+        "the database is not at the entry that was last applied: it or its WAL was removed or replaced while its host was \
+         running"
+            .into(),
     )
 }

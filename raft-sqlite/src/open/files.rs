@@ -3,6 +3,7 @@
 //! ```text
 //! NAME, NAME-wal, NAME-shm   SQLite's files
 //! NAME-lock                  held while a lone database is open
+//! NAME-empty                 a new database, until it is complete and durable
 //! NAME-scratch/              snapshots that are being loaded; emptied at each start
 //! NAME-new                   a complete and durable state that replaces SQLite's files
 //! ```
@@ -77,6 +78,27 @@ impl Files {
         Ok(())
     }
 
+    /// If the database is missing, lets `create` make a durable one aside, and puts that in place. A power failure could
+    /// otherwise leave a part of its first page, which looks like corruption.
+    pub(super) fn create_if_missing(
+        &self,
+        create: impl FnOnce(&Path) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if self.main.try_exists()? {
+            return Ok(());
+        }
+
+        // SQLite would apply the WAL of a database that was removed to the new one.
+        if self.wal().try_exists()? {
+            self.remove_companions()?;
+        }
+
+        let aside = with_suffix(&self.main, "-empty");
+        ignore_missing(fs::remove_file(&aside))?;
+        create(&aside)?;
+        Ok(fs::rename(aside, &self.main)?)
+    }
+
     /// Makes `staged` the database, durably. Open connections keep the former files.
     pub(crate) fn replace_by(&self, staged: &Path) -> Result<(), Error> {
         publish(staged, &self.replacement())?;
@@ -100,11 +122,15 @@ impl Files {
     }
 
     fn finish_replacement(&self) -> Result<(), Error> {
+        self.remove_companions()?;
+        Ok(publish(&self.replacement(), &self.main)?)
+    }
+
+    fn remove_companions(&self) -> Result<(), Error> {
         for suffix in COMPANIONS {
             ignore_missing(fs::remove_file(with_suffix(&self.main, suffix)))?;
         }
-        sync_directory(&self.directory)?;
-        Ok(publish(&self.replacement(), &self.main)?)
+        Ok(sync_directory(&self.directory)?)
     }
 }
 

@@ -20,8 +20,8 @@ use rusqlite::Connection;
 
 use super::set::Lease;
 
-const WAL_HEADER_BYTES: u64 = 32;
-const FRAME_HEADER_BYTES: u64 = 24;
+pub(super) const WAL_HEADER_BYTES: u64 = 32;
+pub(super) const FRAME_HEADER_BYTES: u64 = 24;
 
 /// The main file. Closing any descriptor of it releases SQLite's POSIX locks, so this one outlives the connections.
 pub(crate) type MainFile = Arc<Mutex<File>>;

@@ -15,7 +15,7 @@ use raft_core::id::GroupId;
 use raft_core::store::{create_directory, sync_directory};
 
 use super::cache::{Cache, Entry};
-use super::files::{Lock, in_use};
+use super::files::{Files, Lock, in_use};
 use super::set::OpenSet;
 use crate::error::Error;
 use crate::options::Options;
@@ -163,10 +163,11 @@ impl Host {
 }
 
 impl HostLink {
-    /// The group's last entry in the cache. It may be outdated.
-    pub(super) fn cached(&self) -> Option<Entry> {
+    /// The group's last entry in the cache, unless its files have changed since.
+    pub(super) fn cached(&self, files: &Files) -> Option<Entry> {
         let host = self.host.upgrade()?;
-        lock(host.cache.as_ref()?).get(self.group)
+        let entry = lock(host.cache.as_ref()?).get(self.group)?;
+        entry.is_current(files).then_some(entry)
     }
 
     pub(super) fn cache(&self, entry: &Entry) -> std::io::Result<()> {

@@ -1,21 +1,17 @@
 //! Opens and closes the files of databases.
 //!
-//! A lone database is always open. A database of a host is in one of three states:
-//!
-//! | state | has | is left |
-//! |---|---|---|
-//! | open | connections, and a WAL | when a different database needs the room, or after `idle_timeout` |
-//! | closed | a short WAL, so that closing and opening need no fsync | at its next use, or after `idle_timeout` |
-//! | idle | only its main file, and an entry in the host's cache of records | at its next use |
+//! A lone database is always open. A database of a host is closed when a different one needs the room, or after
+//! `idle_timeout`. It keeps a short WAL, so that closing and opening need no fsync.
 //!
 //! | module | job |
 //! |---|---|
-//! | `slot` | one database in any of these states |
+//! | `slot` | one database, open or closed |
 //! | `writer`, `pool`, `frozen` | the connections of an open database: for commands, for reads, and for snapshots and digests |
-//! | `files`, `stamp`, `closed` | name its files, and tell whether they have changed |
+//! | `closed` | the position and the records of a closed one |
+//! | `files` | names its files |
 //! | `host` | the parts that the databases of a host share |
 //! | `set`, `gate` | bound their open files |
-//! | `cache` | lets a start skip the idle ones |
+//! | `cache`, `stamp` | let a start skip the databases whose files are unchanged |
 
 mod cache;
 mod closed;
@@ -24,7 +20,7 @@ mod frozen;
 mod gate;
 pub(crate) mod host;
 pub(crate) mod pool;
-mod set;
+pub(crate) mod set;
 pub(crate) mod slot;
 mod stamp;
 mod writer;

@@ -2,10 +2,10 @@
 //!
 //! Each use of a database takes a [`Lease`], which reserves its file descriptors. To make room, the thread that needs it
 //! closes the least recently used database without a lease. Reads and copies may take long, so only a limited number of
-//! each has leases, which leaves room for commands.
+//! each has leases, which leaves room for commands. A database that was opened only for a copy is closed right after it, so
+//! that a backup of all databases does not displace those in use.
 
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 
 use super::gate::{Gate, Permit};
@@ -15,13 +15,15 @@ pub(super) trait Member: Send + Sync {
     /// Closes all files. The database may soon be used again.
     fn close(&self);
 
-    /// Closes all files, and tidies them up for a long time without use.
-    fn make_idle(&self);
+    /// Lets the next start skip this closed database. That takes an fsync, so it waits until the database is idle.
+    fn cache(&self);
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     Write,
+    /// A batch without commands. With one, the node records its position before a snapshot.
+    Records,
     Read,
     /// A snapshot, a digest, or the loading of a snapshot.
     Copy,
@@ -48,11 +50,10 @@ type Key = usize;
 
 #[derive(Default)]
 struct State {
-    /// Idle databases have no entry.
+    /// A closed database keeps its entry until a sweep has cached it.
     entries: BTreeMap<Key, Entry>,
     /// The open databases without a lease, by their last use.
-    occasional: BTreeMap<u64, Key>,
-    busy: BTreeMap<u64, Key>,
+    unused: BTreeMap<u64, Key>,
     /// The sum of the descriptors that the entries have reserved.
     files: usize,
     /// Counts the leases that have ended.
@@ -70,8 +71,8 @@ struct Entry {
     peak: Leases,
     /// All copies of a database share a permit, because one transfer takes two frozen states before it uses either.
     copy_permit: Weak<Permit>,
-    /// How often the database was opened since it was idle.
-    openings: u64,
+    /// Whether the database had a command or a read since it was opened.
+    has_clients: bool,
     last_use: u64,
     is_closing: bool,
 }
@@ -92,11 +93,6 @@ const FILES_OF_COPY: usize = 4;
 /// The limit has this many descriptors for each read that may run, and for each database that may be copied.
 const FILES_PER_READ_PERMIT: usize = 12;
 const FILES_PER_COPY_PERMIT: usize = 32;
-
-/// A database is busy once it was opened this often without an idle time. Uses would not tell: a single request makes several.
-const BUSY_OPENINGS_MIN: u64 = 3;
-/// Only this many others stay open. So a pass over all databases takes little memory, and does not displace the busy ones.
-const OCCASIONAL_MAX: usize = 64;
 
 impl OpenSet {
     pub(super) fn new(files_max: usize) -> Arc<Self> {
@@ -128,7 +124,7 @@ impl OpenSet {
         }
     }
 
-    /// Makes the databases idle that were not used since the last sweep began, for as long as `may_continue` holds.
+    /// Closes and caches the databases that were not used since the last sweep began, for as long as `may_continue` holds.
     pub(super) fn sweep(&self, may_continue: impl Fn() -> bool) {
         let mut state = self.lock();
         let unused_since = state.swept_at;
@@ -140,7 +136,10 @@ impl OpenSet {
             let state = self.lock();
             let entry = state.entries.get(&key);
             if entry.is_some_and(|entry| entry.is_unused() && entry.last_use <= unused_since) {
-                let mut state = self.close(state, key, |member| member.make_idle());
+                let mut state = self.close(state, key, |member| {
+                    member.close();
+                    member.cache();
+                });
                 state.entries.remove(&key);
             }
         }
@@ -148,7 +147,7 @@ impl OpenSet {
 
     fn permit(&self, key: Key, purpose: Purpose) -> Option<Arc<Permit>> {
         match purpose {
-            Purpose::Write => None,
+            Purpose::Write | Purpose::Records => None,
             Purpose::Read => Some(Arc::new(self.reads.enter())),
             Purpose::Copy => {
                 let shared = self
@@ -163,8 +162,6 @@ impl OpenSet {
 
     fn make_room(&self, key: Key, purpose: Purpose) -> MutexGuard<'_, State> {
         let mut state = self.lock();
-        // Without this limit, other threads could keep this one closing their databases.
-        let mut spare_closings = 2;
 
         loop {
             let entry = state.entries.get(&key);
@@ -176,15 +173,8 @@ impl OpenSet {
             let leases = entry.map(|entry| entry.leases).unwrap_or_default();
             let peak = entry.map(|entry| entry.peak).unwrap_or_default();
             let needed = peak.max(leases.with(purpose)).files() - peak.files();
-            if needed == 0 {
+            if needed == 0 || state.files + needed <= self.files_max {
                 return state;
-            }
-
-            if state.files + needed <= self.files_max {
-                if state.occasional.len() < OCCASIONAL_MAX || spare_closings == 0 {
-                    return state;
-                }
-                spare_closings -= 1;
             }
 
             state = match state.least_recently_used(key) {
@@ -209,12 +199,12 @@ impl OpenSet {
         state.dequeue(key);
         drop(state);
 
-        // The user's `on_connect` may panic. The next use of that database then fails, and no other is affected.
-        let _ = catch_unwind(AssertUnwindSafe(|| close(member.as_ref())));
+        close(member.as_ref());
 
         let mut state = self.lock();
         let entry = state.entry(key);
         entry.is_closing = false;
+        entry.has_clients = false;
         let freed = std::mem::take(&mut entry.peak).files();
         state.files -= freed;
         self.wake(&state);
@@ -248,9 +238,7 @@ impl State {
         let key = key_of(member.as_ref());
         let entry = self.entries.entry(key).or_insert_with(|| Entry::of(member));
 
-        if entry.peak == Leases::default() {
-            entry.openings += 1;
-        }
+        entry.has_clients |= matches!(purpose, Purpose::Write | Purpose::Read);
 
         self.files -= entry.peak.files();
         entry.leases = entry.leases.with(purpose);
@@ -268,29 +256,18 @@ impl State {
         let entry = self.entry(key);
         *entry.leases.count(purpose) -= 1;
         entry.last_use = now;
-        if !entry.is_unused() {
-            return;
-        }
-
-        if entry.openings < BUSY_OPENINGS_MIN {
-            self.occasional.insert(now, key);
-        } else {
-            self.busy.insert(now, key);
+        if entry.is_unused() {
+            self.unused.insert(now, key);
         }
     }
 
     fn least_recently_used(&self, except: Key) -> Option<Key> {
-        self.occasional
-            .values()
-            .chain(self.busy.values())
-            .copied()
-            .find(|key| *key != except)
+        self.unused.values().copied().find(|key| *key != except)
     }
 
     fn dequeue(&mut self, key: Key) {
         let last_use = self.entry(key).last_use;
-        self.occasional.remove(&last_use);
-        self.busy.remove(&last_use);
+        self.unused.remove(&last_use);
     }
 
     fn entry(&mut self, key: Key) -> &mut Entry {
@@ -307,7 +284,7 @@ impl Entry {
             leases: Leases::default(),
             peak: Leases::default(),
             copy_permit: Weak::new(),
-            openings: 0,
+            has_clients: false,
             last_use: 0,
             is_closing: false,
         }
@@ -321,7 +298,7 @@ impl Entry {
 impl Leases {
     fn count(&mut self, purpose: Purpose) -> &mut usize {
         match purpose {
-            Purpose::Write => &mut self.writes,
+            Purpose::Write | Purpose::Records => &mut self.writes,
             Purpose::Read => &mut self.reads,
             Purpose::Copy => &mut self.copies,
         }
@@ -353,6 +330,11 @@ impl Drop for Lease {
     fn drop(&mut self) {
         let mut state = self.set.lock();
         state.end_lease(self.key, self.purpose);
+
+        let entry = state.entry(self.key);
+        if self.purpose == Purpose::Copy && entry.is_unused() && !entry.has_clients {
+            state = self.set.close(state, self.key, |member| member.close());
+        }
         self.set.wake(&state);
     }
 }
@@ -368,7 +350,9 @@ mod tests {
 
     use super::*;
 
-    /// Sends its number when it is closed.
+    const CACHED: usize = 1_000;
+
+    /// Sends its number when it is closed, and that plus `CACHED` when it is cached.
     struct Numbered(usize, Sender<usize>);
 
     impl Member for Numbered {
@@ -376,8 +360,8 @@ mod tests {
             self.1.send(self.0).unwrap();
         }
 
-        fn make_idle(&self) {
-            self.close();
+        fn cache(&self) {
+            self.1.send(CACHED + self.0).unwrap();
         }
     }
 
@@ -419,34 +403,23 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_over_all_databases_keeps_few_open_and_spares_the_busy_ones() {
-        let (fixture, closed) = Fixture::with_room_for(100);
-        let mut others = 1..;
-        for _ in 1..BUSY_OPENINGS_MIN {
-            fixture.write([0; 20]);
-            fixture.write(others.by_ref().take(OCCASIONAL_MAX));
-            assert!(closed.try_iter().any(|number| number == 0));
-        }
-
-        fixture.write([0]);
-        fixture.write(others.take(200));
-        assert!(closed.try_iter().all(|number| number != 0));
-        assert_eq!(
-            fixture.set.lock().files,
-            (1 + OCCASIONAL_MAX) * FILES_OF_WRITER
-        );
+    fn no_database_is_closed_while_there_is_room() {
+        let (fixture, closed) = Fixture::with_room_for(1_000);
+        fixture.write((0..1_000).chain(0..1_000));
+        assert_eq!(closed.try_iter().count(), 0);
     }
 
     #[test]
-    fn databases_that_are_used_in_turn_stay_open_from_the_third_round() {
-        let (fixture, closed) = Fixture::with_room_for(1_000);
-        for _ in 0..3 {
-            fixture.write(0..1_000);
-        }
-        closed.try_iter().for_each(drop);
+    fn a_copy_leaves_open_only_the_databases_that_were_in_use() {
+        let (fixture, closed) = Fixture::with_room_for(20);
+        fixture.write([0]);
+        fixture.lease(1, Purpose::Read);
 
-        fixture.write(0..1_000);
-        assert_eq!(closed.try_iter().count(), 0);
+        for number in 0..20 {
+            let _first = fixture.lease(number, Purpose::Copy);
+            fixture.lease(number, Purpose::Copy);
+        }
+        assert_eq!(Vec::from_iter(closed.try_iter()), Vec::from_iter(2..20));
     }
 
     #[test]
@@ -458,7 +431,7 @@ mod tests {
 
         fixture.write([1]);
         fixture.set.sweep(|| true);
-        assert_eq!(Vec::from_iter(closed.try_iter()), [2]);
+        assert_eq!(Vec::from_iter(closed.try_iter()), [2, CACHED + 2]);
     }
 
     #[test]

@@ -1,24 +1,23 @@
 //! One database, which is opened whenever it is used.
 
+use std::fs::{self, File};
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::{fs, io, mem};
+use std::{io, mem};
 
 use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
 use raft_core::id::GroupId;
 use raft_core::store::sync_directory;
 
-use super::cache::Entry;
 use super::closed::Closed;
 use super::files::{FILE_NAME, Files, Lock, ignore_missing};
 use super::frozen::Frozen;
 use super::host::{Claim, HostLink, Layout, directory_of};
 use super::pool::{Pool, STOPPED};
 use super::set::{Lease, Member, Purpose};
-use super::stamp::Stamp;
-use super::writer::{Wal, Writer};
+use super::writer::Writer;
 use crate::error::Error;
 use crate::options::Options;
 
@@ -46,8 +45,6 @@ pub(crate) struct Slot {
 enum State {
     Open(Box<Writer>),
     Closed(Closed),
-    /// Closed, and the host's cache has the records.
-    Idle(Closed),
     /// Every use fails for this reason.
     Unusable(String),
 }
@@ -69,7 +66,7 @@ impl Owner {
         })
     }
 
-    /// Opens no file of a database that was idle when the host stopped.
+    /// Opens no file of a database that the host's cache describes.
     pub(crate) fn hosted(
         layout: Layout<'_>,
         group: GroupId,
@@ -80,13 +77,10 @@ impl Owner {
         let link = claim.link();
         let files = Files::within(directory_of(&claim.host.groups_directory, group));
 
-        let slot = match link
-            .cached()
-            .and_then(|entry| Closed::of_entry(entry, &files))
-        {
-            Some(closed) => {
+        let slot = match link.cached(&files) {
+            Some(entry) => {
                 let slot = Slot::new(files, options, Some(link));
-                *slot.lock() = State::Idle(closed);
+                *slot.lock() = State::Closed(Closed::of_entry(entry));
                 slot
             }
             None => Slot::open_or_create(&files.directory, options, link)?,
@@ -112,9 +106,10 @@ impl Drop for Owner {
     fn drop(&mut self) {
         self.pool.close();
 
-        let must_reopen = matches!(*self.lock(), State::Closed(_));
-        let _lease = must_reopen.then(|| self.lease(Purpose::Write));
-        self.make_idle();
+        if self.link.is_some() {
+            self.close();
+            self.cache();
+        }
 
         *self.lock() = State::Unusable(STOPPED.into());
     }
@@ -163,13 +158,18 @@ impl Slot {
         }
 
         self.files.recover()?;
+        self.files
+            .create_if_missing(|file| Writer::create(file, &self.options))?;
         *self.lock() = State::Open(Box::new(Writer::open(&self.files, &self.options)?));
         Ok(())
     }
 
     pub(crate) fn records(self: &Arc<Self>) -> Result<Vec<(u64, Vec<u8>)>, Error> {
-        let is_idle = matches!(*self.lock(), State::Idle(_));
-        if is_idle && let Some(entry) = self.link.as_ref().and_then(HostLink::cached) {
+        let is_closed = matches!(*self.lock(), State::Closed(_));
+        if is_closed
+            && let Some(link) = &self.link
+            && let Some(entry) = link.cached(&self.files)
+        {
             return Ok(entry.records);
         }
         self.write(|writer| writer.records())
@@ -179,7 +179,15 @@ impl Slot {
         self: &Arc<Self>,
         write: impl FnOnce(&mut Writer) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let _lease = self.lease(Purpose::Write);
+        self.write_for(Purpose::Write, write)
+    }
+
+    pub(crate) fn write_for<T>(
+        self: &Arc<Self>,
+        purpose: Purpose,
+        write: impl FnOnce(&mut Writer) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let _lease = self.lease(purpose);
         write(self.opened(&mut self.lock())?)
     }
 
@@ -194,8 +202,15 @@ impl Slot {
 
     pub(crate) fn freeze(self: &Arc<Self>) -> Result<Frozen, Error> {
         let lease = self.lease(Purpose::Copy);
-        self.opened(&mut self.lock())?
-            .freeze(&self.files, &self.options, lease)
+        let frozen = self
+            .opened(&mut self.lock())?
+            .freeze(&self.files, &self.options)?;
+
+        // The end of this lease may close the database, so it must not end while the state is locked.
+        Ok(Frozen {
+            _lease: lease,
+            ..frozen
+        })
     }
 
     /// Makes every commit durable.
@@ -245,7 +260,7 @@ impl Slot {
                 self.is_readable.store(true, Ordering::Release);
                 Ok(writer)
             }
-            State::Closed(closed) | State::Idle(closed) => {
+            State::Closed(closed) => {
                 *state = State::Open(Box::new(closed.reopen(&self.files, &self.options)?));
                 self.opened(state)
             }
@@ -253,59 +268,35 @@ impl Slot {
         }
     }
 
-    fn close_files(&self, state: &mut State, wal: Wal) {
-        self.is_readable.store(false, Ordering::Release);
-        // Only the last connection can remove the WAL, and that must be the writer's.
-        self.pool.disconnect();
-
-        *state = match mem::replace(state, State::Unusable(STOPPED.into())) {
-            State::Open(writer) => match Closed::close(*writer, &self.files, wal) {
-                Ok(closed) => State::Closed(closed),
-                Err(error) => State::Unusable(format!("cannot close the database: {error}")),
-            },
-            not_open => not_open,
-        };
-    }
-
-    fn try_make_idle(&self, link: &HostLink) -> Result<(), Error> {
+    /// Gives a database that has stayed closed its entry in the cache.
+    fn try_cache(&self, link: &HostLink) -> io::Result<()> {
         let mut state = self.lock();
-        if matches!(*state, State::Idle(_) | State::Unusable(_)) {
+        let State::Closed(closed) = &mut *state else {
+            return Ok(());
+        };
+        let Some(entry) = closed.uncached.take() else {
+            return Ok(());
+        };
+
+        self.remove_scratch()?;
+        let was_only_read = link.cached(&self.files).as_ref() == Some(&entry);
+        if was_only_read || !entry.matches_database(&self.files) {
             return Ok(());
         }
 
-        let records = self.opened(&mut state)?.records();
-        self.close_files(&mut state, Wal::Remove);
-        let records = records?;
-
-        // A reader or a full disk keeps SQLite from removing the WAL.
-        if let State::Closed(closed) = &mut *state
-            && !closed.has_wal
-            && Stamp::of(&self.files.main)? == closed.main
+        // SQLite has fsynced everything but the commits in the WAL.
+        let entry = entry.seal(&self.files)?;
+        if entry.wal.is_some()
+            && let Err(error) = File::options()
+                .write(true)
+                .open(self.files.wal())?
+                .sync_all()
         {
-            match self.cache(link, closed, records) {
-                Ok(()) => *state = State::Idle(closed.clone()),
-                Err(error) => {
-                    tracing::debug!(group = %link.group, %error, "the next start will open this idle database");
-                }
-            }
+            // The system may have dropped those commits. A later fsync would succeed, and let the node purge them.
+            *state = State::Unusable(format!("cannot fsync the WAL: {error}"));
+            return Err(error);
         }
-        Ok(())
-    }
-
-    fn cache(
-        &self,
-        link: &HostLink,
-        closed: &mut Closed,
-        records: Vec<(u64, Vec<u8>)>,
-    ) -> io::Result<()> {
-        self.remove_scratch()?;
-        closed.main = Stamp::seal(&self.files.main)?;
-
-        link.cache(&Entry {
-            directory: Stamp::seal(&self.files.directory)?,
-            main: closed.main,
-            records,
-        })
+        link.cache(&entry)
     }
 
     /// Until the node relies on the files, it can make them again from its log. So a start needs no fsync.
@@ -344,15 +335,25 @@ impl Slot {
 
 impl Member for Slot {
     fn close(&self) {
-        self.close_files(&mut self.lock(), Wal::KeepIfShort);
+        let mut state = self.lock();
+        self.is_readable.store(false, Ordering::Release);
+        // Only the last connection can remove the WAL, and that must be the writer's.
+        self.pool.disconnect();
+
+        *state = match mem::replace(&mut *state, State::Unusable(STOPPED.into())) {
+            State::Open(writer) => match Closed::close(*writer, &self.files) {
+                Ok(closed) => State::Closed(closed),
+                Err(error) => State::Unusable(format!("cannot close the database: {error}")),
+            },
+            not_open => not_open,
+        };
     }
 
-    fn make_idle(&self) {
+    fn cache(&self) {
         if let Some(link) = &self.link
-            && let Err(error) = self.try_make_idle(link)
+            && let Err(error) = self.try_cache(link)
         {
-            // The next use meets the error again, and reports it to the node.
-            tracing::warn!(file = %self.files.main.display(), %error, "failed to checkpoint an idle database");
+            tracing::debug!(group = %link.group, %error, "the next start will open this idle database");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Tells from its metadata that a file or a directory has not changed.
+//! Tells from its metadata that a file or a directory has not changed. A different stamp proves nothing.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -31,14 +31,39 @@ impl Stamp {
         })
     }
 
-    /// As [`Stamp::of`], but even a change within the same tick of the file system's clock gives a different stamp. For
-    /// that, the time of modification is moved into the previous tick.
-    ///
-    /// SQLite must not have the file open, because closing any descriptor releases its POSIX locks.
-    pub(super) fn seal(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
-        let modified = file.metadata()?.modified()?;
-        file.set_modified(modified - Duration::from_nanos(1))?;
+    /// `None` if there is no such file.
+    pub(super) fn if_exists(path: &Path) -> io::Result<Option<Self>> {
+        match Self::of(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns a new stamp of the file that has this one. Even a change within the same tick of the file system's clock
+    /// differs from it, because the time of modification is moved into the previous tick.
+    pub(super) fn seal(self, path: &Path) -> io::Result<Self> {
+        set_modified(path, self.modified - Duration::from_nanos(1))?;
         Self::of(path)
     }
+}
+
+/// Does not open the file, because closing any descriptor of it releases SQLite's POSIX locks.
+#[cfg(unix)]
+fn set_modified(path: &Path, time: SystemTime) -> io::Result<()> {
+    use rustix::fs::{AtFlags, CWD, Timestamps, utimensat};
+
+    let since_epoch = time
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .map_err(io::Error::other)?;
+    let time = since_epoch.try_into().map_err(io::Error::other)?;
+    let times = Timestamps {
+        last_access: time,
+        last_modification: time,
+    };
+    Ok(utimensat(CWD, path, &times, AtFlags::empty())?)
+}
+
+#[cfg(not(unix))]
+fn set_modified(_: &Path, _: SystemTime) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
 }

@@ -1,6 +1,8 @@
 //! The one connection that writes: its durability, and the size of its WAL.
 
 use std::fs::{self, File};
+use std::ops::Range;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,10 +11,8 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OptionalExtension as _};
 
 use super::files::Files;
-use super::frozen::{Frozen, MainFile};
+use super::frozen::{FRAME_HEADER_BYTES, Frozen, MainFile, WAL_HEADER_BYTES};
 use super::pool::Pool;
-use super::set::Lease;
-use super::stamp::Stamp;
 use crate::command::Command;
 use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
@@ -34,18 +34,8 @@ pub(crate) struct Writer {
     sql: Executor,
     /// Opened for the first frozen state. Each has a clone.
     main: Option<MainFile>,
-    /// The main file when it was opened.
-    opened: Stamp,
     /// The size of the WAL when it could not be emptied. Not every batch should wait for the same blocked read.
     stuck_wal_bytes: u64,
-}
-
-/// The fate of the WAL when a database is closed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wal {
-    /// Checkpoint and remove it. That takes fsyncs, and so does the next commit.
-    Remove,
-    KeepIfShort,
 }
 
 impl Writer {
@@ -53,27 +43,38 @@ impl Writer {
         Ok(Self {
             sql: Executor::new(connect(files, options, Dialect::Stamped)?, options)?,
             main: None,
-            opened: Stamp::of(&files.main)?,
             stuck_wal_bytes: 0,
         })
     }
 
-    /// Returns the stamp of the file that was open. If that was removed or replaced meanwhile, no file has this stamp.
-    pub(super) fn close(self, files: &Files, wal: Wal) -> Result<Stamp, Error> {
-        if wal == Wal::KeepIfShort
-            && fs::metadata(files.wal()).is_ok_and(|wal| wal.len() <= SHORT_WAL_BYTES_MAX)
-        {
-            self.sql
-                .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    /// Makes an empty database, which is durable except for its name.
+    pub(super) fn create(file: &Path, options: &Options) -> Result<(), Error> {
+        let sql = connection::for_writes(file, options, Dialect::Stamped)?;
+
+        // The change to a WAL writes one page. A journal for it would take three fsyncs, and have no data to protect.
+        Ok(sql.execute_batch(
+            "PRAGMA synchronous = FULL; PRAGMA journal_mode = MEMORY; PRAGMA journal_mode = WAL",
+        )?)
+    }
+
+    /// Returns whether the WAL will outlive this connection. Removing it and making it again takes four fsyncs.
+    pub(super) fn keep_short_wal(&self, files: &Files) -> Result<bool, Error> {
+        let bytes = fs::metadata(files.wal()).map_or(0, |wal| wal.len());
+        if bytes > SHORT_WAL_BYTES_MAX {
+            return Ok(false);
         }
 
-        let opened = self.opened;
-        drop(self);
+        // The next commit must make the file grow. After a power failure, the cache could not tell that it has overwritten
+        // the remains of an unfinished one.
+        let page_bytes = statements::pragma(&self.sql, "page_size")?.unsigned_abs();
+        let frames = self.wal_frames()?.end;
+        if bytes != WAL_HEADER_BYTES + frames * (FRAME_HEADER_BYTES + page_bytes) {
+            return Ok(false);
+        }
 
-        let found = Stamp::of(&files.main).ok();
-        Ok(found
-            .filter(|found| found.inode == opened.inode)
-            .unwrap_or(opened))
+        self.sql
+            .set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        Ok(true)
     }
 
     pub(super) fn records(&self) -> Result<Vec<(u64, Vec<u8>)>, Error> {
@@ -113,20 +114,11 @@ impl Writer {
         Ok(self.sql.pragma_update(None, "synchronous", "NORMAL")?)
     }
 
-    pub(super) fn freeze(
-        &mut self,
-        files: &Files,
-        options: &Options,
-        lease: Option<Lease>,
-    ) -> Result<Frozen, Error> {
+    pub(super) fn freeze(&mut self, files: &Files, options: &Options) -> Result<Frozen, Error> {
         // A new connection has no cache that could hide a corrupt page.
         let sql = connection::for_reads(&files.main, options)?;
         sql.execute_batch("BEGIN; PRAGMA schema_version")?;
-        let frames = self
-            .sql
-            .query_one("PRAGMA wal_checkpoint(NOOP)", [], |row| {
-                Ok(row.get("checkpointed")?..row.get("log")?)
-            })?;
+        let frames = self.wal_frames()?;
 
         let main = match self.main.take() {
             Some(main) => main,
@@ -137,7 +129,7 @@ impl Writer {
             main: Arc::clone(self.main.insert(main)),
             wal: File::open(files.wal())?,
             frames,
-            _lease: lease,
+            _lease: None,
         })
     }
 
@@ -182,6 +174,15 @@ impl Writer {
         Ok(&self.sql)
     }
 
+    /// The committed frames that the main file may lack, counted from zero.
+    fn wal_frames(&self) -> Result<Range<u64>, Error> {
+        Ok(self
+            .sql
+            .query_one("PRAGMA wal_checkpoint(NOOP)", [], |row| {
+                Ok(row.get("checkpointed")?..row.get("log")?)
+            })?)
+    }
+
     /// Returns `false` if a reader prevents it.
     fn empty_wal(&self) -> Result<bool, Error> {
         self.sql.busy_timeout(Duration::ZERO)?;
@@ -204,10 +205,6 @@ fn connect(files: &Files, options: &Options, dialect: Dialect) -> Result<Connect
         ));
     }
 
-    if !has_schema && statements::pragma(&sql, "page_count")? == 0 {
-        // The change to a WAL writes one page. A journal for it would take three fsyncs, and have no data to protect.
-        sql.execute_batch("PRAGMA journal_mode = MEMORY")?;
-    }
     let mode: String = sql.query_one("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
     if mode != "wal" {
         return Err(Error::Failed(

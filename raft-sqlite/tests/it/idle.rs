@@ -1,39 +1,39 @@
 //! The databases of a host, which are closed and opened again.
 
 use std::cell::Cell;
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use raft_conformance::directory;
 use raft_core::host::{GroupInfo, StateMachines as _};
 use raft_core::id::GroupId;
 use raft_core::{StateMachine, StateMachineError};
-use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::rusqlite::{Connection, OpenFlags};
 use raft_sqlite::{Database, Databases, Error};
 
-use crate::fixture::{SUM, Script, apply, foreign_file, meta, number, options, written};
+use crate::fixture::{FILL, SUM, Script, apply, foreign_file, meta, number, options, written};
 
 const FILES_MAX: usize = 64;
 /// More than can be open.
 const TENANTS: u64 = 24;
-const INCREMENT: &str = "UPDATE t SET n = n + 1";
-const NEVER: Duration = Duration::MAX;
+pub(crate) const INCREMENT: &str = "UPDATE t SET n = n + 1";
+pub(crate) const NEVER: Duration = Duration::MAX;
 
 thread_local! {
     /// The number of connections that this thread has opened.
     static CONNECTIONS: Cell<usize> = const { Cell::new(0) };
 }
 
-struct Tenant {
+pub(crate) struct Tenant {
     id: GroupId,
-    machine: Box<dyn StateMachine>,
+    pub(crate) machine: Box<dyn StateMachine>,
     databases: Databases<Script>,
 }
 
 impl Tenant {
-    fn open(databases: &Databases<Script>, id: u64) -> Self {
+    pub(crate) fn open(databases: &Databases<Script>, id: u64) -> Self {
         let id = GroupId::new(id);
         Self {
             id,
@@ -43,7 +43,7 @@ impl Tenant {
     }
 
     /// Its sum is its id.
-    fn create(databases: &Databases<Script>, id: u64) -> Self {
+    pub(crate) fn create(databases: &Databases<Script>, id: u64) -> Self {
         let mut tenant = Self::open(databases, id);
         tenant
             .run(&format!("CREATE TABLE t AS SELECT {id} AS n"))
@@ -51,22 +51,22 @@ impl Tenant {
         tenant
     }
 
-    fn run(&mut self, script: &str) -> Result<(), StateMachineError> {
+    pub(crate) fn run(&mut self, script: &str) -> Result<(), StateMachineError> {
         assert_eq!(apply(self.machine.as_mut(), &[script])?, [Ok(())]);
         Ok(())
     }
 
-    fn sum(&self) -> Result<i64, Error> {
+    pub(crate) fn sum(&self) -> Result<i64, Error> {
         let reader = self.databases.reader(self.id).unwrap();
         reader.blocking_read(|sql| number(sql, SUM))
     }
 
-    fn applied(&self) -> u64 {
+    pub(crate) fn applied(&self) -> u64 {
         self.machine.last_applied().map_or(0, |id| id.index.get())
     }
 }
 
-fn host(place: &Path, idle_timeout: Duration) -> Databases<Script> {
+pub(crate) fn host(place: &Path, idle_timeout: Duration) -> Databases<Script> {
     let mut options = options();
     options.open_files_max = Some(FILES_MAX);
     options.idle_timeout = idle_timeout;
@@ -86,6 +86,12 @@ fn create_all(databases: &Databases<Script>) -> Vec<Tenant> {
 
 fn file(place: &Path, id: u64, suffix: &str) -> PathBuf {
     place.join(format!("{id}/sqlite.db{suffix}"))
+}
+
+/// Reads a closed database as a viewer would. Closing the last connection that can write checkpoints it.
+fn view(place: &Path, id: u64, flags: OpenFlags) -> i64 {
+    let viewer = Connection::open_with_flags(file(place, id, ""), flags).unwrap();
+    number(&viewer, SUM).unwrap()
 }
 
 /// Runs `action`, and then puts back the content that these files had before it.
@@ -156,38 +162,84 @@ fn concurrent_tenants_see_their_own_writes_while_databases_are_closed() {
 }
 
 #[test]
-fn an_idle_database_is_one_file_until_its_next_use() {
+fn an_idle_database_has_no_scratch_directory_until_its_next_restore() {
     let place = directory();
     let mut tenant = Tenant::create(&host(place.path(), Duration::ZERO), 7);
     let import = foreign_file("CREATE TABLE t AS SELECT 1 AS n");
-    tenant
-        .machine
-        .restore(&meta(&import), &mut &import[..])
-        .unwrap();
 
-    for sum in 2..5 {
-        while fs::read_dir(place.path().join("7")).unwrap().count() > 1 {
+    for _ in 0..2 {
+        tenant
+            .machine
+            .restore(&meta(&import), &mut &import[..])
+            .unwrap();
+        while file(place.path(), 7, "-scratch").exists() {
             thread::yield_now();
         }
+
         tenant.run(INCREMENT).unwrap();
-        assert_eq!(tenant.sum().unwrap(), sum);
+        assert_eq!(tenant.sum().unwrap(), 2);
     }
+}
+
+#[test]
+fn a_closing_keeps_only_a_short_wal_that_ends_with_a_commit() {
+    let place = directory();
+    let databases = host(place.path(), NEVER);
+    let main = |id| fs::read(file(place.path(), id, "")).unwrap();
+    let wal = |id| fs::read(file(place.path(), id, "-wal")).ok();
+
+    Tenant::create(&databases, 1);
+    let (main_before, wal_before) = (main(1), wal(1).unwrap());
+    Tenant::open(&databases, 1).run(INCREMENT).unwrap();
+    assert!(main(1) == main_before, "there was a checkpoint");
+    assert!(wal(1).unwrap().starts_with(&wal_before));
+
+    let with_remains = [wal(1).unwrap(), vec![7; 5_000]].concat();
+    fs::write(file(place.path(), 1, "-wal"), with_remains).unwrap();
+    assert_eq!(Tenant::open(&databases, 1).sum().unwrap(), 2);
+    assert!(wal(1).is_none());
+
+    Tenant::open(&databases, 2).run(FILL).unwrap();
+    assert!(wal(2).is_none());
+}
+
+#[test]
+fn a_backup_closes_the_database_that_it_has_opened() {
+    let place = directory();
+    let mut tenants = create_all(&host(place.path(), NEVER));
+
+    let was_closed = [0, 23].map(|id| {
+        let tenant = &mut tenants[id];
+        // The node does this first if its log ends with the entry of a new leader.
+        tenant.machine.advance_to(meta(&[]).id()).unwrap();
+        written(tenant.machine.snapshot().unwrap()).unwrap();
+
+        CONNECTIONS.set(0);
+        tenant.machine.snapshot_for_purge().unwrap();
+        CONNECTIONS.get() > 0
+    });
+    assert_eq!(was_closed, [true, false]);
 }
 
 #[cfg(unix)]
 #[test]
-fn starts_and_stops_open_no_idle_database() {
+fn starts_and_stops_open_no_closed_database() {
     let place = directory();
     let databases = host(place.path(), NEVER);
-    drop(create_all(&databases));
+    let tenants = create_all(&databases);
 
     CONNECTIONS.set(0);
+    drop(tenants);
     for _ in 0..2 {
         let tenants = Vec::from_iter((0..TENANTS).map(|id| Tenant::open(&databases, id)));
         assert!(tenants.iter().all(|tenant| tenant.applied() == 1));
     }
     assert_eq!(CONNECTIONS.get(), 0);
+
+    let cache = || fs::read(place.path().join("sqlite.cache")).unwrap();
+    let before = cache();
     assert_eq!(Tenant::open(&databases, 5).sum().unwrap(), 5);
+    assert!(cache() == before, "a read needs no fsync and no new entry");
 }
 
 #[test]
@@ -203,15 +255,17 @@ fn a_start_takes_the_position_from_files_that_differ_from_the_cache() {
         Tenant::open(&databases, 1).applied()
     }
 
-    let killed = applied_after(|place, databases| {
+    let stopped_during_a_copy = applied_after(|place, databases| {
         let mut tenant = Tenant::open(databases, 1);
-        tenant.run(INCREMENT).unwrap();
         // The view prevents the checkpoint, so the main file stays as the cache knows it.
         let _view = tenant.machine.snapshot().unwrap();
+        tenant
+            .run("CREATE TABLE large AS SELECT zeroblob(300000)")
+            .unwrap();
         drop(tenant);
         assert!(file(place, 1, "-wal").exists());
     });
-    assert_eq!(killed, 2);
+    assert_eq!(stopped_during_a_copy, 2);
 
     let entry_lost = applied_after(|place, databases| {
         undoing(&[place.join("sqlite.cache")], || {
@@ -221,7 +275,7 @@ fn a_start_takes_the_position_from_files_that_differ_from_the_cache() {
     assert_eq!(entry_lost, 2);
 
     let older_file = applied_after(|place, databases| {
-        undoing(&[file(place, 1, "")], || {
+        undoing(&[file(place, 1, "-wal")], || {
             Tenant::open(databases, 1).run(INCREMENT).unwrap();
         });
     });
@@ -236,11 +290,16 @@ fn a_start_takes_the_position_from_files_that_differ_from_the_cache() {
 
     for suffix in ["", "-new"] {
         let replaced = applied_after(|place, _| {
+            view(place, 2, OpenFlags::default());
+            if suffix.is_empty() {
+                fs::remove_file(file(place, 1, "-wal")).unwrap();
+            }
             fs::copy(file(place, 2, ""), file(place, 1, suffix)).unwrap();
         });
         assert_eq!(replaced, 2);
     }
 
+    // Its WAL is still there.
     let removed = applied_after(|place, _| fs::remove_file(file(place, 1, "")).unwrap());
     assert_eq!(removed, 0);
 }
@@ -278,16 +337,15 @@ fn a_database_that_is_removed_or_swapped_while_idle_is_corrupt() {
     let changes: [fn(&Path); 4] = [
         |place| fs::remove_file(file(place, 1, "")).unwrap(),
         |place| fs::remove_dir_all(place.join("1")).unwrap(),
-        |place| fs::rename(file(place, 2, ""), file(place, 1, "")).unwrap(),
-        |place| fs::write(file(place, 1, ""), fs::read(file(place, 2, "")).unwrap()).unwrap(),
+        |place| fs::remove_file(file(place, 1, "-wal")).unwrap(),
+        |place| fs::rename(file(place, 2, "-wal"), file(place, 1, "-wal")).unwrap(),
     ];
 
     for change in changes {
         let place = directory();
         let databases = host(place.path(), NEVER);
-        // Both have the same position.
         Tenant::create(&databases, 1);
-        Tenant::create(&databases, 2);
+        Tenant::create(&databases, 2).run(INCREMENT).unwrap();
         let mut tenant = Tenant::open(&databases, 1);
         change(place.path());
 
@@ -303,17 +361,40 @@ fn a_database_that_is_removed_or_swapped_while_idle_is_corrupt() {
 }
 
 #[test]
-fn a_closed_database_may_be_read_by_a_different_program_but_not_lose_its_wal() {
+fn a_closed_database_may_be_read_and_touched_by_a_different_program() {
+    let visits: [fn(&Path); 3] = [
+        |place| assert_eq!(view(place, 1, OpenFlags::default()), 1),
+        |place| assert_eq!(view(place, 1, OpenFlags::SQLITE_OPEN_READ_ONLY), 1),
+        |place| {
+            let main = File::options().write(true).open(file(place, 1, ""));
+            main.unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        },
+    ];
+
+    for first in visits {
+        for second in visits {
+            let place = directory();
+            let databases = host(place.path(), NEVER);
+            Tenant::create(&databases, 1);
+            let mut tenant = Tenant::open(&databases, 1);
+
+            first(place.path());
+            second(place.path());
+            tenant.run(INCREMENT).unwrap();
+            assert_eq!(tenant.sum().unwrap(), 2);
+        }
+    }
+}
+
+#[test]
+fn the_cache_takes_no_database_that_has_changed_since_it_was_closed() {
     let place = directory();
-    let mut tenants = create_all(&host(place.path(), NEVER));
+    let databases = host(place.path(), NEVER);
+    let tenants = create_all(&databases);
 
-    let foreign = Connection::open(file(place.path(), 1, "")).unwrap();
-    assert_eq!(number(&foreign, SUM).unwrap(), 1);
-    drop(foreign);
-    assert_eq!(tenants[1].sum().unwrap(), 1);
-
-    fs::remove_file(file(place.path(), 2, "-wal")).unwrap();
-    assert!(tenants[2].run(INCREMENT).unwrap_err().is_corruption());
+    fs::remove_file(file(place.path(), 1, "-wal")).unwrap();
+    drop(tenants);
+    assert_eq!(Tenant::open(&databases, 1).applied(), 0);
 }
 
 #[test]

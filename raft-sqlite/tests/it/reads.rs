@@ -38,13 +38,15 @@ fn reads_share_a_bounded_number_of_connections() {
         Ok(())
     };
     let member = Member::open(directory(), options);
+    CONNECTIONS.store(0, Ordering::Relaxed);
+
     let pair = Barrier::new(2);
     thread::scope(|scope| {
         for _ in 0..32 {
             scope.spawn(|| member.reader.blocking_read(|_| Ok(pair.wait())).unwrap());
         }
     });
-    assert_eq!(CONNECTIONS.load(Ordering::Relaxed), 3, "with the writer's");
+    assert_eq!(CONNECTIONS.load(Ordering::Relaxed), 2);
 }
 
 #[test]
