@@ -75,6 +75,19 @@ impl Clients {
         .await
     }
 
+    /// Creates each tenant, without using it.
+    pub(super) async fn create_unused(&self) -> Result<(), Failure> {
+        self.for_each("creating", async |client, tenant| {
+            client.call(Call::Create, tenant).await.map(drop)
+        })
+        .await
+    }
+
+    pub(super) async fn pay_once_each(&self) -> Result<(), Failure> {
+        self.for_each("paying to", async |client, tenant| client.pay(tenant).await)
+            .await
+    }
+
     /// Fails if an acknowledged payment is lost, or if one was applied twice.
     pub(super) async fn check_all(&self) -> Result<(), Failure> {
         self.for_each("reading", async |client, tenant| {

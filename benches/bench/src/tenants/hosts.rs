@@ -1,23 +1,31 @@
 //! Three processes of `tenants`.
 
-use std::fs;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
+use std::{fs, mem};
 
 use raft_admin::failure::{Failure, OrFail};
+use raft_admin::terminal::complain;
 use raft_kv::local::free_ports;
+use serde_json::Value;
 use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
 
 use super::server::{Costs, Server, isolated};
+use crate::service::http::Connection;
 
 pub(super) const HOSTS: u16 = 3;
 
+#[derive(Clone)]
 pub(super) struct Plan {
     pub(super) program: PathBuf,
     pub(super) raftctl: PathBuf,
     pub(super) open_files: u32,
     pub(super) election_timeout: Duration,
+    /// The migrations besides that of the ledger.
+    pub(super) extra_migrations: u16,
 }
 
 /// Dropping this value kills the processes, and removes their data.
@@ -25,6 +33,21 @@ pub(super) struct Hosts {
     pub(super) servers: Vec<Server>,
     raftctl: PathBuf,
     directory: TempDir,
+}
+
+const EXTRA_MIGRATIONS: &str = "--extra-migrations";
+const LOOK_AGAIN: Duration = Duration::from_secs(5);
+
+impl Plan {
+    /// Programs before 0.1.5 have a fixed schema. Blocks.
+    pub(super) fn takes_extra_migrations(&self) -> Result<bool, Failure> {
+        let help = isolated(&self.program, Path::new("."))
+            .args(["serve", "--help"])
+            .stdout(Stdio::piped())
+            .output()
+            .or_fail(|| format!("cannot start {}", self.program.display()))?;
+        Ok(String::from_utf8_lossy(&help.stdout).contains(EXTRA_MIGRATIONS))
+    }
 }
 
 impl Hosts {
@@ -59,9 +82,15 @@ impl Hosts {
             fs::write(directory.path().join(&file), text)
                 .or_fail(|| format!("cannot write {file}"))?;
 
+            let extra = format!("{EXTRA_MIGRATIONS}={}", plan.extra_migrations);
+            let mut arguments = vec!["serve", "--stop-with-parent", "--config", &file];
+            if plan.extra_migrations > 0 {
+                arguments.push(&extra);
+            }
+
             servers.push(Server::start(
                 &plan.program,
-                &["serve", "--stop-with-parent", "--config", &file],
+                &arguments,
                 directory.path(),
                 (Ipv4Addr::LOCALHOST, http).into(),
                 Some(plan.open_files),
@@ -75,6 +104,14 @@ impl Hosts {
         };
         hosts.await_start().await?;
         Ok(hosts)
+    }
+
+    /// The end of a host says more than the request that has failed because of it.
+    pub(super) fn finish<T>(mut self, measured: Result<T, Failure>) -> Result<T, Failure> {
+        self.servers
+            .iter_mut()
+            .try_for_each(Server::check_running)?;
+        measured
     }
 
     /// Returns the CPU time of the new process until the cluster is healthy.
@@ -114,6 +151,51 @@ impl Hosts {
             return Err(Failure::new(failed()));
         }
         Ok(())
+    }
+
+    /// Waits until no database is open and no WAL disappears any more, or until neither number has fallen for `timeout`.
+    pub(super) async fn await_idle(&self, timeout: Duration) -> Result<(), Failure> {
+        let mut open = Costs::of(&self.servers)?.database_files;
+        let mut left = open + self.wals()?;
+        let mut changed = Instant::now();
+
+        while changed.elapsed() < timeout {
+            complain(format_args!(
+                "waiting for idle tenants: {open} database files are open ..."
+            ));
+            sleep(LOOK_AGAIN).await;
+
+            open = Costs::of(&self.servers)?.database_files;
+            let left_before = mem::replace(&mut left, open + self.wals()?);
+            if left < left_before {
+                changed = Instant::now();
+            } else if open == 0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The committed entries of the first thousand tenants together, at the host that knows of most.
+    pub(super) async fn committed_entries(&self) -> Result<u64, Failure> {
+        let mut most = 0;
+        for server in &self.servers {
+            let failed = || format!("cannot list the groups at {}", server.address);
+            let mut connection = Connection::open(server.address).await?;
+            let page = connection
+                .send("GET", "/raft/groups?limit=1000", String::new())
+                .await?;
+
+            let page: Value = serde_json::from_slice(page.body()).or_fail(failed)?;
+            let groups = page.get("groups").and_then(Value::as_array);
+            let entries = groups
+                .ok_or_else(|| Failure::new(failed()))?
+                .iter()
+                .filter_map(|group| group.get("committed")?.as_u64())
+                .sum();
+            most = u64::max(most, entries);
+        }
+        Ok(most)
     }
 
     /// The number of replicas whose database has a WAL.

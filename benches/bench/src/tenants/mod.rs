@@ -3,6 +3,7 @@
 mod clients;
 mod hosts;
 mod plain;
+mod quiet;
 mod server;
 
 use std::path::{Path, PathBuf};
@@ -28,9 +29,15 @@ pub struct TenantsOptions {
     /// The number of tenants. Each has a database on every host.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=100_000))]
     tenants: u32,
-    /// How many of them get payments while the throughput is measured.
+    /// How many of them get payments while the throughput is measured. As many further ones are used rarely.
     #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u32).range(1..))]
     active: u32,
+    /// The migrations of the long schema, which up to 100 further tenants get.
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u16).range(1..=1_000))]
+    migrations: u16,
+    /// Measure only the tenants that are new or rarely used.
+    #[arg(long)]
+    only_quiet: bool,
     /// The limit of open files of each host. Release 0.1.3 needs 8 for each tenant.
     #[arg(long, default_value_t = 1_024)]
     open_files: u32,
@@ -43,7 +50,7 @@ pub struct TenantsOptions {
     /// Also measure this program `tenants`, such as that of a release, and compare the restarts.
     #[arg(long, value_name = "PROGRAM")]
     against: Option<PathBuf>,
-    /// The tenants count as idle once they have no WAL, or none was removed for this long.
+    /// The tenants count as idle once their databases are closed, or none was closed for this long.
     #[arg(long, default_value = "45s")]
     idle_after: HumanDuration,
     /// The election timeout of the hosts.
@@ -65,8 +72,6 @@ struct Facts<'a> {
     report: &'a mut Report,
     about: String,
 }
-
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
 impl TenantsOptions {
     /// The options that the report shows.
@@ -98,6 +103,7 @@ impl TenantsOptions {
                 raftctl: existing(&bench.with_file_name("raftctl"))?,
                 open_files: self.open_files,
                 election_timeout: self.election_timeout.0,
+                extra_migrations: 0,
             })
         };
         let own = plan_for(
@@ -107,11 +113,27 @@ impl TenantsOptions {
         )?;
         let other = self.against.clone().map(plan_for).transpose()?;
 
+        if !self.only_quiet {
+            Box::pin(self.measure_active(&bench, own.clone(), other.clone(), report)).await?;
+        }
+        if let Some(plan) = other {
+            Box::pin(self.measure_quiet(plan, ", --against", report)).await?;
+        }
+        Box::pin(self.measure_quiet(own, "", report)).await
+    }
+
+    async fn measure_active(
+        &self,
+        bench: &Path,
+        own: Plan,
+        other: Option<Plan>,
+        report: &mut Report,
+    ) -> Result<(), Failure> {
         let mut facts = Facts {
             report,
             about: "plain SQLite".into(),
         };
-        let plain_rate = self.measure_plain(&bench, &mut facts).await?;
+        let plain_rate = self.measure_plain(bench, &mut facts).await?;
 
         let mut other_restart = None;
         if let Some(plan) = other {
@@ -164,12 +186,7 @@ impl TenantsOptions {
         complain(format_args!("{} ...", facts.about));
         let mut hosts = Hosts::start(plan).await?;
         let measured = Box::pin(self.exercise(&mut hosts, plain_rate, facts)).await;
-        // The end of a host says more than the request that has failed because of it.
-        hosts
-            .servers
-            .iter_mut()
-            .try_for_each(Server::check_running)?;
-        measured
+        hosts.finish(measured)
     }
 
     async fn exercise(
@@ -242,20 +259,7 @@ impl TenantsOptions {
         empty: Costs,
         facts: &mut Facts<'_>,
     ) -> Result<(), Failure> {
-        let mut wals = hosts.wals()?;
-        let mut changed = Instant::now();
-        while wals > 0 && changed.elapsed() < self.idle_after.0 {
-            complain(format_args!(
-                "waiting for idle tenants: {wals} replicas have a WAL ..."
-            ));
-            sleep(LOOK_AGAIN).await;
-
-            let left = hosts.wals()?;
-            if left < wals {
-                changed = Instant::now();
-            }
-            wals = left;
-        }
+        hosts.await_idle(self.idle_after.0).await?;
 
         let idle = Costs::of(&hosts.servers)?;
         let grown = idle.memory_kib.saturating_sub(empty.memory_kib);
@@ -266,7 +270,7 @@ impl TenantsOptions {
             "files",
             idle.open_files as f64 / f64::from(HOSTS),
         );
-        facts.add("idle with a WAL", "replicas", wals as f64);
+        facts.add("idle with a WAL", "replicas", hosts.wals()? as f64);
         Ok(())
     }
 

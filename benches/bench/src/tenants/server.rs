@@ -28,6 +28,8 @@ pub(super) struct Costs {
     /// The resident memory, without that of the program's file.
     pub(super) memory_kib: u64,
     pub(super) open_files: usize,
+    /// The descriptors of main files of databases.
+    pub(super) database_files: usize,
 }
 
 const LISTENS_WITHIN: Duration = Duration::from_secs(120);
@@ -135,9 +137,13 @@ impl Costs {
 
             sum.cpu += cpu_time(&stat).ok_or_else(|| Failure::new(cannot()))?;
             sum.memory_kib += number(&status, "RssAnon");
-            sum.open_files += fs::read_dir(format!("{process}/fd"))
-                .or_fail(cannot)?
-                .count();
+
+            for descriptor in fs::read_dir(format!("{process}/fd")).or_fail(cannot)? {
+                let file = descriptor.and_then(|descriptor| fs::read_link(descriptor.path()));
+                sum.open_files += 1;
+                sum.database_files +=
+                    usize::from(file.is_ok_and(|file| file.ends_with("sqlite.db")));
+            }
         }
         Ok(sum)
     }

@@ -1,6 +1,6 @@
 //! `tenants`: a ledger with a replicated SQLite database for each tenant. `docs/start/tenants.md` walks through it.
 //!
-//! The application is `ledger.rs` and `service.rs`. Without the demo, `main` would be `service().run().await`.
+//! The application is `ledger.rs` and `service.rs`. Without the demo, `main` would be `service(ledger::options()).run().await`.
 
 mod demo;
 mod ledger;
@@ -14,6 +14,7 @@ use raft_admin::terminal::say;
 use raft_examples::local_demo::end_of_parent;
 use raft_service::DevOptions;
 use raft_service::logging::{Log, LogFormat};
+use raft_sqlite::{Migrations, Options};
 
 use self::service::service;
 
@@ -33,6 +34,9 @@ enum Cli {
         /// Stop when the standard input ends.
         #[arg(long)]
         stop_with_parent: bool,
+        /// For `bench tenants`: add this many migrations, each of which creates a table.
+        #[arg(long, value_name = "COUNT")]
+        extra_migrations: Option<u16>,
     },
     /// Validate a configuration file and its certificates.
     Check {
@@ -52,18 +56,31 @@ async fn main() -> ExitCode {
     let log = Log::start(LogFormat::Text);
     let result = match cli {
         Cli::Demo(options) => demo::run(&options).await,
-        Cli::Dev(options) => service().dev(options).await,
+        Cli::Dev(options) => service(ledger::options()).dev(options).await,
         Cli::Serve {
             config,
             stop_with_parent,
+            extra_migrations,
         } => {
+            let options = extra_migrations.map_or_else(ledger::options, with_extra_migrations);
             let stop = end_of_parent(stop_with_parent);
-            service().serve(&config, stop).await
+            service(options).serve(&config, stop).await
         }
         Cli::Check { config } => {
-            let checked = service().check(&config);
+            let checked = service(ledger::options()).check(&config);
             checked.map(|()| say(format_args!("{} is valid", config.display())))
         }
     };
     log.finish("tenants", result.map(|()| ExitCode::SUCCESS))
+}
+
+fn with_extra_migrations(count: u16) -> Options {
+    let mut options = ledger::options();
+    let own = options.migrations.sql().map(str::to_owned);
+    let extra = (1..=count).map(|number| {
+        format!("CREATE TABLE extra_{number}(id INTEGER PRIMARY KEY, account TEXT REFERENCES accounts, note TEXT UNIQUE)")
+    });
+
+    options.migrations = Migrations::from_list(own.chain(extra));
+    options
 }

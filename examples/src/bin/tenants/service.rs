@@ -6,14 +6,14 @@ use axum::extract::{Path, State};
 use axum::routing::{post, put};
 use axum::{Json, Router};
 use raft_service::{Groups, IdempotencyKey, Problem, Service};
-use raft_sqlite::{Query as _, Sqlite};
+use raft_sqlite::{Options, Query as _, Sqlite};
 
 use crate::ledger::{self, Change, Payment};
 
 type Tenants = State<Groups<Sqlite<Change>>>;
 
-pub(crate) fn service() -> Service {
-    let tenants = raft_sqlite::groups(ledger::options());
+pub(crate) fn service(options: Options) -> Service {
+    let tenants = raft_sqlite::groups(options);
     let routes = Router::new()
         .route("/tenants/{tenant}", put(create).get(read).delete(destroy))
         .route("/tenants/{tenant}/payments", post(pay))
