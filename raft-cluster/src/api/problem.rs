@@ -226,6 +226,8 @@ impl From<ProposeError> for Problem {
             ProposeError::TooLarge { .. } => {
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, "refused", &error)
             }
+            // Only an operator can end this, but the client is not at fault.
+            ProposeError::Unprepared { .. } => Self::unavailable(&error),
             _ if !error.is_retryable() => Self::refused(&error),
             _ => Self::unavailable(&error),
         }

@@ -1,4 +1,4 @@
-//! Cuts a batch into parts whose entries have the same kind of [`Envelope`].
+//! Cuts a batch into parts whose entries have the same kind of [`Envelope`], and come from the same program.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,15 @@ use crate::state_machine::stamp::{Envelope, Stamps};
 pub(super) fn split(batch: &[Committed]) -> impl Iterator<Item = (&[Committed], Stamps)> {
     batch
         .chunk_by(|first, second| {
-            matches!(
-                (
-                    Envelope::decode(&first.command),
-                    Envelope::decode(&second.command)
-                ),
-                (Envelope::Bare(_), Envelope::Bare(_))
-                    | (Envelope::Stamped { .. }, Envelope::Stamped { .. })
-            )
+            let first = Envelope::decode(&first.command);
+            let second = Envelope::decode(&second.command);
+            match (first, second) {
+                (Envelope::Bare(_), Envelope::Bare(_)) => true,
+                (Envelope::Stamped { .. }, Envelope::Stamped { .. }) => {
+                    first.program() == second.program()
+                }
+                _ => false,
+            }
         })
         .map(|part| (part, stamps_of(part)))
 }

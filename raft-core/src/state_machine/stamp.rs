@@ -7,6 +7,12 @@
 //! stamped:      | magic (8) | 2 | 7 | length of the stamp (4, little endian) | stamp | payload |
 //! preparation:  | magic (8) | 2 | 8 | the machine's own bytes |
 //! ```
+//!
+//! A stamp and a preparation begin with their format, 1 or 2. Format 2 continues with a description of the proposer's program:
+//!
+//! ```text
+//! | 2 | length of the description (2, little endian) | description | further bytes |
+//! ```
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -19,7 +25,7 @@ use crate::id::LogId;
 use crate::machine_error::StateMachineError;
 use crate::time::Timestamp;
 
-/// A stamp raises the version of its command by this, so a leader accepts it only if every member knows stamps.
+/// A stamp raises the version of its command by its format times this, so a leader accepts it only if every member knows the format.
 pub const STAMP_VERSION: u16 = 30_000;
 
 /// The start of each payload that the library has wrapped.
@@ -29,7 +35,7 @@ const PREPARATION: [u8; 2] = [2, 8];
 
 /// The part of a machine that its node asks before it proposes a command. No method may block.
 pub trait Stamper: Any + Send + Sync {
-    /// The stamp for one proposal.
+    /// The stamp for one proposal, in format 1.
     ///
     /// # Errors
     /// [`StateMachineError`] fails only this proposal.
@@ -38,12 +44,36 @@ pub trait Stamper: Any + Send + Sync {
     /// Whether [`Stamper::next_preparation`] is known to return nothing.
     fn is_prepared(&self) -> bool;
 
-    /// An entry that the machine needs before the next command, such as a migration. The node asks again when it has applied
-    /// that entry.
+    /// An entry of format 1 that the machine needs before the next command, such as a migration. The node asks again when it
+    /// has applied that entry.
     fn next_preparation(&self) -> NextPreparation<'_>;
 
     /// Whether commands may do without stamps and preparations while a member does not know them.
     fn is_optional(&self) -> bool;
+
+    /// The format that the node tries first. It uses an earlier one while a member does not know this one.
+    fn latest_format(&self) -> u16 {
+        1
+    }
+
+    /// As [`Stamper::stamp`], in any format up to the latest.
+    ///
+    /// # Errors
+    /// As [`Stamper::stamp`].
+    fn stamp_in(&self, _format: u16) -> Result<Vec<u8>, StateMachineError> {
+        self.stamp()
+    }
+
+    /// As [`Stamper::next_preparation`], in any format up to the latest. An entry may have `bytes_max` with its envelope.
+    fn next_preparation_in(&self, _format: u16, _bytes_max: usize) -> NextPreparation<'_> {
+        self.next_preparation()
+    }
+
+    /// The reason why `payload` must not be proposed, because it needs a preparation that has failed. In the log it would get a
+    /// response, which its session would keep.
+    fn objection(&self, _payload: &[u8]) -> Option<String> {
+        None
+    }
 }
 
 /// The result of [`Stamper::next_preparation`].
@@ -57,7 +87,7 @@ pub enum Stamps {
     /// No entry has a stamp.
     #[default]
     Absent,
-    /// Each entry has one.
+    /// Each entry has one. They have the same format, and describe the same program.
     OfEntries(BTreeMap<LogId, Bytes>),
     /// The batch is this preparation, and has no command.
     Preparation(Bytes),
@@ -112,6 +142,31 @@ impl<'a> Envelope<'a> {
                     .into()
             }
             Self::Preparation(bytes) => [MAGIC.as_slice(), &PREPARATION, bytes].concat().into(),
+        }
+    }
+
+    /// The description of the proposer's program, and the bytes after it. `None` unless `own` has format 2.
+    pub fn split_program(own: &[u8]) -> Option<(&[u8], &[u8])> {
+        let (length, rest) = own.strip_prefix(&[2])?.split_first_chunk()?;
+        rest.split_at_checked(usize::from(u16::from_le_bytes(*length)))
+    }
+
+    /// The description of the proposer's program, if the format has one.
+    pub(crate) fn program(self) -> Option<&'a [u8]> {
+        let own = match self {
+            Self::Bare(_) => return None,
+            Self::Stamped { stamp, .. } => stamp,
+            Self::Preparation(bytes) => bytes,
+        };
+        Self::split_program(own).map(|(program, _)| program)
+    }
+
+    /// The amount by which this layer raises the version of its command.
+    pub(crate) fn added_version(self) -> u16 {
+        match self {
+            Self::Bare(_) => 0,
+            _ if self.program().is_some() => 2 * STAMP_VERSION,
+            _ => STAMP_VERSION,
         }
     }
 

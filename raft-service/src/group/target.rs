@@ -79,7 +79,8 @@ impl Target {
                 Err(failed) => failed,
             };
 
-            let is_passing = self.is_passing(&failed.problem) && !failed.needs_fallback;
+            let is_passing =
+                self.is_passing(&failed.problem) && !failed.needs_fallback && !failed.is_lasting;
             // A fallback is a different command, so nothing would recognise it as a repetition.
             let is_in_doubt = earlier.as_ref().is_some_and(is_unknown);
             let problem = of_both(earlier, failed.problem);
@@ -95,6 +96,7 @@ impl Target {
                 return Err(Failed {
                     problem,
                     needs_fallback: failed.needs_fallback && !is_in_doubt,
+                    is_lasting: failed.is_lasting,
                 });
             }
 

@@ -1,6 +1,7 @@
 //! Proposes the commands of a machine that uses [stamps](crate::state_machine::stamp).
 //!
-//! While a member runs a release without stamps, the commands are proposed as that release would propose them.
+//! While a member runs a release with an earlier format of stamps, or with none, the commands are proposed as that release would
+//! propose them.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -19,7 +20,7 @@ use crate::state_machine::StateMachineError;
 use crate::state_machine::stamp::{Envelope, STAMP_VERSION, Stamping};
 use crate::time::Timestamp;
 
-/// The time that the members of a new group get to tell their versions, before a command does without its stamp.
+/// The time that the members of a new group get to tell their versions, before a command does without the latest format.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -27,6 +28,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 enum Next {
     Return,
     Retry,
+    /// Try again in this earlier format.
+    FallBack(u16),
     OmitStamps,
 }
 
@@ -41,19 +44,23 @@ impl Node {
         let deadline = self.deadline_of(options);
 
         Box::pin(async move {
+            let mut format = stamping.stamper.latest_format();
             let results = loop {
-                let prepared = self.prepare(stamping, options, deadline).await;
-                let results = match prepared.and_then(|()| stamp_all(stamping, &commands)) {
-                    Ok(stamped) => self.submit_many(stamped, options, deadline).await,
+                let results = match self.prepare_in(stamping, format, options, deadline).await {
+                    Ok(()) => {
+                        self.submit_stamped(stamping, format, &commands, options, deadline)
+                            .await
+                    }
                     Err(error) => commands.iter().map(|_| Err(error.clone())).collect(),
                 };
 
                 match self
-                    .after_attempt(stamping, &commands, &results, deadline)
+                    .after_attempt(stamping, format, &commands, &results, deadline)
                     .await
                 {
                     Next::Return => break results,
                     Next::Retry => sleep(PAUSE).await,
+                    Next::FallBack(earlier) => format = earlier,
                     Next::OmitStamps => break self.submit_many(commands, options, deadline).await,
                 }
             };
@@ -73,12 +80,38 @@ impl Node {
         options: ProposeOptions,
         deadline: Option<Timestamp>,
     ) -> Result<(), ProposeError> {
+        let mut format = stamping.stamper.latest_format();
+
+        loop {
+            let Err(error) = self.prepare_in(stamping, format, options, deadline).await else {
+                return Ok(());
+            };
+
+            let results = [Err(error.clone())];
+            match self
+                .after_attempt(stamping, format, &[], &results, deadline)
+                .await
+            {
+                Next::Return | Next::OmitStamps => return Err(error),
+                Next::Retry => sleep(PAUSE).await,
+                Next::FallBack(earlier) => format = earlier,
+            }
+        }
+    }
+
+    async fn prepare_in(
+        &self,
+        stamping: &Stamping,
+        format: u16,
+        options: ProposeOptions,
+        deadline: Option<Timestamp>,
+    ) -> Result<(), ProposeError> {
         const TIMED_OUT: ProposeError = ProposeError::TimedOut { appended: None };
         if stamping.stamper.is_prepared() {
             return Ok(());
         }
 
-        let preparing = self.commit_preparations(stamping, options);
+        let preparing = self.commit_preparations(stamping, format, options);
         let prepared = match deadline {
             Some(at) => timeout_at(self.shared.clock.instant(at), preparing)
                 .await
@@ -99,13 +132,15 @@ impl Node {
     async fn commit_preparations(
         &self,
         stamping: &Stamping,
+        format: u16,
         options: ProposeOptions,
     ) -> Result<(), ProposeError> {
         let _turn = stamping.turn.lock().await;
+        let bytes_max = self.shared.gate.entry_bytes_max();
 
         loop {
             // The mutex makes the machine's future `Sync`, as those of all proposals are.
-            let mut next = Mutex::new(stamping.stamper.next_preparation());
+            let mut next = Mutex::new(stamping.stamper.next_preparation_in(format, bytes_max));
             let next = poll_fn(|context| {
                 next.get_mut()
                     .unwrap_or_else(PoisonError::into_inner)
@@ -126,30 +161,57 @@ impl Node {
         }
     }
 
+    /// Returns one result for each command. Those that get no stamp are not proposed.
+    async fn submit_stamped(
+        &self,
+        stamping: &Stamping,
+        format: u16,
+        commands: &[Bytes],
+        options: ProposeOptions,
+        deadline: Option<Timestamp>,
+    ) -> Vec<ProposeResult> {
+        let stamped: Vec<_> = commands
+            .iter()
+            .map(|payload| with_stamp(stamping, format, payload))
+            .collect();
+        let entries = stamped.iter().flatten().cloned().collect();
+        let mut results = self
+            .submit_many(entries, options, deadline)
+            .await
+            .into_iter();
+
+        stamped
+            .into_iter()
+            .map(|entry| entry.and_then(|_| results.next().expect("each entry has a result")))
+            .collect()
+    }
+
     async fn after_attempt(
         &self,
         stamping: &Stamping,
+        format: u16,
         commands: &[Bytes],
         results: &[ProposeResult],
         deadline: Option<Timestamp>,
     ) -> Next {
-        let mut is_outdated = false;
+        // The format of a member that is known to lack this one.
+        let mut outdated = None;
         let mut is_silent = false;
         for result in results {
             match result {
                 Err(ProposeError::TooNew { known: None, .. }) => is_silent = true,
                 Err(ProposeError::TooNew {
                     known: Some(known), ..
-                }) => is_outdated |= *known < STAMP_VERSION,
+                }) if known / STAMP_VERSION < format => outdated = Some(known / STAMP_VERSION),
                 Err(error) if error.outcome() == Outcome::NeverApplied => {} // Safe to propose again.
                 Ok(_) | Err(_) => return Next::Return,
             }
         }
-        if !is_outdated && !is_silent {
+        if outdated.is_none() && !is_silent {
             return Next::Return;
         }
 
-        if !is_outdated && Handle::try_current().is_ok() {
+        if outdated.is_none() && Handle::try_current().is_ok() {
             let now = self.shared.clock.now();
             if now < *stamping.silent_since.get_or_init(|| now) + SILENCE_MAX {
                 let has_time = deadline.is_none_or(|deadline| now + PAUSE < deadline);
@@ -161,33 +223,36 @@ impl Node {
             return Next::Return;
         };
         let in_log = status.raft.command_version;
-        let is_in_use = |command| self.shared.command_versions.of(command) <= Some(in_log);
+        let earlier = outdated.unwrap_or(0).max(in_log / STAMP_VERSION);
+        let latest_in_use = in_log.checked_sub(earlier * STAMP_VERSION);
+        let is_in_use = |command| self.shared.command_versions.of(command) <= latest_in_use;
 
-        // A member or a log with stamps seems to know every version without one, so the leader's check does not suffice.
-        let is_known = in_log < STAMP_VERSION && (is_outdated || commands.iter().all(is_in_use));
-        if is_known && stamping.stamper.is_optional() {
-            Next::OmitStamps
-        } else {
-            Next::Return
+        // A member or a log with a later format seems to know every version of an earlier one, so the leader's check does not suffice.
+        let is_known = earlier < format && (outdated.is_some() || commands.iter().all(is_in_use));
+        match earlier {
+            1.. if is_known => Next::FallBack(earlier),
+            0 if is_known && stamping.stamper.is_optional() => Next::OmitStamps,
+            _ => Next::Return,
         }
     }
 }
 
-fn stamp_all(stamping: &Stamping, commands: &[Bytes]) -> Result<Vec<Bytes>, ProposeError> {
-    commands
-        .iter()
-        .map(|payload| {
-            let stamp = stamping
-                .stamper
-                .stamp()
-                .map_err(|error| unavailable(&error))?;
-            Ok(Envelope::Stamped {
-                stamp: &stamp,
-                payload,
-            }
-            .encode())
-        })
-        .collect()
+fn with_stamp(stamping: &Stamping, format: u16, payload: &Bytes) -> Result<Bytes, ProposeError> {
+    if let Some(reason) = stamping.stamper.objection(payload) {
+        return Err(ProposeError::Unprepared {
+            reason: reason.into(),
+        });
+    }
+
+    let stamp = stamping
+        .stamper
+        .stamp_in(format)
+        .map_err(|error| unavailable(&error))?;
+    let envelope = Envelope::Stamped {
+        stamp: &stamp,
+        payload,
+    };
+    Ok(envelope.encode())
 }
 
 /// A different member may be able to propose the command.
@@ -198,18 +263,22 @@ fn unavailable(error: &StateMachineError) -> ProposeError {
 
 /// Removes the stamp's share from the versions in an error, unless the stamp is the obstacle.
 fn in_users_versions(error: ProposeError) -> ProposeError {
-    match error {
-        ProposeError::TooNew {
-            version,
-            member,
-            known,
-        } if version > STAMP_VERSION && known.is_none_or(|known| known >= STAMP_VERSION) => {
-            ProposeError::TooNew {
-                version: version - STAMP_VERSION,
-                member,
-                known: known.map(|known| known - STAMP_VERSION),
-            }
-        }
-        error => error,
+    let ProposeError::TooNew {
+        version,
+        member,
+        known,
+    } = error
+    else {
+        return error;
+    };
+
+    let share = version / STAMP_VERSION * STAMP_VERSION;
+    if version == share || known.is_some_and(|known| known < share) {
+        return error;
+    }
+    ProposeError::TooNew {
+        version: version - share,
+        member,
+        known: known.map(|known| known - share),
     }
 }
