@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use raft_cluster::health::ClusterReport;
-use raft_cluster::internal::health::{add_migration_failures, compare_engines};
+use raft_cluster::internal::health::{
+    add_edited_migrations, add_migration_failures, compare_engines,
+};
 use raft_core::node::Status;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -23,6 +25,9 @@ pub(crate) struct About {
     /// The reason why the replica's database cannot be migrated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) migration_failure: Option<String>,
+    /// A migration that the database has applied with a different text than the node's program has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) edited_migration: Option<String>,
     /// How far the node's clock is ahead of that of the node that has asked it, in milliseconds. `None` if no difference
     /// was found.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,7 +63,9 @@ impl About {
         abouts: &BTreeMap<u64, Self>,
     ) -> ClusterReport {
         let report = compare_engines(report, |id| abouts.get(&id)?.engine.as_deref());
-        add_migration_failures(report, |id| abouts.get(&id)?.migration_failure.as_deref())
+        let report =
+            add_migration_failures(report, |id| abouts.get(&id)?.migration_failure.as_deref());
+        add_edited_migrations(report, |id| abouts.get(&id)?.edited_migration.as_deref())
     }
 
     /// Adds the parts of a replica's status for which its report has no fields.

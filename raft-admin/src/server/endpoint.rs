@@ -114,6 +114,7 @@ impl Endpoint {
             version: Some(self.version.clone()),
             engine: self.engine.clone(),
             migration_failure: self.migration_failures.of(group),
+            edited_migration: self.migration_failures.edit_of(group),
             ..About::default()
         }
     }

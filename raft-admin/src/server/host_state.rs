@@ -153,6 +153,7 @@ impl HostShared {
         report.version = self.version.clone();
         report.engine = self.engine.clone();
         report.migration_failures = self.migration_failures.report();
+        report.edited_migrations = self.migration_failures.report_edits();
         report.address = self.host.local_address().map(str::to_owned);
         report.certificate = self.certificate();
         report.events = self.recent.all();

@@ -28,9 +28,12 @@ pub struct HostReport {
     /// The library that applies its commands, with its version, if the service names one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine: Option<String>,
-    /// The databases whose migration has failed or was edited, for at most 8 reasons.
+    /// The databases whose migration has failed, for at most 8 reasons.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub migration_failures: Vec<MigrationFailure>,
+    /// The databases that have applied a different text of a migration than the host's program has, for at most 8 migrations.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub edited_migrations: Vec<MigrationFailure>,
     /// The address at which its transport listens, if it has one.
     pub address: Option<String>,
     /// The number of replicas in each state.

@@ -1,4 +1,4 @@
-//! The databases that lack a migration, because it has failed or was edited.
+//! The databases that lack a migration because it has failed, or have one that was edited since.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The number of reasons in a report, and of the groups that are named for each.
 pub(crate) const LISTED_MAX: usize = 8;
 
-/// The groups of one host whose migration fails for the same reason.
+/// The groups of one host whose migration fails for the same reason, or was edited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -25,26 +25,55 @@ pub struct MigrationFailure {
 /// The current failures of a process. The databases write them, so that a report visits no database. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct MigrationFailures {
-    reasons: Arc<Mutex<BTreeMap<GroupId, String>>>,
+    reasons: Reasons,
+    edits: Reasons,
 }
+
+#[derive(Clone, Debug, Default)]
+struct Reasons(Arc<Mutex<BTreeMap<GroupId, String>>>);
 
 impl MigrationFailures {
     /// Replaces the reason why a group cannot be migrated. `None` ends its failure.
     pub fn set(&self, group: GroupId, reason: Option<String>) {
-        match reason {
-            Some(reason) => self.reasons().insert(group, reason),
-            None => self.reasons().remove(&group),
-        };
+        self.reasons.set(group, reason);
     }
 
     /// The reason why this group cannot be migrated, if one is known.
     pub fn of(&self, group: GroupId) -> Option<String> {
-        self.reasons().get(&group).cloned()
+        self.reasons.lock().get(&group).cloned()
     }
 
     /// The groups by reason, for at most 8 reasons.
     pub fn report(&self) -> Vec<MigrationFailure> {
-        let reasons = self.reasons();
+        self.reasons.report()
+    }
+
+    /// Names the migration that a group has applied with a different text than this program's. `None` if it has none.
+    pub fn set_edit(&self, group: GroupId, migration: Option<String>) {
+        self.edits.set(group, migration);
+    }
+
+    /// The edited migration of this group, if one is known.
+    pub fn edit_of(&self, group: GroupId) -> Option<String> {
+        self.edits.lock().get(&group).cloned()
+    }
+
+    /// The groups by edited migration, for at most 8 migrations.
+    pub fn report_edits(&self) -> Vec<MigrationFailure> {
+        self.edits.report()
+    }
+}
+
+impl Reasons {
+    fn set(&self, group: GroupId, reason: Option<String>) {
+        match reason {
+            Some(reason) => self.lock().insert(group, reason),
+            None => self.lock().remove(&group),
+        };
+    }
+
+    fn report(&self) -> Vec<MigrationFailure> {
+        let reasons = self.lock();
         let mut groups: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
         for (group, reason) in reasons.iter() {
             groups.entry(reason).or_default().push(group.get());
@@ -61,7 +90,7 @@ impl MigrationFailures {
             .collect()
     }
 
-    fn reasons(&self) -> MutexGuard<'_, BTreeMap<GroupId, String>> {
-        self.reasons.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -178,6 +178,7 @@ impl HostHealth {
             () => (HealthState::Degraded, "works"),
         };
         troubles.extend(warning(sum_of(Finding::Disputed, &reports)));
+        troubles.extend(migrations::warnings(&reports));
 
         let tolerance = match is_unavailable {
             true => Some(0),

@@ -13,30 +13,65 @@ pub fn add_migration_failures<'a>(
     report: ClusterReport,
     reason_of: impl Fn(u64) -> Option<&'a str>,
 ) -> ClusterReport {
-    let reasons: BTreeSet<&str> = report
-        .nodes
-        .iter()
-        .filter(|node| node.report.is_some())
-        .filter_map(|node| reason_of(node.id))
-        .collect();
-
-    reasons
+    distinct(&report, reason_of)
         .into_iter()
         .map(|reason| trouble("the database", reason))
         .fold(report, with_trouble)
 }
 
+/// Adds a warning for each edited migration of the nodes that answer.
+pub fn add_edited_migrations<'a>(
+    mut report: ClusterReport,
+    migration_of: impl Fn(u64) -> Option<&'a str>,
+) -> ClusterReport {
+    for migration in distinct(&report, migration_of) {
+        let line = warning("the database", migration);
+        report.health.troubles.push(line);
+    }
+    report
+}
+
 /// The failures on all hosts.
 pub(super) fn troubles(hosts: &[&HostReport]) -> Vec<String> {
+    lines(
+        hosts.iter().flat_map(|host| &host.migration_failures),
+        trouble,
+    )
+}
+
+/// The edited migrations on all hosts.
+pub(super) fn warnings(hosts: &[&HostReport]) -> Vec<String> {
+    lines(
+        hosts.iter().flat_map(|host| &host.edited_migrations),
+        warning,
+    )
+}
+
+fn distinct<'a>(
+    report: &ClusterReport,
+    reason_of: impl Fn(u64) -> Option<&'a str>,
+) -> BTreeSet<&'a str> {
+    report
+        .nodes
+        .iter()
+        .filter(|node| node.report.is_some())
+        .filter_map(|node| reason_of(node.id))
+        .collect()
+}
+
+fn lines<'a>(
+    failures: impl Iterator<Item = &'a MigrationFailure>,
+    line: fn(&str, &str) -> String,
+) -> Vec<String> {
     let mut by_reason: BTreeMap<&str, Vec<&MigrationFailure>> = BTreeMap::new();
-    for failure in hosts.iter().flat_map(|host| &host.migration_failures) {
+    for failure in failures {
         by_reason.entry(&failure.reason).or_default().push(failure);
     }
 
     by_reason
         .iter()
         .take(LISTED_MAX)
-        .map(|(reason, failures)| trouble(&named_groups(failures), reason))
+        .map(|(reason, failures)| line(&named_groups(failures), reason))
         .collect()
 }
 
@@ -68,6 +103,13 @@ fn trouble(subject: &str, reason: &str) -> String {
     format!(
         "commands and queries are rejected by {subject} ({}): correct the rows or the script, and send a request to try again",
         printable::line(reason)
+    )
+}
+
+fn warning(subject: &str, migration: &str) -> String {
+    format!(
+        "warning: {} was edited after {subject} had applied it, and does not run again: if the edit matters there, add a migration",
+        printable::line(migration)
     )
 }
 

@@ -31,6 +31,12 @@ impl Engine {
         let failures = self.migration_failures.clone();
         Box::new(move |reason| failures.set(group, reason))
     }
+
+    /// Returns a function that names in the status a migration which was edited after `group` had applied it.
+    pub fn edit_reporter(&self, group: GroupId) -> Box<dyn Fn(Option<String>) + Send + Sync> {
+        let failures = self.migration_failures.clone();
+        Box::new(move |migration| failures.set_edit(group, migration))
+    }
 }
 
 impl fmt::Debug for Engine {
