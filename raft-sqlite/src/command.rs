@@ -12,8 +12,8 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
     /// The result of a command that was not rejected.
     type Response: Serialize + DeserializeOwned;
 
-    /// The latest [version](Command::version) that this program knows. From 30,000 on, commands get no
-    /// date, and the database no migrations.
+    /// The latest [version](Command::version) that this program knows. Keep it below 5,536: from there on, entries have the
+    /// rules of release 0.1.4. From 30,000 on, commands get no date, and the database no migrations.
     const LATEST_VERSION: u16 = 0;
 
     /// Applies the command. `sql` is in a transaction, and a rejected command leaves no change behind.
@@ -27,7 +27,8 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
     ///
     /// # Errors
     /// [`Error::Rejected`] becomes the response, and any other error stops this node. `?` tells them apart. Never ignore an
-    /// error that is not a rejection: it has not happened on the other members.
+    /// error that is not a rejection: it has not happened on the other members. Keep SQLite's text in a rejection, because it
+    /// shows when this program lacks a function that the proposer's has.
     fn apply(&self, sql: &mut Connection, entry: EntryMeta) -> Result<Self::Response, Error>;
 
     /// The version in which this command was added. The leader accepts a command only if every member knows its
@@ -36,7 +37,7 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
         0
     }
 
-    /// Whether the command is rejected while a [migration](crate::Migrations) has failed or was edited. Return `false` for a
+    /// Whether the command is not even proposed while a [migration](crate::Migrations) has failed. Return `false` for a
     /// command that corrects the rows on which a migration fails. The migration is tried again afterwards.
     fn needs_migrations(&self) -> bool {
         true

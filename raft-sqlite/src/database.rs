@@ -18,12 +18,13 @@ use crate::command::Command;
 use crate::error::{Error, Rejection};
 use crate::execution::Effect;
 use crate::open::host::Layout;
+use crate::open::set::Purpose;
 use crate::open::slot::Owner;
 use crate::options::Options;
 use crate::proposer::Proposer;
 use crate::reader::Reader;
 use crate::staged::compact;
-use crate::{check, digest, staged};
+use crate::{check, digest, extensions, staged, stamp};
 
 const CANNOT_LOAD: &str = "cannot load the new database";
 const NO_NODE: &str = "no node proposes the migrations of this database: set `Options::simulate_stamps` in the conformance \
@@ -71,8 +72,8 @@ impl<C: Command> Database<C> {
     fn of(slot: Owner) -> Self {
         let reader = Reader::new(Arc::clone(&slot));
         Self {
-            proposer: Arc::new(Proposer::new(
-                slot.options.migrations.clone(),
+            proposer: Arc::new(Proposer::new::<C>(
+                Arc::clone(&slot.options),
                 reader.clone(),
             )),
             has_node: AtomicBool::new(false),
@@ -122,19 +123,22 @@ impl<C: Command> DurableStateMachine for Database<C> {
     type Command = C;
     type Response = Result<C::Response, Rejection>;
 
-    const COMMAND_VERSION: u16 = if C::LATEST_VERSION < STAMP_VERSION {
-        C::LATEST_VERSION + STAMP_VERSION
-    } else {
-        C::LATEST_VERSION
-    };
+    const COMMAND_VERSION: u16 =
+        C::LATEST_VERSION + stamp::latest_format(C::LATEST_VERSION) * STAMP_VERSION;
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
         if !batch.is_empty() && self.never_gets_schema() {
             return Err(NO_NODE.into());
         }
 
+        let purpose = if batch.is_empty() {
+            Purpose::Records
+        } else {
+            Purpose::Write
+        };
+
         let slot = &self.slot;
-        let applied = slot.write(|writer| {
+        let applied = slot.write_for(purpose, |writer| {
             slot.pool.check_intact()?;
             let effect = writer.apply(batch, &slot.files, &slot.options)?;
             writer.limit_wal(&slot.files, &slot.options, &slot.pool)?;
@@ -197,7 +201,7 @@ impl<C: Command> DurableStateMachine for Database<C> {
         let slot = &self.slot;
         let restored = slot.stage(|scratch| {
             let staged = staged::prepare(scratch, &slot.options, from, records)
-                .map_err(|error| error.context(CANNOT_LOAD))?;
+                .map_err(|error| extensions::of_other_program(error.context(CANNOT_LOAD)))?;
             slot.switch_to(&staged)
                 .map_err(|error| slot.files.blame(error))
         });
@@ -223,7 +227,7 @@ impl<C: Command> DurableStateMachine for Database<C> {
 impl<C> Drop for Database<C> {
     fn drop(&mut self) {
         // The handles of a deleted replica may keep its proposer alive.
-        self.proposer.set_reporter(None);
+        self.proposer.set_reporters(None);
     }
 }
 

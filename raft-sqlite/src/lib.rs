@@ -66,6 +66,7 @@ mod database;
 mod digest;
 mod error;
 mod execution;
+mod extensions;
 mod functions;
 mod groups;
 mod guard;

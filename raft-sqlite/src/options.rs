@@ -9,7 +9,7 @@ use rusqlite::hooks::AuthContext;
 use crate::migrations::Migrations;
 
 /// The settings of a database. Members may differ only in `migrations`, `readers_max`, `wal_bytes_max`, `read_grace`,
-/// `open_files_max` and `idle_timeout`.
+/// `open_files_max`, `idle_timeout`, and the names that `on_connect` registers.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
@@ -31,9 +31,10 @@ pub struct Options {
     ///
     /// The default, `None`, is half of the process's limit above 512, and at most 8,192.
     pub open_files_max: Option<usize>,
-    /// A host closes a database and removes its WAL after one to two times this long without a use. Default 15 s.
+    /// A host closes a database after one to two times this long without a use. Default 15 s.
     pub idle_timeout: Duration,
-    /// Called for each new connection, to register deterministic functions and collations.
+    /// Called for each new connection, to register deterministic functions, collations and modules. An entry runs with those
+    /// that its proposer has, and a member that lacks one of them waits for an upgrade when it is needed.
     pub on_connect: fn(&Connection) -> rusqlite::Result<()>,
     /// Further rules for the SQL of commands and reads. Returns the reason if an action is forbidden.
     pub forbid: fn(&AuthContext<'_>) -> Option<&'static str>,

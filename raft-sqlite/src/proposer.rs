@@ -2,40 +2,64 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use raft_core::internal::stamps::{self, NextPreparation, STAMP_VERSION, Stamper};
 use raft_core::node::ProposeError;
-use raft_core::{Node, StateMachineError};
+use raft_core::sessions::machine_command;
+use raft_core::{Node, StateMachineError, codec};
+use rusqlite::Connection;
 
+use crate::command::Command;
+use crate::connection;
 use crate::error::{Error, Rejection};
-use crate::execution::Effect;
+use crate::execution::{Effect, Failure, plan};
+use crate::extensions::Extensions;
 use crate::functions::moment::Moment;
-use crate::migrations::{Migrations, Script, history};
+use crate::migrations::{Script, history};
+use crate::options::Options;
 use crate::reader::Reader;
-use crate::stamp::{self, CommandStamp, Migration, Requirement};
+use crate::stamp::{self, CommandStamp, FIRST_FORMAT, Migration, Plan, Requirement};
 
 pub(crate) struct Proposer {
-    pub(crate) migrations: Migrations,
+    pub(crate) options: Arc<Options>,
     reader: Reader,
+    latest_format: u16,
+    /// Whether a payload has a command that must wait for the migrations.
+    needs_migrations: fn(&[u8]) -> bool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// Whether the database has all migrations, or cannot get them. `None` if that has to be read.
-    verdict: Option<Result<(), Rejection>>,
-    /// The checksum of a migration that has failed on the current data, and the reason. It would fail again.
-    failure: Option<(String, Rejection)>,
-    /// Counts the resets, so that a read from before one gives no verdict.
+    /// Whether the database is known to have all migrations, or to lack them for the `obstacle`.
+    is_settled: bool,
+    /// The reason why the database lacked a migration when it was last settled.
+    obstacle: Option<Box<Failure>>,
+    /// A migration of this program that has failed on the current data.
+    failure: Option<Box<Failure>>,
+    /// Counts the resets, so that a read from before one settles nothing.
     generation: u64,
     /// `None` without a service, and after the database is dropped.
-    reporter: Option<FailureReporter>,
+    reporters: Option<Reporters>,
 }
 
-/// Shows in the status why a database cannot be migrated. `None` ends the failure.
-type FailureReporter = Box<dyn Fn(Option<String>) + Send + Sync>;
+/// Show facts about a database in the status. `None` withdraws one.
+pub(crate) struct Reporters {
+    /// The reason why it cannot be migrated.
+    pub(crate) failure: Box<dyn Fn(Option<String>) + Send + Sync>,
+    /// A migration that it has applied with a different text.
+    pub(crate) edit: Box<dyn Fn(Option<String>) + Send + Sync>,
+}
+
+/// The result of one read of the database.
+struct Survey {
+    history: BTreeMap<i64, String>,
+    /// Empty unless it was asked for, and a migration is missing.
+    plan: Plan,
+}
 
 /// Gives the database of `node` its missing [`Migrations`], and waits until this replica has applied them.
 ///
@@ -45,32 +69,29 @@ type FailureReporter = Box<dyn Fn(Option<String>) + Send + Sync>;
 ///
 /// # Errors
 /// A [`ProposeError`] if the group has not committed them `within` that time; the call is safe to repeat. A [`Rejection`] if a
-/// migration has failed or was edited.
+/// migration has failed.
 pub async fn migrate(node: &Node, within: Duration) -> Result<Result<(), Rejection>, ProposeError> {
     let Some(proposer) = Proposer::of(node) else {
         return Ok(Ok(()));
     };
 
-    loop {
-        if let Some(verdict) = proposer.verdict() {
-            return Ok(verdict);
+    match stamps::prepare(node, within).await {
+        Err(ProposeError::TooNew { known, .. })
+            if known < Some(STAMP_VERSION) && proposer.is_optional() =>
+        {
+            Ok(Ok(()))
         }
-        match stamps::prepare(node, within).await {
-            Err(ProposeError::TooNew { known, .. })
-                if known < Some(STAMP_VERSION) && proposer.is_optional() =>
-            {
-                return Ok(Ok(()));
-            }
-            prepared => prepared?,
-        }
+        prepared => prepared.map(|()| proposer.obstacle().map_or(Ok(()), Err)),
     }
 }
 
 impl Proposer {
-    pub(crate) fn new(migrations: Migrations, reader: Reader) -> Self {
+    pub(crate) fn new<C: Command>(options: Arc<Options>, reader: Reader) -> Self {
         Self {
-            migrations,
+            options,
             reader,
+            latest_format: stamp::latest_format(C::LATEST_VERSION),
+            needs_migrations: needs_migrations::<C>,
             state: Mutex::default(),
         }
     }
@@ -80,11 +101,12 @@ impl Proposer {
         stamper.downcast_ref()
     }
 
-    /// Withdraws the failure that the former reporter has shown.
-    pub(crate) fn set_reporter(&self, reporter: Option<FailureReporter>) {
+    /// Withdraws the facts that the former reporters have shown.
+    pub(crate) fn set_reporters(&self, reporters: Option<Reporters>) {
         let mut state = self.state();
-        state.report(None);
-        state.reporter = reporter;
+        state.report_failure(None);
+        state.report_edit(None);
+        state.reporters = reporters;
     }
 
     /// Call it after the commit of each batch.
@@ -93,15 +115,17 @@ impl Proposer {
         match effect {
             Effect::Changed if state.failure.is_some() => state.reset(None),
             Effect::Migrated => {
-                state.report(None);
+                state.report_failure(None);
                 state.reset(None);
             }
-            Effect::MigrationFailed { script, reason } => {
-                // A program without this script keeps serving, and would never learn that the script was withdrawn.
-                if self.migrations.scripts().contains(&script) {
-                    state.report(Some(&script.failure(&reason)));
-                }
-                state.reset(Some((script.checksum, reason)));
+            Effect::MigrationFailed(failure) if self.would_have(&failure) => {
+                state.report_failure(Some(&failure));
+                state.reset(Some(Box::new(failure)));
+            }
+            // This program keeps serving, and would never learn that the other one was withdrawn.
+            Effect::MigrationFailed(_) => {
+                let own = state.failure.take();
+                state.reset(own);
             }
             Effect::Changed | Effect::Unchanged => {} // Commands cannot change the history.
         }
@@ -109,70 +133,107 @@ impl Proposer {
 
     pub(crate) fn on_restore(&self) {
         let mut state = self.state();
-        state.report(None);
+        state.report_failure(None);
+        state.report_edit(None);
         state.reset(None);
     }
 
-    fn verdict(&self) -> Option<Result<(), Rejection>> {
-        if self.migrations.scripts().is_empty() {
-            return Some(Ok(()));
-        }
-        self.state().verdict.clone()
+    fn would_have(&self, failure: &Failure) -> bool {
+        let mut scripts = self.scripts().iter();
+        failure.had_same_extensions && scripts.any(|script| script.is_same_as(&failure.script))
     }
 
-    async fn next_migration(&self) -> Result<Option<&Script>, Error> {
-        while !self.is_prepared() {
+    fn obstacle(&self) -> Option<Rejection> {
+        let state = self.state();
+        Some(state.obstacle.as_ref()?.reason.clone())
+    }
+
+    /// A migration that has failed by the rules of an earlier format is tried again.
+    fn is_prepared_for(&self, format: u16) -> bool {
+        let state = self.state();
+        let obstacle = state.obstacle.as_ref();
+        self.scripts().is_empty()
+            || (state.is_settled && obstacle.is_none_or(|failure| failure.format >= format))
+    }
+
+    async fn next_entry(&self, format: u16, bytes_max: usize) -> Result<Option<Vec<u8>>, Error> {
+        /// For the envelope, and the fields of a plan around its scripts.
+        const HEADER_BYTES_MAX: usize = 64;
+
+        let program = self.program_in(format)?;
+        let room =
+            program.map(|program| bytes_max.saturating_sub(HEADER_BYTES_MAX + program.len()));
+
+        while !self.is_prepared_for(format) {
             let generation = self.state().generation;
-            let history = match self.reader.read(|sql| history::read(sql)).await {
+            let options = Arc::clone(&self.options);
+            let read = move |sql: &mut Connection| Survey::of(sql, &options, room);
+
+            let (missing, plan) = match self.reader.read(read).await {
+                Ok(Survey { history, plan }) => (self.settle(&history, generation, format), plan),
                 // The next entry reports the corruption, so that the replica is repaired. It is harmless for intact members.
-                Err(Error::Corrupt(_)) => return Ok(self.migrations.scripts().first()),
-                history => history?,
+                Err(Error::Corrupt(_)) => (self.scripts().first(), Plan::default()),
+                Err(error) => return Err(error),
             };
 
-            let mut state = self.state();
-            if state.generation == generation {
-                match self.first_missing(&history, &state) {
-                    Ok(Some(script)) => return Ok(Some(script)),
-                    settled => {
-                        state.report(settled.as_ref().err());
-                        state.verdict = Some(settled.map(drop));
-                    }
+            match missing {
+                Some(_) if program.is_some() => return stamp::encode(program, &plan).map(Some),
+                Some(script) => {
+                    let migration = Migration {
+                        moment: Moment::now()?,
+                        script: script.clone(),
+                    };
+                    return stamp::encode(None, &migration).map(Some);
                 }
+                None => {} // The database is settled, or has changed during the read.
             }
         }
         Ok(None)
     }
 
-    /// The database may have further migrations, from a newer program.
-    fn first_missing(
+    /// Returns the first missing migration instead, if it may succeed. The database may have further ones, from a newer program.
+    fn settle(
         &self,
         history: &BTreeMap<i64, String>,
-        state: &State,
-    ) -> Result<Option<&Script>, Rejection> {
-        let scripts = self.migrations.scripts();
+        generation: u64,
+        format: u16,
+    ) -> Option<&Script> {
+        let mut state = self.state();
+        if state.generation != generation {
+            return None;
+        }
 
-        let is_edited = |script: &&Script| {
+        let edited = self.scripts().iter().find(|script| {
             history
                 .get(&script.number)
                 .is_some_and(|stored| *stored != script.checksum)
-        };
-        if let Some(edited) = scripts.iter().find(is_edited) {
-            let reason = format!(
-                "{edited} was edited after this database had applied it: undo the edit, and add a new migration"
-            );
-            tracing::error!("{reason}");
-            return Err(Rejection::new(reason));
+        });
+        state.report_edit(edited);
+
+        let missing = first_missing(self.scripts(), history);
+        let obstacle = state.failure.clone().filter(|failure| {
+            failure.format >= format && missing.is_some_and(|it| it.is_same_as(&failure.script))
+        });
+        if missing.is_some() && obstacle.is_none() {
+            return missing;
         }
 
-        let missing = scripts
-            .iter()
-            .find(|script| !history.contains_key(&script.number));
-        match (missing, &state.failure) {
-            (Some(script), Some((checksum, reason))) if *checksum == script.checksum => {
-                Err(script.failure(reason))
-            }
-            _ => Ok(missing),
+        state.report_failure(obstacle.as_deref());
+        state.obstacle = obstacle;
+        state.is_settled = true;
+        None
+    }
+
+    /// The description of this program's extensions, if the format has one.
+    fn program_in(&self, format: u16) -> Result<Option<&'static [u8]>, Error> {
+        if format == FIRST_FORMAT {
+            return Ok(None);
         }
+        Ok(Some(&Extensions::of(&self.options)?.description))
+    }
+
+    fn scripts(&self) -> &[Script] {
+        self.options.migrations.scripts()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -182,51 +243,107 @@ impl Proposer {
 
 impl Stamper for Proposer {
     fn stamp(&self) -> Result<Vec<u8>, StateMachineError> {
-        let requirement = match (self.verdict(), self.migrations.scripts().last()) {
-            (Some(Err(reason)), _) => Requirement::Unmet(reason),
-            (_, Some(last)) => Requirement::Migration(last.number),
-            (_, None) => Requirement::Nothing,
-        };
-        Ok(stamp::encode(&CommandStamp {
-            moment: Moment::now()?,
-            requirement,
-        })?)
+        self.stamp_in(FIRST_FORMAT)
     }
 
     fn is_prepared(&self) -> bool {
-        self.verdict().is_some()
+        self.is_prepared_for(self.latest_format)
     }
 
     fn next_preparation(&self) -> NextPreparation<'_> {
-        Box::pin(async {
-            let Some(script) = self.next_migration().await? else {
-                return Ok(None);
-            };
-            Ok(Some(stamp::encode(&Migration {
-                moment: Moment::now()?,
-                script: script.clone(),
-            })?))
-        })
+        self.next_preparation_in(FIRST_FORMAT, usize::MAX)
     }
 
     fn is_optional(&self) -> bool {
-        self.migrations
-            .scripts()
-            .iter()
-            .all(|script| script.is_baseline)
+        self.scripts().iter().all(|script| script.is_baseline)
+    }
+
+    fn latest_format(&self) -> u16 {
+        self.latest_format
+    }
+
+    fn stamp_in(&self, format: u16) -> Result<Vec<u8>, StateMachineError> {
+        let requirement = match self.scripts().last() {
+            Some(last) => Requirement::Migration(last.number),
+            None => Requirement::Nothing,
+        };
+        let stamp = CommandStamp {
+            moment: Moment::now()?,
+            requirement,
+        };
+        Ok(stamp::encode(self.program_in(format)?, &stamp)?)
+    }
+
+    fn next_preparation_in(&self, format: u16, bytes_max: usize) -> NextPreparation<'_> {
+        Box::pin(async move { Ok(self.next_entry(format, bytes_max).await?) })
+    }
+
+    fn objection(&self, payload: &[u8]) -> Option<String> {
+        let reason = self.obstacle()?;
+        (self.needs_migrations)(payload).then(|| reason.to_string())
     }
 }
 
 impl State {
-    fn reset(&mut self, failure: Option<(String, Rejection)>) {
-        self.verdict = None;
+    fn reset(&mut self, failure: Option<Box<Failure>>) {
+        self.is_settled = false;
         self.failure = failure;
         self.generation += 1;
     }
 
-    fn report(&self, reason: Option<&Rejection>) {
-        if let Some(reporter) = &self.reporter {
-            reporter(reason.map(Rejection::to_string));
+    fn report_failure(&self, failure: Option<&Failure>) {
+        if let Some(reporters) = &self.reporters {
+            (reporters.failure)(failure.map(|failure| failure.reason.to_string()));
         }
     }
+
+    fn report_edit(&self, edited: Option<&Script>) {
+        match (&self.reporters, edited) {
+            (Some(reporters), _) => (reporters.edit)(edited.map(Script::to_string)),
+            (None, Some(script)) => {
+                tracing::warn!("{script} was edited after this database had applied it");
+            }
+            (None, None) => {}
+        }
+    }
+}
+
+impl Survey {
+    /// Makes a plan if it gets the `room` for one.
+    fn of(sql: &Connection, options: &Options, room: Option<usize>) -> Result<Self, Error> {
+        match (Self::read(sql, options, room), sql.path()) {
+            // `Options::forbid` may keep a reader from the schema.
+            (Err(Error::Rejected(_)), Some(file)) => {
+                let unguarded = connection::for_reads(Path::new(file), options)?;
+                unguarded.execute_batch("BEGIN")?;
+                Self::read(&unguarded, options, room)
+            }
+            (survey, _) => survey,
+        }
+    }
+
+    fn read(sql: &Connection, options: &Options, room: Option<usize>) -> Result<Self, Error> {
+        let history = history::read(sql)?;
+        let is_behind = first_missing(options.migrations.scripts(), &history).is_some();
+
+        let plan = match room {
+            Some(room) if is_behind => plan::make(sql, options, room, &Moment::now)?,
+            _ => Plan::default(),
+        };
+        Ok(Self { history, plan })
+    }
+}
+
+fn first_missing<'a>(scripts: &'a [Script], history: &BTreeMap<i64, String>) -> Option<&'a Script> {
+    scripts
+        .iter()
+        .find(|script| !history.contains_key(&script.number))
+}
+
+/// A payload that only opens or renews a session needs none. The node rejects one that cannot be decoded.
+fn needs_migrations<C: Command>(payload: &[u8]) -> bool {
+    let Ok(Some(command)) = machine_command(&payload.to_vec().into()) else {
+        return false;
+    };
+    codec::decode_large::<C>("command", &command).is_ok_and(|command| command.needs_migrations())
 }

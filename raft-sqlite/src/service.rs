@@ -17,7 +17,7 @@ use crate::error::{Error, Rejection};
 use crate::open::files::FILE_NAME;
 use crate::open::host::Layout;
 use crate::options::Options;
-use crate::proposer::{Proposer, migrate};
+use crate::proposer::{Proposer, Reporters, migrate};
 use crate::reader::{Reader, Reporter};
 
 /// The state of a [`Group`] that is a SQLite database with commands of type `C`.
@@ -67,8 +67,10 @@ fn in_service<C: Command>(
     engine: &Engine,
     group: GroupId,
 ) -> (Database<C>, Reader) {
-    let reporter = engine.migration_reporter(group);
-    database.proposer.set_reporter(Some(reporter));
+    database.proposer.set_reporters(Some(Reporters {
+        failure: engine.migration_reporter(group),
+        edit: engine.edit_reporter(group),
+    }));
 
     let reader = database.reader();
     (database, reader)
@@ -81,8 +83,8 @@ pub trait Query {
     /// The database first gets its missing [migrations](crate::Migrations), which takes a quorum and up to 10 s more.
     ///
     /// # Errors
-    /// Those of [`Group::read`]. A [`Problem`] with the status 400 if `read` is rejected or a migration has failed,
-    /// and 503 if this node has failed.
+    /// Those of [`Group::read`]. A [`Problem`] with the status 400 if `read` is rejected, and 503 if a migration or
+    /// this node has failed.
     fn query<T, F>(&self, read: F) -> impl Future<Output = Result<T, Problem>> + Send
     where
         T: Send + 'static,
@@ -116,7 +118,7 @@ impl<C: Command> Query for Group<Sqlite<C>> {
         let reader = self.read_with(mode, |reader, _| reader.clone()).await?;
 
         let unprepared = Proposer::of(&node).filter(|proposer| !proposer.is_prepared());
-        let migrations = unprepared.map(|proposer| proposer.migrations.clone());
+        let migrations = unprepared.map(|proposer| proposer.options.migrations.clone());
         Box::pin(migrate_through_elections(self, &node)).await?;
 
         let read = move |sql: &mut Connection| {
@@ -150,7 +152,7 @@ async fn migrate_through_elections<C: Command>(
 
     for _ in 0..RETRIES_MAX {
         match migrate(node, WITHIN).await {
-            Ok(verdict) => return Ok(verdict?),
+            Ok(verdict) => return verdict.map_err(|reason| Problem::unavailable(&reason)),
             Err(error @ ProposeError::TimedOut { .. }) => return Err(error.into()),
             // This waits for a leader, which then hears from the members.
             Err(_) => group.read(|_| ()).await?,
@@ -165,7 +167,7 @@ async fn migrate_through_elections<C: Command>(
     {
         return Err(Problem::unavailable(&cause));
     }
-    Ok(migrated??)
+    migrated?.map_err(|reason| Problem::unavailable(&reason))
 }
 
 fn empty_database(schema: &str) -> Result<Connection, Error> {

@@ -1,30 +1,37 @@
 //! Applies batches of commands, and migrations.
 
+pub(crate) mod baseline;
 mod deferred_keys;
 mod diesel;
-pub(crate) mod migration;
+mod migration;
+pub(crate) mod plan;
 pub(crate) mod runner;
+mod script;
+pub(crate) mod spill;
 mod transaction;
+mod violations;
 
 use std::ops::Deref;
 
 use raft_core::EntryMeta;
 use raft_core::internal::stamps::Stamps;
-use raft_core::typed::{Batch, DurableError, DurableStateMachine};
+use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
+use self::plan::Applied;
 use self::runner::Runner;
 use self::transaction::Transaction;
 use crate::command::Command;
 use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
+use crate::extensions::{Extension, Programs};
 use crate::functions::moment::Moment;
 use crate::guard::rules::Origin;
 use crate::migrations::{Script, history};
 use crate::options::Options;
 use crate::schema::tables;
-use crate::stamp::{self, CommandStamp, Migration, Requirement};
+use crate::stamp::{self, CommandStamp, FIRST_FORMAT, Migration, Plan, Requirement, SECOND_FORMAT};
 
 /// A connection that applies commands. Between two batches it is an ordinary connection, and may be replaced by a new one.
 #[derive(Debug)]
@@ -36,7 +43,19 @@ pub(crate) enum Effect {
     Unchanged,
     Changed,
     Migrated,
-    MigrationFailed { script: Script, reason: Rejection },
+    MigrationFailed(Failure),
+}
+
+/// A migration that has failed. With this program, it would fail again on the same data, in the same or an earlier format.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    /// Without its SQL.
+    pub(crate) script: Script,
+    /// It names the script.
+    pub(crate) reason: Rejection,
+    pub(crate) format: u16,
+    /// Whether the proposer had the extensions of this program. Otherwise the failure says nothing about this one.
+    pub(crate) had_same_extensions: bool,
 }
 
 impl Executor {
@@ -61,12 +80,33 @@ impl Executor {
             Stamps::Absent => Dialect::Unstamped,
             _ => Dialect::Stamped,
         };
-        self.switch_to(dialect, connect)?;
+
+        let first_stamp = match &stamps {
+            Stamps::Preparation(bytes) => Some(bytes),
+            Stamps::OfEntries(stamps) => stamps.values().next(),
+            _ => None,
+        };
+        let programs = first_stamp
+            .and_then(|bytes| stamp::program(bytes))
+            .map(|proposer| Programs::new(&self.0.options, proposer))
+            .transpose()?;
+        let hidden = match programs {
+            Some(programs) => programs.surplus(),
+            None if batch.is_empty() && first_stamp.is_none() => self.0.hidden.clone(),
+            None => Vec::new(),
+        };
+        self.switch_to(dialect, hidden, connect)?;
 
         if let Stamps::Preparation(bytes) = &stamps {
-            return self.migrate(stamp::decode(bytes)?, batch);
+            let records = batch
+                .run(|_, _| Err("a migration shares its batch with a command".into()))
+                .map_err(unboxed)?;
+            return match programs {
+                Some(programs) => self.migrate(&stamp::decode(bytes)?, programs, records),
+                None => self.migrate_first_format(&stamp::decode(bytes)?, records),
+            };
         }
-        let stamps = match stamps {
+        let stamps = match &stamps {
             Stamps::OfEntries(stamps) => Some(stamps),
             _ => None,
         };
@@ -74,13 +114,17 @@ impl Executor {
         let mut transaction = Transaction::begin(&mut self.0)?;
         let records = batch.run(|entry, command| {
             let stamp = stamps
-                .as_ref()
                 .and_then(|stamps| stamps.get(&entry.id))
                 .map(|bytes| stamp::decode(bytes))
                 .transpose()?;
             let work =
                 move |runner: &mut Runner| apply_command(runner, &command, entry, stamp.as_ref());
-            Ok(transaction.run(work)?)
+
+            let response = transaction.run(work)?;
+            if let (Err(rejection), Some(programs)) = (&response, programs) {
+                programs.check_rejection(&format_args!("entry {}", entry.id), rejection)?;
+            }
+            Ok(response)
         });
 
         let effect = if transaction.has_changes() {
@@ -92,38 +136,68 @@ impl Executor {
         Ok(effect)
     }
 
-    fn migrate<M: DurableStateMachine>(
+    fn migrate(
         &mut self,
-        migration: Migration,
-        batch: Batch<'_, M>,
+        plan: &Plan,
+        programs: Programs<'_>,
+        records: Records,
     ) -> Result<Effect, Error> {
-        let Migration { moment, script } = migration;
-        let records = batch
-            .run(|_, _| Err("a migration shares its batch with a command".into()))
-            .map_err(unboxed)?;
+        let applied = spill::during(&mut self.0, |runner| {
+            plan::apply(runner, plan, programs, records)
+        })?;
 
+        Ok(match applied {
+            Applied::Nothing => Effect::Unchanged,
+            Applied::All => Effect::Migrated,
+            Applied::Until(script, reason) => Effect::MigrationFailed(Failure {
+                format: SECOND_FORMAT,
+                had_same_extensions: programs.are_same(),
+                ..self.log_failure(script, &reason)
+            }),
+        })
+    }
+
+    fn migrate_first_format(
+        &mut self,
+        migration: &Migration,
+        records: Records,
+    ) -> Result<Effect, Error> {
         let mut transaction = Transaction::begin(&mut self.0)?;
-        let result =
-            transaction.run(|runner: &mut Runner| migration::apply(runner, &script, moment))?;
+        let result = transaction
+            .run(|runner: &mut Runner| migration::apply_first_format(runner, migration))?;
         transaction.commit(records)?;
 
         Ok(match result {
             Ok(()) => Effect::Migrated,
-            Err(reason) => {
-                tracing::error!(file = self.path(), "{}", script.failure(&reason));
-                Effect::MigrationFailed { script, reason }
-            }
+            Err(reason) => Effect::MigrationFailed(self.log_failure(&migration.script, &reason)),
         })
+    }
+
+    /// Returns the failure as one of the first format.
+    fn log_failure(&self, script: &Script, reason: &Rejection) -> Failure {
+        let reason = script.failure(reason);
+        tracing::error!(file = self.path(), "{reason}");
+
+        Failure {
+            script: script.without_sql(),
+            reason,
+            format: FIRST_FORMAT,
+            had_same_extensions: true,
+        }
     }
 
     /// Keeps the stamped dialect if the schema needs that.
     fn switch_to(
         &mut self,
-        dialect: Dialect,
+        mut dialect: Dialect,
+        hidden: Vec<Extension>,
         connect: impl Fn(Dialect) -> Result<Connection, Error>,
     ) -> Result<(), Error> {
         let is_older = dialect == Dialect::Unstamped;
-        if dialect == self.0.dialect || (is_older && tables::has_virtual(self)?) {
+        if is_older && dialect != self.0.dialect && tables::has_virtual(self)? {
+            dialect = Dialect::Stamped;
+        }
+        if dialect == self.0.dialect && hidden == self.0.hidden {
             return Ok(());
         }
 
@@ -141,7 +215,7 @@ impl Executor {
             }
             opened => opened?,
         };
-        Ok(())
+        self.0.hide(hidden)
     }
 }
 
@@ -195,12 +269,9 @@ fn simulate<C: Command>(
     entry: EntryMeta,
 ) -> Result<C::Response, Error> {
     let moment = Moment::simulated(entry);
-    let migrations = runner.options.migrations.clone();
 
-    if command.needs_migrations() {
-        for script in migrations.scripts() {
-            migration::apply(runner, script, moment).map_err(|error| error.context(script))?;
-        }
+    if command.needs_migrations() && !runner.options.migrations.scripts().is_empty() {
+        plan::apply_missing(runner, moment)?;
     }
     runner.guarded(Origin::Command, Some(moment), |sql| {
         command.apply(sql, entry)

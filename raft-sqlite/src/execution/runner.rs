@@ -5,6 +5,7 @@ use rusqlite::Connection;
 use super::deferred_keys;
 use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
+use crate::extensions::Extension;
 use crate::functions::moment::{self, Moment};
 use crate::guard::rules::Origin;
 use crate::guard::{Guard, Observed};
@@ -23,6 +24,8 @@ pub(crate) struct Runner {
     pub(crate) sql: Connection,
     pub(super) options: Options,
     pub(super) dialect: Dialect,
+    /// The extensions that the connection has lost, because the proposer of its entries lacks them.
+    pub(super) hidden: Vec<Extension>,
     guard: Guard,
     /// The actions of the latest attempt.
     observed: Observed,
@@ -49,6 +52,7 @@ impl Runner {
             sql,
             options: options.clone(),
             dialect,
+            hidden: Vec::new(),
             observed: Observed::default(),
             has_defined_table: false,
             needs_whole_rollback: false,
@@ -56,6 +60,19 @@ impl Runner {
             stored_dates: None,
             features: None,
         })
+    }
+
+    /// Only a new connection has the extensions again.
+    pub(super) fn hide(&mut self, extensions: Vec<Extension>) -> Result<(), Error> {
+        if extensions.is_empty() {
+            return Ok(());
+        }
+
+        for extension in &extensions {
+            extension.remove_from(&self.sql)?;
+        }
+        self.hidden = extensions;
+        self.refresh()
     }
 
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
@@ -103,10 +120,13 @@ impl Runner {
         }
 
         let features = self.features()?;
+        let hidden_modules = self.hidden_modules()?;
         let entered = moment.map(Moment::enter);
-        let (result, observed) = self
-            .guard
-            .run_as(origin, features.full_text, || user(&mut self.sql));
+        let (result, observed) =
+            self.guard
+                .run_as(origin, features.full_text, hidden_modules, || {
+                    user(&mut self.sql)
+                });
         let has_replaced_now = moment::has_replaced_now();
         drop(entered);
 
@@ -178,6 +198,17 @@ impl Runner {
             unread @ None => unread.insert(Features::read(&self.sql)?),
         };
         Ok(features.clone())
+    }
+
+    /// A table of the same name takes the place of a module.
+    fn hidden_modules(&self) -> Result<Vec<String>, Error> {
+        let mut modules = Vec::new();
+        for module in self.hidden.iter().filter_map(Extension::module) {
+            if !self.sql.table_exists(None, module)? {
+                modules.push(module.to_owned());
+            }
+        }
+        Ok(modules)
     }
 
     fn check_effects(&mut self) -> Result<(), Error> {

@@ -79,7 +79,9 @@ impl<'a, T, W: Fn(&mut Runner) -> Result<T, Error>> Transaction<'a, W> {
             }
             Some(ErrorCode::DiskFull) if self.runner.may_exhaust_numbers()? => {
                 self.runner.roll_back()?;
-                self.runner.sql.execute_batch("PRAGMA cache_spill = OFF")?;
+                self.runner
+                    .sql
+                    .execute_batch("PRAGMA cache_spill = OFF; PRAGMA temp_store = MEMORY")?;
                 self.avoids_disk = true;
                 EXHAUSTED
             }

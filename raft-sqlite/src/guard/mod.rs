@@ -42,6 +42,10 @@ pub(crate) struct Observed {
     pub(crate) dated_rows: ChangedRows,
     pub(crate) has_largest_rowid: bool,
     denial: Option<&'static str>,
+    /// The modules that must seem to be missing, in lower case.
+    hidden_modules: Vec<String>,
+    /// The one that it has tried to read.
+    missing_module: Option<String>,
     /// The previous action has set a root page in the schema.
     is_moving_root: bool,
 }
@@ -77,28 +81,33 @@ impl Guard {
         &self,
         read: impl FnOnce() -> Result<T, Error>,
     ) -> (Result<T, Error>, Observed) {
-        self.run_as(Origin::Read, FullTextTables::default(), read)
+        self.run_as(Origin::Read, FullTextTables::default(), Vec::new(), read)
     }
 
-    /// Runs the user's SQL under the rules for its origin. It cannot read the hidden columns of `full_text`.
+    /// Runs the user's SQL under the rules for its origin. It cannot read the hidden columns of `full_text`, or the `hidden_modules`.
     pub(crate) fn run_as<T>(
         &self,
         origin: Origin,
         full_text: FullTextTables,
+        hidden_modules: Vec<String>,
         user: impl FnOnce() -> Result<T, Error>,
     ) -> (Result<T, Error>, Observed) {
         *self.lock() = Some(Observed {
             origin,
             full_text: FullText::new(full_text),
+            hidden_modules,
             ..Observed::default()
         });
         let result = user();
         let observed = self.lock().take().unwrap_or_default();
-        let result = match (result, observed.denial) {
-            (Err(Error::Rejected(rejection)), Some(reason)) => {
+        let result = match (result, &observed.missing_module, observed.denial) {
+            (Err(Error::Rejected(_)), Some(module), _) => {
+                Err(Error::rejected(format!("no such table: {module}")))
+            }
+            (Err(Error::Rejected(rejection)), None, Some(reason)) => {
                 Err(Error::rejected(format!("{rejection}: {reason}")))
             }
-            (result, _) => result,
+            (result, ..) => result,
         };
         (result, observed)
     }
@@ -117,6 +126,16 @@ impl Observed {
                 self.denial = Some(reason);
                 return Authorization::Deny;
             }
+        }
+
+        if let AuthAction::Read { table_name, .. } = context.action
+            && self
+                .hidden_modules
+                .iter()
+                .any(|module| module.eq_ignore_ascii_case(table_name))
+        {
+            self.missing_module = Some(table_name.to_owned());
+            return Authorization::Deny;
         }
 
         if !self.full_text.allows(&context.action) {

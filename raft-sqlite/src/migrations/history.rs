@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use rusqlite::Connection;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::script::Script;
 use crate::error::Error;
+use crate::schema::tables;
 use crate::statements::cached;
 
 /// `has_run` is false for a baseline whose effect the database had already.
@@ -22,6 +24,16 @@ pub(crate) fn read(sql: &Connection) -> Result<BTreeMap<i64, String>, Error> {
     Ok(select
         .query_map([], |row| row.try_into())?
         .collect::<Result<_, _>>()?)
+}
+
+/// Identifies the facts on which the choice of the next migrations depends. The log stores it, so it must never change.
+pub(crate) fn fingerprint(sql: &Connection) -> Result<u64, Error> {
+    let numbers = read(sql)?.into_keys();
+    let mut bytes: Vec<u8> = numbers.flat_map(i64::to_le_bytes).collect();
+    if bytes.is_empty() {
+        bytes.push(tables::is_empty(sql)?.into());
+    }
+    Ok(xxh3_64(&bytes))
 }
 
 pub(crate) fn contains(sql: &Connection, number: i64) -> Result<bool, Error> {

@@ -2,25 +2,30 @@
 
 mod folder;
 pub(crate) mod history;
+pub(crate) mod schemas;
 mod script;
+mod sections;
+pub(crate) mod tools;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use include_dir::Dir;
 use rusqlite::Connection;
 
+use self::schemas::Schemas;
 pub(crate) use self::script::Script;
 use crate::error::Error;
 use crate::schema::tables;
 
 /// The SQL scripts that create and change the schema, for [`Options::migrations`](crate::Options::migrations).
 ///
-/// A database gets its missing migrations before its next command or query, in the order of their numbers. Each is one entry of
-/// the log with its whole text, so a member with an older program applies it too. It runs as one transaction with foreign keys
-/// off, and must leave no foreign key violated.
+/// A database gets its missing migrations before its next command or query, in the order of their numbers. They share one entry of
+/// the log with their whole text, so a member with an older program applies them too. Each runs as one transaction, and must add no
+/// violation of a foreign key. A down section, such as `-- migrate:down`, never runs.
 ///
-/// If a migration fails, or differs from the one that the database has, that database rejects commands and queries with the
-/// reason. See [`Command::needs_migrations`](crate::Command::needs_migrations).
+/// If a migration fails, that database is unavailable for commands and queries. See
+/// [`Command::needs_migrations`](crate::Command::needs_migrations). A database keeps a migration that it has applied, also if the
+/// script is edited later.
 ///
 /// ```
 /// let mut options = raft_sqlite::Options::new("shop");
@@ -35,18 +40,20 @@ pub struct Migrations {
     scripts: Arc<Vec<Script>>,
     /// The last one that `apply` used to run.
     formerly_in_apply: Option<i64>,
+    /// Found when the first database is adopted.
+    pub(crate) schemas: Arc<OnceLock<Schemas>>,
 }
 
 /// Embeds a folder of [`Migrations`] in the program: `migrations!("$CARGO_MANIFEST_DIR/migrations")`.
 ///
-/// A migration is a file `NUMBER_NAME.sql`, as Drizzle and sqlx write it, or a folder `NUMBER_NAME` with one such file, as Prisma
-/// and Diesel do. `down.sql`, `*.down.sql` and files with other extensions are ignored.
+/// A migration is a file `NUMBER_NAME.sql`, as Drizzle, sqlx, goose and dbmate write it, refinery's `VNUMBER__NAME.sql`, or a folder
+/// `NUMBER_NAME` with one such file, as Prisma and Diesel write it. `down.sql` and `*.down.sql` are ignored.
 ///
 /// Cargo does not notice a new file. Let your `build.rs` print `cargo::rerun-if-changed=migrations`.
 ///
 /// # Errors
 /// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have the same number. Also if a
-/// script has a down section, such as `-- migrate:down`.
+/// different file looks like a migration, such as `3_rename.go`.
 #[macro_export]
 macro_rules! migrations {
     ($folder:tt) => {{
@@ -65,7 +72,7 @@ impl Migrations {
             .collect();
         Self {
             scripts: Arc::new(scripts),
-            formerly_in_apply: None,
+            ..Self::default()
         }
     }
 
@@ -90,12 +97,13 @@ impl Migrations {
         }
         Ok(Self {
             scripts: Arc::new(scripts),
-            formerly_in_apply: None,
+            ..Self::default()
         })
     }
 
     /// Declares that existing databases have the effect of the migrations through `number` already, because commands or a
-    /// different tool have created their tables. Such a database only records them. An empty one runs them.
+    /// different tool have created their tables. Such a database only records them, once. An empty one runs them. The import of a
+    /// file that has more or fewer is rejected, with the number that would fit.
     ///
     /// While a member runs release 0.1.3, commands continue only if every migration belongs to the baseline.
     #[must_use]
@@ -123,6 +131,11 @@ impl Migrations {
 
     pub(crate) fn scripts(&self) -> &[Script] {
         &self.scripts
+    }
+
+    /// The number of scripts that belong to the baseline.
+    pub(crate) fn in_baseline(&self) -> usize {
+        self.scripts.partition_point(|script| script.is_baseline)
     }
 
     /// Whether an empty database gets its schema only if a node proposes these scripts.

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::sections;
 use crate::error::Rejection;
 
 /// A script, as the log stores it.
@@ -27,8 +28,27 @@ impl Script {
             name: name.to_owned(),
             checksum: format!("{checksum:032x}"),
             is_baseline: false,
-            sql: sql.to_owned(),
+            sql: sections::up(sql),
         }
+    }
+
+    pub(crate) fn is_same_as(&self, other: &Self) -> bool {
+        self.number == other.number && self.checksum == other.checksum
+    }
+
+    /// The part that the history records.
+    pub(crate) fn without_sql(&self) -> Self {
+        Self {
+            sql: String::new(),
+            ..self.clone()
+        }
+    }
+
+    /// An upper bound of its size in an entry.
+    pub(crate) fn bytes_max(&self) -> usize {
+        const OF_OTHER_FIELDS: usize = 128;
+
+        self.name.len() + self.sql.len() + OF_OTHER_FIELDS
     }
 
     pub(crate) fn failure(&self, reason: &Rejection) -> Rejection {

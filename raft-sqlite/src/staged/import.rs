@@ -4,8 +4,8 @@ use rusqlite::Connection;
 
 use crate::connection::Dialect;
 use crate::error::Error;
-use crate::execution::migration;
 use crate::execution::runner::Runner;
+use crate::execution::{plan, spill};
 use crate::functions::dates;
 use crate::functions::moment::Moment;
 use crate::guard::rules::{Origin, is_among};
@@ -15,18 +15,25 @@ use crate::schema::tables;
 
 /// Tries the migrations, and prepares each kind of write to each table. Nothing is committed.
 pub(super) fn check_writable(sql: Connection, options: &Options) -> Result<(), Error> {
+    // A migration may rewrite whole tables, whose former pages must not stay in memory.
+    sql.execute_batch("PRAGMA journal_mode = DELETE")?;
+
+    let mut runner = Runner::new(sql, options, Dialect::Stamped)?;
+    spill::during(&mut runner, |runner| {
+        runner.begin()?;
+        try_writes(runner)?;
+        Ok(runner.sql.execute_batch("ROLLBACK")?)
+    })
+}
+
+fn try_writes(runner: &mut Runner) -> Result<(), Error> {
     const ADVICE: &str =
         "if the file has a migration already, declare that with `Migrations::baseline`";
 
-    let mut runner = Runner::new(sql, options, Dialect::Stamped)?;
-    runner.begin()?;
-
     let moment = Moment::now()?;
-    for script in options.migrations.scripts() {
-        runner
-            .attempt(&|runner| migration::apply(runner, script, moment))?
-            .map_err(|reason| Error::rejected(format!("{}: {ADVICE}", script.failure(&reason))))?;
-    }
+    runner
+        .attempt(&|runner| plan::apply_missing(runner, moment))?
+        .map_err(|reason| Error::rejected(format!("{:.500}: {ADVICE}", reason.to_string())))?;
 
     check_calls(&runner.sql)?;
     for table in writable_tables(&runner.sql)? {

@@ -12,6 +12,7 @@ use rusqlite::Connection;
 
 use crate::connection::Dialect;
 use crate::error::Error;
+use crate::execution::baseline;
 use crate::options::Options;
 use crate::{check, connection, records};
 
@@ -35,6 +36,7 @@ pub(crate) fn try_out(
 
     // A backup must always be restorable, also if a command could not write to one of its tables.
     if is_import {
+        baseline::check_import(&sql, staged.path(), options)?;
         import::check_writable(sql, options)?;
     }
     Ok(())

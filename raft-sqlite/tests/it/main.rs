@@ -1,13 +1,18 @@
 //! The integration tests of `raft-sqlite`. They are one program, because each program is compiled and linked separately.
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
+mod baselines;
 mod clusters;
 mod commands;
 mod connections;
+mod extensions;
 mod fixture;
 mod idle;
+mod log;
 mod migrations;
 mod oracle;
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+mod power;
 mod proposals;
 mod reads;
 mod restores;

@@ -4,7 +4,16 @@ use raft_conformance::directory;
 use raft_sqlite::include_dir::{Dir, DirEntry, File};
 use raft_sqlite::{Migrations, migrations};
 
-use crate::fixture::{Member, SUM, foreign_file, options, stamping};
+use crate::fixture::{Member, REPAIR, SUM, foreign_file, options, stamping};
+use crate::log::{Log, UNAVAILABLE, program, restart, start};
+
+const HISTORY: &str = "SELECT group_concat(number) FROM _raft_migrations";
+const FAMILY: &str = "CREATE TABLE parents(id INTEGER PRIMARY KEY); CREATE TABLE children(parent REFERENCES parents ON DELETE CASCADE);
+    INSERT INTO parents VALUES (1), (2); INSERT INTO children VALUES (1), (2)";
+const REBUILD: &str =
+    "CREATE TABLE next(id INTEGER PRIMARY KEY); INSERT INTO next SELECT * FROM parents;
+    DROP TABLE parents; ALTER TABLE next RENAME TO parents";
+const CHILDREN: &str = "SELECT group_concat(parent) FROM children";
 
 fn restarted(member: Member, migrations: Migrations) -> Member {
     let mut options = stamping();
@@ -133,6 +142,10 @@ fn an_invalid_folder_is_rejected_with_the_reason() {
         (["notes.txt", "1_a.down.sql"], "no .sql file"),
         (["1_a.sql", "seed.sql"], "seed.sql: the name"),
         (["1_a.sql", "01_b.sql"], "the same number"),
+        (["1_a.sql", "2_b.go"], "2_b.go: this looks like"),
+        (["V1__a.sql", "V2__b.rs"], "V2__b.rs: this looks like"),
+        (["1_a.sql", "2_b/migration.ts"], "migration.ts: this looks"),
+        (["1_a.sql", "old/2_b/up.sql"], "up.sql: this looks like"),
     ] {
         let files = names.map(|name| DirEntry::File(File::new(name, b"")));
         let error = Migrations::from_folder(&Dir::new("", &files)).unwrap_err();
@@ -141,14 +154,233 @@ fn an_invalid_folder_is_rejected_with_the_reason() {
 }
 
 #[test]
-fn a_script_that_would_undo_itself_is_rejected() {
-    for marker in ["-- migrate:down", "-- +goose Down", "-- +migrate Down"] {
-        let script = format!("CREATE TABLE t(n);\n{marker}\nDROP TABLE t;");
-        let files = [DirEntry::File(File::new("1_a.sql", script.as_bytes()))];
+fn every_script_of_a_folder_runs_and_its_other_files_do_not() {
+    let files = [
+        "V1__a.sql",
+        "U2__b.sql",
+        "00003_c.SQL",
+        "3_c.SQL~",
+        "mod.rs",
+        "2027-notes.md",
+        ".4_d.sql.swp",
+    ]
+    .map(|name| DirEntry::File(File::new(name, b"SELECT 1")));
+    let folder = Migrations::from_folder(&Dir::new("", &files)).unwrap();
 
-        let error = Migrations::from_folder(&Dir::new("", &files)).unwrap_err();
-        assert!(error.to_string().contains("down section"), "{error}");
+    let mut member = restarted(Member::stamped(""), folder);
+    member.run("SELECT 1");
+    assert_eq!(member.text(HISTORY), "1,2,3");
+
+    let files = [DirEntry::File(File::new("1_a.sql", b"-- +goose ENVSUB ON"))];
+    let error = Migrations::from_folder(&Dir::new("", &files)).unwrap_err();
+    assert!(error.to_string().contains("environment"), "{error}");
+}
+
+#[test]
+fn a_down_section_never_runs() {
+    let create = "CREATE TABLE t AS SELECT 1 AS n;";
+
+    for script in [
+        format!("-- migrate:up\n{create}\n-- migrate:down transaction:false\nDROP TABLE t;"),
+        format!("\u{feff}-- +goose Down\r\nDROP TABLE t;\r\n-- +goose Up\r\n{create}"),
+        format!("-- +migrate Up\n{create}\n-- +migrate Down\nDROP TABLE t;"),
+        format!("------\n-- Up\n{create}\n-- Down\nDROP TABLE t;"),
+        format!("SELECT 1;\n-- up\nSELECT 2;\n-- down\n{create}"),
+    ] {
+        let files = [DirEntry::File(File::new("1_a.sql", script.as_bytes()))];
+        let folder = Migrations::from_folder(&Dir::new("", &files)).unwrap();
+
+        for migrations in [folder, Migrations::from_list([&script])] {
+            let mut member = restarted(Member::stamped(""), migrations);
+            member.run("SELECT 1");
+            assert_eq!(member.number(SUM), 1, "{script}");
+        }
     }
+}
+
+#[test]
+fn the_checksum_is_pinned_and_covers_a_down_section_but_no_line_ends() {
+    let mut member = start(program(&["SELECT 1;\r\n-- migrate:down"]));
+    Log::new().propose(&mut member, "SELECT 1").unwrap();
+    assert_eq!(
+        member.text("SELECT checksum FROM _raft_migrations"),
+        "584ba7e97023fbd6a5a882447b93c1d0"
+    );
+}
+
+#[test]
+fn the_missing_migrations_take_as_few_entries_as_they_fit_into() {
+    let scripts = Vec::from_iter((0..100).map(|n| format!("CREATE TABLE t{n}(n)")));
+    let scripts = Vec::from_iter(scripts.iter().map(String::as_str));
+
+    for (entry_bytes_max, entries) in [(1 << 20, 1), (8 << 10, 2)] {
+        let mut log = Log::new();
+        log.entry_bytes_max = entry_bytes_max;
+        log.propose(&mut start(program(&scripts)), "DELETE FROM t99")
+            .unwrap();
+        assert_eq!(log.len(), entries + 1);
+    }
+}
+
+#[test]
+fn the_migrations_of_one_entry_stop_at_the_first_that_fails() {
+    let mut log = Log::new();
+    let mut member = start(program(&[
+        "CREATE TABLE t(n); CREATE TEMP TABLE saved(n); INSERT INTO t VALUES (1)",
+        "CREATE TEMP TABLE saved(n); INSERT INTO t VALUES (1)",
+        "INSERT INTO t VALUES (10); CREATE UNIQUE INDEX by_n ON t(n)",
+        "INSERT INTO t VALUES (100)",
+    ]));
+
+    for _ in 0..2 {
+        let reason = log.propose(&mut member, "SELECT 1").unwrap_err();
+        let expected = format!("{UNAVAILABLE}migration 3 has failed");
+        assert!(reason.starts_with(&expected), "{reason}");
+    }
+    assert_eq!(log.len(), 1);
+    assert_eq!(member.text(HISTORY), "1,2");
+    assert_eq!(member.number(SUM), 2);
+
+    log.propose(&mut member, &format!("{REPAIR} DELETE FROM t"))
+        .unwrap();
+    log.propose(&mut member, "SELECT 1").unwrap();
+    assert_eq!(member.number(SUM), 110);
+}
+
+#[test]
+fn migrations_that_a_different_member_has_applied_first_do_not_run_again() {
+    let scripts = [
+        "CREATE TABLE IF NOT EXISTS t(n)",
+        "INSERT INTO t VALUES (1)",
+    ];
+    let mut log = Log::new();
+    let mut member = start(program(&scripts));
+
+    let late = log.next_preparation(&start(program(&scripts))).unwrap();
+    log.propose(&mut member, "SELECT 1").unwrap();
+    log.append(&mut member, late);
+    log.propose(&mut member, "SELECT 1").unwrap();
+    assert_eq!(member.number(SUM), 1);
+}
+
+#[test]
+fn a_script_that_turns_foreign_keys_on_gets_their_actions_except_in_a_rebuild() {
+    let delete = "DELETE FROM parents WHERE id = 1";
+
+    for (scripts, children) in [
+        (format!("PRAGMA foreign_keys = ON; {delete}"), Some("2")),
+        (format!("pragma main.FOREIGN_KEYS('yes');; /* ; */ {delete}; {REBUILD}"), Some("2")),
+        (format!("PRAGMA foreign_keys = 1; {REBUILD}"), Some("1,2")),
+        ("PRAGMA foreign_keys = ON; INSERT INTO children VALUES (3); INSERT INTO parents VALUES (3)".into(), Some("1,2,3")),
+        (format!("PRAGMA foreign_keys = ON; PRAGMA foreign_keys = OFF; {delete}"), None),
+        (format!("PRAGMA foreign_keys = ON | {delete}"), None),
+    ] {
+        let all = Vec::from_iter([FAMILY].into_iter().chain(scripts.split('|')));
+        let mut member = start(program(&all));
+        let result = Log::new().propose(&mut member, "SELECT 1");
+
+        assert_eq!(result.is_ok(), children.is_some(), "{scripts}: {result:?}");
+        assert_eq!(member.text(CHILDREN), children.unwrap_or("1,2"), "{scripts}");
+    }
+}
+
+#[test]
+fn a_migration_of_the_first_format_keeps_its_failure_and_is_tried_again_in_the_second() {
+    let mut log = Log::new();
+    let mut member = start(program(&[
+        FAMILY,
+        "PRAGMA foreign_keys = ON; DELETE FROM parents WHERE id = 1",
+    ]));
+
+    log.format = 1;
+    let reason = log.propose(&mut member, "SELECT 1").unwrap_err();
+    assert!(reason.contains("FOREIGN KEY"), "{reason}");
+
+    log.format = 2;
+    log.propose(&mut member, "SELECT 1").unwrap();
+    assert_eq!(member.text(CHILDREN), "2");
+}
+
+#[test]
+fn a_migration_fails_only_for_the_violations_that_it_adds() {
+    let file = foreign_file(&format!(
+        "PRAGMA foreign_keys = OFF; {FAMILY}; DELETE FROM parents WHERE id = 1; CREATE TABLE pets(owner REFERENCES parents)"
+    ));
+
+    for (script, is_accepted) in [
+        ("CREATE TABLE other(n)", true),
+        (REBUILD, true),
+        ("ALTER TABLE children RENAME TO kids", true),
+        ("ALTER TABLE parents RENAME TO adults", true),
+        ("DELETE FROM parents", false),
+        ("DROP TABLE children; INSERT INTO pets VALUES (9)", false),
+        ("CREATE TABLE toys(n REFERENCES children(parent))", false),
+    ] {
+        let mut log = Log::new();
+        let member = start(program(&[]));
+        log.import(&member, file.clone()).unwrap();
+
+        let mut member = restart(member, program(&[script]));
+        let result = log.propose(&mut member, "SELECT 1");
+        assert_eq!(result.is_ok(), is_accepted, "{script}: {result:?}");
+    }
+}
+
+#[test]
+fn an_old_foreign_key_that_cannot_be_checked_fails_no_migration() {
+    let mut log = Log::new();
+    let mut member = start(program(&[]));
+    log.propose(
+        &mut member,
+        "CREATE TABLE a(n); CREATE TABLE b(n REFERENCES a(n))",
+    )
+    .unwrap();
+
+    let mut member = restart(member, program(&["CREATE TABLE other(n)"]));
+    log.propose(&mut member, "DELETE FROM other").unwrap();
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_migration_keeps_its_undo_data_beside_the_database() {
+    use std::fs;
+    use std::path::Path;
+
+    use raft_sqlite::rusqlite::functions::FunctionFlags;
+
+    use crate::fixture::FILL;
+
+    let mut options = program(&[
+        "UPDATE t SET padding = randomblob(3000); CREATE TABLE seen AS SELECT open_files() AS names",
+    ]);
+    options.on_connect = |sql| {
+        sql.create_scalar_function("open_files", 0, FunctionFlags::default(), |_| {
+            let descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten();
+            let files = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
+            Ok(format!("{:?}", Vec::from_iter(files)))
+        })
+    };
+
+    let mut log = Log::new();
+    let mut member = start(program(&[]));
+    log.propose(&mut member, FILL).unwrap();
+    let mut member = restart(member, options);
+    log.propose(&mut member, "SELECT 1").unwrap();
+
+    // The file may be beside the database of a different test of this process.
+    let databases = member
+        .place
+        .path()
+        .parent()
+        .unwrap()
+        .canonicalize()
+        .unwrap();
+    let names = member.text("SELECT names FROM seen");
+    let is_spilled = names.split('"').map(Path::new).any(|file| {
+        file.to_string_lossy().ends_with("(deleted)")
+            && file.parent().and_then(Path::parent) == Some(&databases)
+    });
+    assert!(is_spilled, "{names}");
 }
 
 #[test]

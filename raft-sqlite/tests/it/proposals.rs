@@ -10,12 +10,15 @@ use raft_core::node::{BackupDescription, Outcome, ProposeError, ProposeOptions};
 use raft_core::sessions::{Sessions, machine_command};
 use raft_core::time::ClusterTime;
 use raft_core::typed::Durable;
-use raft_core::{Committed, Node, ReadMode, StateMachine, codec};
-use raft_sqlite::{Database, Migrations, Reader, Rejection, migrate};
+use raft_core::{Committed, EntryMeta, Node, ReadMode, StateMachine, codec};
+use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::{Command, Database, Error, Migrations, Reader, Rejection, migrate};
 use raft_test_support::{Book, Cluster, cluster_test, known_leader, soon, succeeds, until};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use crate::fixture::{Member, REPAIR, Script, encoded, foreign_file, number, options};
+use crate::log::{Log, extended, start};
 
 const CREATE: &str = "CREATE TABLE t(n, at DEFAULT (unixepoch()), token DEFAULT (random()))";
 const UNIQUE: &str = "CREATE UNIQUE INDEX by_n ON t(n)";
@@ -110,7 +113,7 @@ async fn every_member_gets_the_proposers_date_seed_and_migrations() {
 }
 
 #[cluster_test(start_paused = true)]
-async fn a_failed_or_edited_migration_is_reported_until_it_is_corrected() {
+async fn a_failed_migration_keeps_commands_out_of_the_log_and_an_edited_one_does_not() {
     let mut members = Members::start(3, &[CREATE]).await;
     members
         .run(1, "INSERT INTO t(n) VALUES (2), (2)")
@@ -118,7 +121,9 @@ async fn a_failed_or_edited_migration_is_reported_until_it_is_corrected() {
         .unwrap();
 
     members.restart(1, &[CREATE, UNIQUE]).await;
-    let reason = members.run(1, INSERT).await.unwrap_err();
+    let error = members.propose(1, INSERT).await.unwrap_err();
+    assert_eq!(error.outcome(), Outcome::NeverApplied);
+    let reason = error.to_string();
     assert_eq!(
         reason,
         "migration 2 has failed, and has changed nothing: statement 1: UNIQUE constraint failed: t.n"
@@ -147,15 +152,8 @@ async fn a_failed_or_edited_migration_is_reported_until_it_is_corrected() {
     members
         .restart(1, &[CREATE, "CREATE INDEX by_n ON t(n)"])
         .await;
-    assert!(
-        members
-            .run(1, "SELECT 1")
-            .await
-            .unwrap_err()
-            .starts_with("migration 2 was edited")
-    );
-    members.restart(1, &[CREATE, UNIQUE]).await;
-    members.run(1, "SELECT 1").await.unwrap();
+    let reason = members.run(1, INSERT).await.unwrap_err();
+    assert!(reason.starts_with("UNIQUE"), "{reason}");
 }
 
 #[cluster_test(start_paused = true)]
@@ -215,6 +213,119 @@ async fn commands_have_no_stamps_and_migrations_wait_while_a_member_may_not_know
         "the replay rejects the command too"
     );
     members.run(2, INSERT).await.unwrap();
+}
+
+/// With this many versions, a program reports to its leader what one of release 0.1.4 does: it knows only the first format.
+#[derive(Serialize, Deserialize)]
+struct OfFirstFormat(Script);
+
+impl Command for OfFirstFormat {
+    type Response = ();
+
+    const LATEST_VERSION: u16 = 10_000;
+
+    fn apply(&self, sql: &mut Connection, entry: EntryMeta) -> Result<(), Error> {
+        self.0.apply(sql, entry)
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn entries_have_the_first_format_while_a_member_may_not_know_the_second() {
+    let version = async |members: &Members| {
+        let status = succeeds(members.caught_up(1).await.status()).await;
+        status.raft.command_version
+    };
+    let mut members = Members::start(2, &[CREATE]).await;
+    let file = members.place.path().join("3");
+    let old = Durable::open(Database::<OfFirstFormat>::open(file, options()).unwrap()).unwrap();
+    members
+        .cluster
+        .start_by(3, |cluster, _| cluster.builder(3, old))
+        .await;
+
+    succeeds(migrate(members.caught_up(1).await, WITHIN))
+        .await
+        .unwrap();
+    members.run(2, INSERT).await.unwrap();
+    members.run(3, INSERT).await.unwrap();
+    assert_eq!(version(&members).await, 30_000);
+
+    // The next leader does not hear that member's version.
+    members.cluster.stop_node(3).await;
+    members.restart(1, &[CREATE, "DELETE FROM t"]).await;
+    members.restart(2, &[CREATE]).await;
+    members.run(1, INSERT).await.unwrap();
+    assert_eq!(version(&members).await, 30_000);
+
+    members.restart(3, &[CREATE]).await;
+    assert_eq!(members.number(3, "SELECT count(*) FROM t").await, 1);
+    let write = async || {
+        members.run(1, "SELECT 1").await.unwrap();
+        version(&members).await
+    };
+    until(write, |version| *version == 60_000).await;
+}
+
+#[test]
+fn the_second_format_is_pinned() {
+    // The function `shout` with one argument, the collation `backwards`, and the module `generate_series`.
+    let program =
+        b"\x02\x12\x00\x70\x2f\xf0\x88\x01\x00\x8c\xc3\x96\x57\xff\xff\xa7\xf6\x8b\xea\xff\xff"
+            .as_slice();
+    let magic = b"\xf9\xca\xdd\x19\x41\x3a\x15\x3d\x02".as_slice();
+    let moment = [86_400_000_u64.to_le_bytes().as_slice(), &[0; 32]].concat();
+    let script = |number: i64, sql| {
+        let number = number.to_le_bytes();
+        [
+            number.as_slice(),
+            &encoded("name"),
+            &encoded("checksum"),
+            &[0],
+            &encoded(sql),
+        ]
+        .concat()
+    };
+    let plan = [
+        magic,
+        &[8],
+        program,
+        &0xe12e_f9d2_eb86_ceeb_u64.to_le_bytes(),
+        &1_u64.to_le_bytes(),
+        &script(4, ""),
+        &1_u64.to_le_bytes(),
+        &moment,
+        &script(5, CREATE),
+    ]
+    .concat();
+    let stamped = [
+        magic,
+        &[7, 73, 0, 0, 0],
+        program,
+        &moment,
+        &[1, 0, 0, 0],
+        &5_i64.to_le_bytes(),
+        &encoded("INSERT INTO t(n) SELECT shout('a') COLLATE backwards FROM generate_series(1, 1) ORDER BY 1"),
+    ]
+    .concat();
+
+    let mut log = Log::new();
+    let mut member = start(extended(options()));
+    let version = member
+        .machine
+        .command_versions()
+        .of(&stamped.clone().into());
+    assert_eq!(version, Some(60_000));
+
+    log.append(&mut member, plan);
+    log.append(&mut member, stamped);
+    assert_eq!(
+        member.text("SELECT format('%s %d %x', n, at, token) FROM t"),
+        "A 86400 903df1a0ade0b876"
+    );
+    assert_eq!(
+        member.text("SELECT group_concat(number || ':' || has_run) FROM _raft_migrations"),
+        "4:0,5:1"
+    );
 }
 
 #[test]

@@ -84,7 +84,7 @@ impl Generator {
         format!("{}; {}", self.one_of(MIGRATIONS), self.one_of(CHANGES))
     }
 
-    fn one_of(&mut self, templates: &[&str]) -> String {
+    pub(super) fn one_of(&mut self, templates: &[&str]) -> String {
         let template = templates.get(self.below(templates.len())).unwrap();
         self.expand(template)
     }

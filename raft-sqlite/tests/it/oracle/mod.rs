@@ -1,6 +1,7 @@
 //! Three members with different batches, restarts and snapshots have the results and the content of plain SQLite.
 
 mod generator;
+mod releases;
 
 use std::path::Path;
 

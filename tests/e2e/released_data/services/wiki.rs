@@ -146,7 +146,7 @@ async fn all_pages(tenants: &Tenants) -> Pages {
     all
 }
 
-/// Fails if the database lacks a migration, or if one seems edited.
+/// Fails if the database lacks a migration.
 async fn pages(tenants: &Tenants, name: &str) -> Vec<String> {
     const SELECT: &str = "SELECT concat_ws(' | ', id, text, token, written) FROM pages
         WHERE id IN (SELECT rowid FROM search WHERE search MATCH 'page') ORDER BY id";
