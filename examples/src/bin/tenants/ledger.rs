@@ -28,7 +28,7 @@ const SCHEMA: &str = "
 
 pub(crate) fn options() -> Options {
     let mut options = Options::new("tenants");
-    // Add migrations at the end, and never edit one. A new application does not need the second call, which is for the logs
+    // Add migrations at the end: no database runs one twice. A new application does not need the second call, which is for the logs
     // and hosts of release 0.1.3.
     options.migrations = Migrations::from_list([SCHEMA]).formerly_in_apply(1);
     options
