@@ -185,7 +185,8 @@ pub enum Body {
     },
     /// Become leader without waiting for the election timeout (thesis §3.10).
     TimeoutNow,
-    /// A follower asks for the index at which it may serve a linearizable read (thesis §6.4).
+    /// A follower asks for the index at which it may serve a linearizable read (thesis §6.4). It is sent after the
+    /// read began, so its term confirms the leader for that read, as the reply to a heartbeat would.
     ReadIndex {
         /// Names the read at the follower.
         read: ReadId,

@@ -397,7 +397,7 @@ impl Raft {
                 time_within,
             } => match &mut self.role {
                 Role::Leader(leader) => {
-                    leader.on_read_index(&mut self.state, from, read, lease, time_within, out);
+                    leader.on_read_index(&mut self.state, sender, read, lease, time_within, out);
                 }
                 Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                     self.state.answer_read(from, read, None, out);

@@ -35,6 +35,9 @@ pub enum ReadMode {
     /// Costs one round of messages, which all waiting reads share. While reads are frequent, the leader asks only
     /// the majority that answers first. If one of those voters stalls, reads wait a tenth of
     /// [`heartbeat_interval`](crate::config::Config::heartbeat_interval) before the others are asked.
+    ///
+    /// A follower also needs a round trip to the leader. If the two are a quorum, as among three voters, that
+    /// is all: the leader answers without a round.
     #[default]
     #[doc(alias("ReadIndex", "ReadOnlySafe"))]
     Linearizable,

@@ -144,7 +144,7 @@ impl Step<'_> {
     }
 
     /// A forwarded read is confirmed by a round that began after it, and that a quorum has answered (thesis
-    /// §6.4).
+    /// §6.4), unless the reader and the leader are a quorum.
     pub(crate) fn confirms_rightly(&self, watched: &Watched) -> CheckResult {
         let answered = watched.rounds.confirmed;
         for effect in self.effects {
@@ -159,7 +159,9 @@ impl Step<'_> {
                 continue;
             };
             let asked = watched.rounds.asked.get(&(message.to, *read));
-            if let Some(asked) = asked.filter(|asked| answered <= **asked) {
+            if let Some(Some(asked)) = asked
+                && answered <= *asked
+            {
                 let (node, to) = (self.node, message.to);
                 let detail = format!(
                     "node {node} confirms a read of {to}, asked in {asked:?}, answered is {answered:?}"

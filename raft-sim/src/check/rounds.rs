@@ -18,8 +18,8 @@ use super::tally::Tally;
 pub(crate) struct Rounds {
     /// The time at which each round was first sent, by the leader's clock.
     pub(crate) sent: BTreeMap<Round, Timestamp>,
-    /// For each read, the newest round that was sent when it was first requested.
-    pub(crate) asked: BTreeMap<(NodeId, ReadId), Round>,
+    /// For each read, the newest round that was sent when it was first requested. `None` if it needs no round.
+    pub(crate) asked: BTreeMap<(NodeId, ReadId), Option<Round>>,
     answered: Tally<Round>,
     /// The newest round that a quorum has answered, by the membership that was in force then.
     pub(crate) confirmed: Round,
@@ -47,8 +47,11 @@ impl Rounds {
                     self.answered.note(from, sender, round);
                 }
             }
+            Some(Heard::Read(from, read)) if step.is_asked_by_quorum(from) => {
+                self.asked.insert((from, read), None);
+            }
             Some(Heard::Read(from, read)) => {
-                self.asked.entry((from, read)).or_insert(newest);
+                self.asked.entry((from, read)).or_insert(Some(newest));
             }
             _ => {}
         }
@@ -101,5 +104,17 @@ impl Rounds {
     fn answered_by_quorum_of(&self, membership: &Membership, leader: NodeId) -> Option<Round> {
         let own = Round(u64::MAX);
         Some(self.answered.of_quorum(membership, leader, own)).filter(|round| *round != own)
+    }
+}
+
+impl Step<'_> {
+    /// Whether the message from `reader` is of the leader's term, and the two are a quorum.
+    fn is_asked_by_quorum(&self, reader: NodeId) -> bool {
+        let moment = self.moment;
+        let mut is_in_term = Tally::default();
+        if let Some(incarnation) = moment.sender {
+            is_in_term.note(reader, incarnation, moment.is_of(self.after.term));
+        }
+        is_in_term.of_quorum(&moment.membership, self.node, true)
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! 1. The leader tells the index through which everything was committed when the read was requested. For this
 //!    it must still be the leader, and a round of heartbeats confirms that. A member that does not lead asks
-//!    the leader.
+//!    the leader. If the two are a quorum, the request itself confirms it (`asking_voter`).
 //! 2. The node on which the read was requested waits until its state machine has applied that index.
 //!
 //! A read of bounded staleness needs only what was committed a given time ago. After each read that a round
@@ -12,6 +12,7 @@
 //! this was recently enough, it serves the bounded read at once, without the leader. Only its own clock
 //! matters for this.
 
+mod asking_voter;
 mod group_time;
 mod lease;
 mod read_quorum;
@@ -19,9 +20,10 @@ mod read_quorum;
 use std::time::Duration;
 
 use super::effect::{Effect, Effects, Refusal};
+use super::replication::heartbeat;
 use super::state::role::{Leader, ReadOrigin, UnconfirmedRead, UnconfirmedReads};
 use super::state::timer::Timer;
-use super::state::{Freshness, NodeState, ReadBatch, Reads};
+use super::state::{Freshness, NodeState, ReadBatch, Reads, Replica};
 use crate::id::{LogIndex, NodeId};
 use crate::message::{Body, ReadId, Round};
 use crate::queue::pop_front_if;
@@ -180,7 +182,8 @@ impl NodeState {
         complete.is_some_and(|as_of| self.now.since(as_of) <= lag)
     }
 
-    /// Asks the leader for the index of these reads, with one request for all of them.
+    /// Asks the leader for the index of these reads, with one request for all of them. They never join a request
+    /// that was sent before, because its answer may be older than they are.
     pub(super) fn forward_reads(
         &mut self,
         reads: ReadBatch,
@@ -368,31 +371,60 @@ impl Leader {
         }
     }
 
-    /// Handles a read that was requested on another member, as [`on_reads`](Self::on_reads).
+    /// Handles a request of this term from another member, as [`on_reads`](Self::on_reads). It needs no round either if
+    /// that member and this node are a quorum.
     pub(super) fn on_read_index(
         &mut self,
         state: &mut NodeState,
-        from: NodeId,
+        reader @ (from, _): Replica,
         read: ReadId,
         lease: bool,
         time_within: Option<Duration>,
         out: &mut Effects,
     ) {
-        if lease && self.has_lease(state) {
-            // No round of heartbeats tells the reader the commit index, and without it the reader applies nothing.
-            let noticed = self.peers.get(&from).map(|progress| progress.noticed);
-            if noticed < Some(state.committed) {
-                self.add_commit_notice(from, state.committed);
-                self.send_commit_notices(state, out);
-            }
-            return state.answer_read(from, read, Some(state.committed), out);
-        }
-
-        if self.unconfirmed_reads.count() >= state.config.reads_max {
+        let is_confirmed = state.is_quorum_with(reader) || (lease && self.has_lease(state));
+        let may_wait = !is_confirmed || time_within.is_some();
+        if may_wait && self.unconfirmed_reads.count() >= state.config.reads_max {
             return; // Overload. The follower asks again.
         }
-        if let Some(index) = self.ensure_recent_time(state, time_within, out) {
-            self.await_round(state, ReadOrigin::Remote(from, read), index, out);
+        let Some(timed_by) = self.ensure_recent_time(state, time_within, out) else {
+            return;
+        };
+
+        let origin = ReadOrigin::Remote(from, read);
+        if !is_confirmed {
+            return self.await_round(state, origin, timed_by, out);
+        }
+
+        let index = self.read_index(state).max(timed_by);
+        self.tell_commit(state, from, out);
+        self.notice_after_heartbeat(state, from, index);
+        self.unconfirmed_reads.uncommitted.push(UnconfirmedRead {
+            origin,
+            index,
+            round: self.round,
+            timed_by,
+        });
+        self.unconfirmed_reads.answer_committed(state, out);
+    }
+
+    /// An index through which everything is committed, as long as no later leader is elected.
+    ///
+    /// A new leader does not know yet what earlier leaders have committed. It knows when it has committed `first`, its own
+    /// first entry (thesis §6.4). So reads wait at least until `first` is applied.
+    fn read_index(&self, state: &NodeState) -> LogIndex {
+        state.committed.max(self.first)
+    }
+
+    /// Sends a heartbeat to a reader that may not know the commit index. No round tells it, and without it the reader applies
+    /// nothing. This does not wait for the reader's acknowledgement, which would cost a second round trip.
+    fn tell_commit(&mut self, state: &NodeState, reader: NodeId, out: &mut Effects) {
+        if let Some(progress) = self.peers.get_mut(&reader)
+            && progress.noticed < state.committed
+        {
+            progress.noticed = state.committed.min(progress.matched);
+            let heartbeat = heartbeat(state, self.round, progress, state.committed);
+            state.send(reader, heartbeat, out);
         }
     }
 
@@ -406,11 +438,9 @@ impl Leader {
         timed_by: LogIndex,
         out: &mut Effects,
     ) {
-        // A new leader does not know yet what earlier leaders have committed. It knows when it has committed
-        // `first`, its own first entry (thesis §6.4). So the reads wait at least until `first` is applied.
-        let index = state.committed.max(self.first);
+        let index = self.read_index(state);
         if let ReadOrigin::Remote(reader, _) = origin {
-            self.notice_after_round(state, reader, index.max(timed_by));
+            self.notice_after_heartbeat(state, reader, index.max(timed_by));
         }
         let is_idle = self.unconfirmed_reads.is_empty();
         let round = Round(self.round.0 + 1);
@@ -421,9 +451,9 @@ impl Leader {
         }
     }
 
-    /// A read on another node waits for the entry at `index`. The heartbeat of its round can tell the reader of the commit
+    /// A read on another node waits for the entry at `index`. A heartbeat is certain to tell the reader of the commit
     /// only if the entry is committed and stored there by now. Otherwise the reader needs a notice.
-    fn notice_after_round(&mut self, state: &NodeState, reader: NodeId, index: LogIndex) {
+    fn notice_after_heartbeat(&mut self, state: &NodeState, reader: NodeId, index: LogIndex) {
         let stored = self.peers.get(&reader).map(|progress| progress.matched);
         if stored.min(Some(state.committed)) < Some(index) {
             self.add_commit_notice(reader, index);

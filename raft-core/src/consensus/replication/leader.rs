@@ -381,7 +381,7 @@ impl Leader {
 /// It names that entry with its checksum, and the follower checks whether it has the same one (rule 35). The
 /// leader does not decide this from `progress`, which may be about a former incarnation of the follower. If
 /// the follower lacks the entry, it learns of the commit from the next appends.
-pub(super) fn heartbeat(
+pub(crate) fn heartbeat(
     state: &NodeState,
     round: Round,
     progress: &Progress,

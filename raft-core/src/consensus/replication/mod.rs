@@ -9,6 +9,8 @@ mod idle;
 mod leader;
 mod replay_floor;
 
+pub(super) use leader::heartbeat;
+
 use super::effect::{Effect, Effects};
 use super::event::Reader;
 use super::state::NodeState;

@@ -152,7 +152,7 @@ pub(crate) struct PreferredLeader {
 pub(crate) struct UnconfirmedReads {
     /// Reads that wait for a round of heartbeats.
     pub(crate) queue: VecDeque<UnconfirmedRead>,
-    /// Reads for which the round is over, but whose `timed_by` is not committed yet.
+    /// Reads that need no further round, but whose `timed_by` is not committed yet.
     pub(crate) uncommitted: Vec<UnconfirmedRead>,
 }
 

@@ -6,12 +6,53 @@ use raft_core::config::Config;
 use raft_core::id::LogIndex;
 use raft_core::node::{ReadError, ReadMode};
 use raft_core::time::ClusterTime;
-use raft_test_support::{Book, Cluster, cluster_test, fails, soon, succeeds};
+use raft_test_support::{
+    Book, Cluster, DistantTransport, cluster_test, fails, round_trips, soon, succeeds,
+};
 use tokio::time::{Instant, advance};
 
 const LAG: ReadMode = ReadMode::Bounded {
     lag: Duration::from_millis(200),
 };
+
+/// The round trips of a read at the leader and at a follower. They are the same in an idle group and right after a write.
+async fn round_trips_of_reads(voters: u64) -> Vec<u128> {
+    let mut cluster = Cluster::unstarted(voters);
+    for node in 1..=voters {
+        let transport = DistantTransport::new(cluster.network.transport(node));
+        cluster
+            .start_by(node, |it, book| it.builder(node, book).transport(transport))
+            .await;
+    }
+    cluster.bootstrapped().await;
+    let leader = cluster.write_at_leader(0..1).await;
+    cluster.all_have(1).await;
+
+    let read_at = async |node: u64| {
+        let read = cluster.node(node).read_barrier(ReadMode::Linearizable);
+        round_trips(succeeds(read)).await.1
+    };
+    let mut counts = Vec::new();
+    for (line, node) in [(1, leader), (2, cluster.other_than(leader))] {
+        cluster.become_idle().await;
+        let when_idle = read_at(node).await;
+        cluster.write(leader, line..line + 1).await;
+        assert_eq!(read_at(node).await, when_idle);
+        assert_eq!(cluster.book(node).lines().len(), line + 1);
+        counts.push(when_idle);
+    }
+    counts
+}
+
+#[cluster_test(start_paused = true)]
+async fn among_three_voters_a_read_takes_one_round_trip_everywhere() {
+    assert_eq!(round_trips_of_reads(3).await, [1, 1]);
+}
+
+#[cluster_test(start_paused = true)]
+async fn among_five_voters_a_read_at_a_follower_takes_two_round_trips() {
+    assert_eq!(round_trips_of_reads(5).await, [1, 2]);
+}
 
 #[cluster_test(start_paused = true)]
 async fn a_bounded_read_asks_the_leader_once_for_all_within_its_lag() {

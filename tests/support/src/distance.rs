@@ -1,0 +1,79 @@
+//! A network on which every message takes the same time, so that a paused clock counts round trips.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::Identity;
+use raft_core::membership::Peer;
+use raft_core::memory::NetworkTransport;
+use raft_core::message::Message;
+use raft_core::transport::{Envelope, HostIdentity, Inbox, OutboundSnapshot, Transport};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+const ONE_WAY: Duration = Duration::from_millis(10);
+
+/// Delays the messages of a node or a host, and keeps their order.
+pub struct DistantTransport {
+    transport: Arc<NetworkTransport>,
+    queue: mpsc::UnboundedSender<(Instant, Sending)>,
+}
+
+type Sending = Box<dyn FnOnce(&NetworkTransport) + Send>;
+
+/// The result of `request`, and the round trips between [`DistantTransport`]s that it took, rounded up.
+pub async fn round_trips<T>(request: impl Future<Output = T>) -> (T, u128) {
+    let began = Instant::now();
+    let result = request.await;
+    let messages_in_turn = began.elapsed().as_micros() / ONE_WAY.as_micros();
+    (result, messages_in_turn.div_ceil(2))
+}
+
+impl DistantTransport {
+    pub fn new(transport: NetworkTransport) -> Self {
+        let transport = Arc::new(transport);
+        let (queue, mut waiting) = mpsc::unbounded_channel::<(Instant, Sending)>();
+        let sender = Arc::clone(&transport);
+        tokio::spawn(async move {
+            while let Some((due, send)) = waiting.recv().await {
+                sleep_until(due).await;
+                send(&sender);
+            }
+        });
+        Self { transport, queue }
+    }
+
+    fn later(&self, send: impl FnOnce(&NetworkTransport) + Send + 'static) {
+        // Fails if the test has ended.
+        let _ = self.queue.send((Instant::now() + ONE_WAY, Box::new(send)));
+    }
+}
+
+impl Transport for DistantTransport {
+    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
+        self.transport.start(local, inbox)
+    }
+
+    fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
+        self.transport.start_host(local, inbox)
+    }
+
+    fn send(&self, to: &Peer, message: Message) {
+        let to = to.clone();
+        self.later(move |transport| transport.send(&to, message));
+    }
+
+    fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        let to = to.clone();
+        self.later(move |transport| transport.send_envelope(&to, envelope));
+    }
+
+    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
+        self.transport.send_snapshot(to, snapshot);
+    }
+
+    fn stop(&self) {
+        self.transport.stop();
+    }
+}
