@@ -14,6 +14,7 @@ mod duties;
 mod election_safety;
 mod every_future_resolves;
 mod exactly_once;
+mod fresh_reads;
 mod group_time;
 mod history;
 mod incarnations;
@@ -50,6 +51,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::consensus::{InvalidMessage, Raft};
 use raft_core::id::{ChainLink, FoundingId, Incarnation, LogId, LogIndex, NodeId, Term};
+use raft_core::message::ReadId;
 use raft_core::time::Timestamp;
 
 use crate::node::SimNode;
@@ -87,6 +89,8 @@ pub(super) struct Checks {
     refused: BTreeSet<u64>,
     /// The greatest index that any client was told.
     completed: LogIndex,
+    /// In the model check: the last committed index when each read began, and when each request for one was first sent.
+    read_floors: BTreeMap<(NodeId, ReadId), LogIndex>,
 }
 
 /// A property that was violated.

@@ -32,10 +32,13 @@ pub(super) enum What {
     Crashes(Kept),
     MachineWorks,
     Proposes(u8),
+    Reads(u8),
     /// Transfers the leadership to the node at this position.
     Transfers(u8),
     /// Removes the voter at this position.
     Removes(u8),
+    /// Removes the voters at this position and the one before it, which takes a joint membership.
+    RemovesTwo(u8),
     /// Adds a voter at this position.
     Adds(u8),
     /// Removes the voter at this position and adds it again, in one change.
@@ -49,7 +52,7 @@ pub(super) enum What {
 }
 
 /// The kinds of actions, by name.
-pub(super) const KINDS: [&str; 12] = [
+pub(super) const KINDS: [&str; 13] = [
     "election timeouts",
     "heartbeats",
     "deliveries",
@@ -62,6 +65,7 @@ pub(super) const KINDS: [&str; 12] = [
     "new disks",
     "old copies of disks",
     "changes of a contact",
+    "reads",
 ];
 
 impl What {
@@ -76,10 +80,11 @@ impl What {
             Self::MachineWorks => 5,
             Self::Proposes(_) => 6,
             Self::Transfers(_) => 7,
-            Self::Removes(_) | Self::Adds(_) | Self::Readds(_) => 8,
+            Self::Removes(_) | Self::RemovesTwo(_) | Self::Adds(_) | Self::Readds(_) => 8,
             Self::LosesDisk => 9,
             Self::GetsOldCopy => 10,
             Self::LearnsContact(..) | Self::LearnsOfLoss(_) => 11,
+            Self::Reads(_) => 12,
         }
     }
 
@@ -88,6 +93,7 @@ impl What {
         match self {
             Self::Transfers(place)
             | Self::Removes(place)
+            | Self::RemovesTwo(place)
             | Self::Adds(place)
             | Self::Readds(place)
             | Self::LearnsOfLoss(place)
@@ -100,6 +106,7 @@ impl What {
             | Self::Crashes(_)
             | Self::MachineWorks
             | Self::Proposes(_)
+            | Self::Reads(_)
             | Self::LosesDisk
             | Self::GetsOldCopy => None,
         }
@@ -116,9 +123,14 @@ impl What {
             Self::Crashes(kept) => Stimulus::Crash(kept),
             Self::MachineWorks => Stimulus::MachineWorks,
             Self::Proposes(number) => Stimulus::Propose(number),
+            Self::Reads(number) => Stimulus::Read(number),
             Self::Transfers(place) => Stimulus::Transfer(node_at(place)),
             Self::Removes(place) => {
                 Stimulus::Change(MembershipChange::new().remove(node_at(place)))
+            }
+            Self::RemovesTwo(place) => {
+                let change = MembershipChange::new().remove(node_at(place.checked_sub(1)?));
+                Stimulus::Change(change.remove(node_at(place)))
             }
             Self::Adds(place) => {
                 let change = MembershipChange::new();
@@ -128,7 +140,7 @@ impl What {
                 let change = MembershipChange::new().remove(node_at(place));
                 Stimulus::Change(change.add_voter(node_at(place), address(place)))
             }
-            Self::LosesDisk => Stimulus::NewDisk(bounds.bootstraps().then(|| voters(bounds))),
+            Self::LosesDisk => Stimulus::NewDisk(bounds.bootstraps().then(|| members(bounds))),
             Self::GetsOldCopy => Stimulus::OldCopy,
             Self::LearnsOfLoss(place) => Stimulus::Unreachable(node_at(place)),
             Self::LearnsContact(place, contact) => Stimulus::Contact(node_at(place), contact),
@@ -151,10 +163,12 @@ fn address(place: u8) -> String {
     format!("node-{}", node_at(place))
 }
 
-/// All nodes as voters, without incarnations.
-pub(super) fn voters(bounds: &Bounds) -> Membership {
-    let voters = (0..bounds.nodes).map(|place| (node_at(place), address(place)));
-    Membership::of_voters(voters).expect("there are voters, and they differ")
+/// All nodes as members, without incarnations.
+pub(super) fn members(bounds: &Bounds) -> Membership {
+    let member = |place| (node_at(place), address(place));
+    let voters = (0..bounds.voters()).map(member);
+    let learners = (bounds.voters()..bounds.nodes).map(member);
+    Membership::new(voters, learners).expect("there are voters, and they differ")
 }
 
 /// An action in words.
@@ -189,8 +203,10 @@ impl fmt::Display for Told<'_> {
             ),
             What::MachineWorks => write!(f, "node {node}: the state machine runs its next task"),
             What::Proposes(number) => write!(f, "node {node} receives proposal {number}"),
+            What::Reads(number) => write!(f, "node {node} begins read {number}"),
             What::Transfers(to) => asked(f, "transfer leadership to node", *to, ""),
             What::Removes(place) => asked(f, "remove voter", *place, ""),
+            What::RemovesTwo(place) => asked(f, "remove voter", *place, " and the one before it"),
             What::Readds(place) => asked(f, "remove voter", *place, " and add it again"),
             What::LosesDisk => write!(f, "node {node} restarts on a new, empty disk"),
             What::GetsOldCopy => write!(f, "node {node} restarts on an old copy of its disk"),
@@ -260,12 +276,15 @@ impl fmt::Display for Brief<'_> {
                 round, verified, ..
             } => write!(f, ": round {}, verified {verified}", round.0),
             Body::SnapshotInstalled { through } => write!(f, ": through {through}"),
+            Body::ReadIndexReply { index, .. } => match index {
+                Some(index) => write!(f, ": index {index}"),
+                None => f.write_str(": rejected"),
+            },
             Body::TimeoutNow
             | Body::PrepareToLead
             | Body::ReadyToLead
             | Body::MemberMoved { .. }
             | Body::ReadIndex { .. }
-            | Body::ReadIndexReply { .. }
             | Body::Propose { .. }
             | Body::ProposeReply { .. }
             | Body::Responses { .. } => Ok(()),

@@ -11,8 +11,11 @@ use raft_core::config::Config;
 pub struct Bounds {
     /// The initial state. The default is [`Start::New`].
     pub start: Start,
-    /// The number of voters, from 1 to [`NODES_MAX`]. The default is 3.
+    /// The number of nodes, from 1 to [`NODES_MAX`]. The default is 3.
     pub nodes: u8,
+    /// The number of nodes that begin as learners. They are the last ones, and the first node is always a voter. The
+    /// default is 0.
+    pub learners: u8,
     /// The maximum number of actions in a trace. The default is 12.
     pub depth: u32,
     /// The number of election timeouts of all nodes together. This also limits the number of terms. The
@@ -25,6 +28,8 @@ pub struct Bounds {
     pub heartbeats: u8,
     /// The number of proposed commands. The default is 1.
     pub proposals: u8,
+    /// The number of linearizable reads, each at any node. The default is 0.
+    pub reads: u8,
     /// The number of crashes. Each node restarts at once, because a stopped node looks like a slow one to
     /// the others. The default is 1.
     pub crashes: u8,
@@ -36,6 +41,9 @@ pub struct Bounds {
     /// The number of requested membership changes that remove a voter and add it again in one step. The
     /// default is 0.
     pub readditions: u8,
+    /// The number of requested membership changes that remove two neighbouring voters, through a joint membership. The
+    /// default is 0.
+    pub joint_changes: u8,
     /// The number of times that a node loses its disk and restarts on an empty one, as a new incarnation.
     /// From [`Start::Bootstrap`] it restarts with the initial members, and a majority keeps its disks:
     /// otherwise the empty nodes would rightly bootstrap a new group. The default is 0.
@@ -85,6 +93,10 @@ pub enum Start {
     Elected,
     /// As [`Start::TwoRivals`], but the first node's entry is the jump of a restore. Applying it is a separate action.
     RivalJump,
+    /// As [`Start::Elected`], but the smallest quorum of the last voters has since elected one of them, and committed its first
+    /// entry. The other nodes know nothing of that, so the first one still leads. With fewer than three voters this equals
+    /// [`Start::Elected`].
+    Deposed,
 }
 
 /// The largest group that can be searched.
@@ -97,10 +109,12 @@ pub(super) struct Spent {
     pub(super) timeouts_of: [u8; NODES_MAX as usize],
     pub(super) heartbeats: u8,
     pub(super) proposals: u8,
+    pub(super) reads: u8,
     pub(super) crashes: u8,
     pub(super) transfers: u8,
     pub(super) changes: u8,
     pub(super) readditions: u8,
+    pub(super) joint_changes: u8,
     pub(super) new_disks: u8,
     pub(super) old_copies: u8,
     pub(super) contacts: u8,
@@ -111,15 +125,18 @@ impl Default for Bounds {
         Self {
             start: Start::New,
             nodes: 3,
+            learners: 0,
             depth: 12,
             timeouts: 2,
             timeouts_each: u8::MAX,
             heartbeats: 1,
             proposals: 1,
+            reads: 0,
             crashes: 1,
             transfers: 0,
             changes: 0,
             readditions: 0,
+            joint_changes: 0,
             new_disks: 0,
             old_copies: 0,
             contacts: 0,
@@ -134,9 +151,14 @@ impl Default for Bounds {
 }
 
 impl Bounds {
+    /// The number of nodes that begin as voters.
+    pub(super) fn voters(&self) -> u8 {
+        self.nodes.saturating_sub(self.learners).max(1)
+    }
+
     /// Whether the initial membership records no incarnations. A single voter would wait for an operator.
     pub(super) fn bootstraps(&self) -> bool {
-        self.start == Start::Bootstrap && self.nodes > 1
+        self.start == Start::Bootstrap && self.voters() > 1
     }
 
     /// The configuration of the cores. The election timeout is the shortest possible time. So a node's

@@ -25,6 +25,13 @@ pub(super) fn note(checks: &mut Checks, node: &Node, facts: &[Fact]) -> CheckRes
                 through,
                 decided,
             } => checks.commits((id, decided.is_some()), raft, from.next()..through.next())?,
+            Fact::ReadBegan(read) => checks.read_begins(id, *read),
+            Fact::ReadConfirmed {
+                reader,
+                read,
+                index,
+            } => checks.read_is_told(*reader, *read, *index)?,
+            Fact::ReadServed(read, index) => checks.read_reflects(id, *read, *index)?,
             Fact::State(index, hash) => checks.state_is(id, *index, *hash)?,
         }
     }

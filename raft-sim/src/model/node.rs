@@ -14,7 +14,7 @@ use raft_core::entry::{Entries, Entry, Proposal};
 use raft_core::id::{ChainLink, Incarnation, LogIndex, NodeId, Term};
 use raft_core::internal::sim::Contact;
 use raft_core::membership::Membership;
-use raft_core::message::{Body, Message};
+use raft_core::message::{Body, Message, ReadId};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::time::Timestamp;
 
@@ -38,6 +38,8 @@ pub(super) struct Node {
     copy: Option<Arc<Image>>,
     /// Whether the node has restarted on a copy.
     pub(super) was_rolled_back: bool,
+    /// The number of reads that were requested on this incarnation.
+    reads: u8,
     pub(super) raft: Raft,
     disk: Disk,
     machine: Machine,
@@ -71,6 +73,7 @@ pub(super) enum Stimulus {
     /// The state machine does its next job.
     MachineWorks,
     Propose(u8),
+    Read(u8),
     Transfer(NodeId),
     Change(MembershipChange),
     Contact(NodeId, Contact),
@@ -114,18 +117,27 @@ pub(super) enum Fact {
         decided: Option<[Arc<Membership>; 2]>,
     },
     State(LogIndex, u32),
+    /// A read was requested on this node, or this node has sent a request for a read index.
+    ReadBegan(ReadId),
+    ReadConfirmed {
+        reader: NodeId,
+        read: ReadId,
+        index: LogIndex,
+    },
+    ReadServed(ReadId, LogIndex),
 }
 
 impl Node {
     /// A node on its first disk.
     pub(super) fn first(id: NodeId, bounds: &Bounds, disk: Disk) -> Result<Self, Broken> {
-        let mut node = Self::start((id, 0), &bounds.config(), disk, None)?;
+        let mut node = Self::start((id, 0), 0, &bounds.config(), disk, None)?;
         node.copy = (bounds.old_copies > 0).then(|| Arc::new(node.durable().clone()));
         Ok(node)
     }
 
     fn start(
         (id, disks_lost): (NodeId, u8),
+        reads: u8,
         config: &Config,
         mut disk: Disk,
         initial_members: Option<Membership>,
@@ -146,7 +158,8 @@ impl Node {
             group: identity.group,
             config: config.clone(),
             command_version: 0,
-            seed: identity.incarnation.get(),
+            // A real node has a new seed at each start. That matters only for the numbers of its requests.
+            seed: identity.incarnation.get() + (u64::from(reads) << 32),
         };
         let now = CLOCK_START;
 
@@ -155,6 +168,7 @@ impl Node {
             disks_lost,
             copy: None,
             was_rolled_back: false,
+            reads,
             raft: Raft::new(setup, started.recovery, started.applied, now),
             disk,
             machine: own.at(&started.applier.position),
@@ -269,13 +283,14 @@ impl Hash for Node {
             disks_lost,
             copy,
             was_rolled_back,
+            reads,
             raft,
             disk,
             machine,
             tasks,
             now: _,
         } = self;
-        (id, disks_lost, copy, was_rolled_back).hash(state);
+        (id, disks_lost, copy, was_rolled_back, reads).hash(state);
         (raft, disk, machine, tasks).hash(state);
     }
 }
@@ -305,12 +320,10 @@ impl Turn {
                 self.node.now = if self.node.is_leader() {
                     later
                 } else {
-                    // Exactly when the election timeout is due.
-                    self.node
-                        .raft
-                        .deadline()
-                        .unwrap_or(later)
-                        .max(self.node.now)
+                    // Exactly when the election timeout is due. The timer of a waiting read is always due.
+                    let Node { raft, now, .. } = &self.node;
+                    let next = raft.deadline().filter(|due| due > now);
+                    next.or(raft.election_deadline()).unwrap_or(later).max(*now)
                 };
                 self.step(Event::TimePassed)
             }
@@ -320,7 +333,7 @@ impl Turn {
             Stimulus::Crash(kept) => self.crash(kept),
             Stimulus::NewDisk(initial_members) => {
                 let who = (self.node.id, self.node.disks_lost.saturating_add(1));
-                self.node = Node::start(who, &self.config, Disk::new(), initial_members)?;
+                self.node = Node::start(who, 0, &self.config, Disk::new(), initial_members)?;
                 Ok(())
             }
             Stimulus::OldCopy => {
@@ -332,6 +345,12 @@ impl Turn {
             Stimulus::Propose(number) => {
                 let command = Proposal::command(vec![number]);
                 self.step(Event::Proposed(Conditions::default(), vec![command]))
+            }
+            Stimulus::Read(number) => {
+                let read = ReadId(number.into());
+                self.node.reads += 1;
+                self.facts.push(Fact::ReadBegan(read));
+                self.step(Event::ReadsRequested(vec![read]))
             }
             Stimulus::Transfer(to) => self.step(Event::TransferRequested(TransferTarget::Node(to))),
             Stimulus::Change(change) => self.step(Event::ChangeRequested(change)),
@@ -422,6 +441,11 @@ impl Turn {
                 let detail = format!("node {}: {fault}", self.node.id);
                 broken("no fault among correct disks", detail)
             }
+            Effect::ReadReady { reads, index } => {
+                let served = reads.into_iter().map(|read| Fact::ReadServed(read, index));
+                self.facts.extend(served);
+                Ok(())
+            }
             // No caller waits for these answers or reports.
             Effect::Accepted { .. }
             | Effect::Refused { .. }
@@ -432,7 +456,6 @@ impl Turn {
             | Effect::ForwardLost { .. }
             | Effect::ForwardResponded { .. }
             | Effect::TakenFrom { .. }
-            | Effect::ReadReady { .. }
             | Effect::ReadFailed { .. }
             | Effect::LeadershipLost { .. }
             | Effect::StatusChanged(_)
@@ -466,8 +489,22 @@ impl Turn {
             self.facts.push(Fact::Voted(message.term, candidate));
             self.copy_disk_after_vote();
         }
+        self.facts.extend(self.fact_about_read(&message));
         self.sent.push(Parcel::Message(message));
         Ok(())
+    }
+
+    fn fact_about_read(&self, message: &Message) -> Option<Fact> {
+        match message.body {
+            // A node without reads only asks for the receiver's term.
+            Body::ReadIndex { read, .. } if self.node.reads > 0 => Some(Fact::ReadBegan(read)),
+            Body::ReadIndexReply { read, index } => Some(Fact::ReadConfirmed {
+                reader: message.to,
+                read,
+                index: index?,
+            }),
+            _ => None,
+        }
     }
 
     fn copy_disk_after_vote(&mut self) {
@@ -565,10 +602,11 @@ impl Turn {
 
     fn restart(&mut self, disk: Disk) -> CheckResult {
         let node = &mut self.node;
+        let who = (node.id, node.disks_lost);
         *node = Node {
             copy: node.copy.take(),
             was_rolled_back: node.was_rolled_back,
-            ..Node::start((node.id, node.disks_lost), &self.config, disk, None)?
+            ..Node::start(who, node.reads, &self.config, disk, None)?
         };
         Ok(())
     }

@@ -6,7 +6,7 @@ use raft_core::restoration::Restoration;
 use raft_core::time::ClusterTime;
 use raft_core::{FormerIncarnations, HardState};
 
-use super::action::{node_at, voters};
+use super::action::{members, node_at};
 use super::bounds::{Bounds, Start};
 use super::node::Node;
 use crate::check::{Broken, Checks};
@@ -47,14 +47,18 @@ impl Start {
 
     /// Whether all nodes have the same state.
     pub(super) fn is_uniform(self, bounds: &Bounds) -> bool {
-        self != Self::Elected && self.rivals(bounds).is_none()
+        !self.has_leader() && self.rivals(bounds).is_none() && bounds.learners == 0
+    }
+
+    pub(super) fn has_leader(self) -> bool {
+        matches!(self, Self::Elected | Self::Deposed)
     }
 
     /// The leaders of the earlier terms.
     fn rivals(self, bounds: &Bounds) -> Option<[(Term, NodeId); 2]> {
-        let is_rivalry = matches!(self, Self::TwoRivals | Self::RivalJump) && bounds.nodes >= 3;
+        let is_rivalry = matches!(self, Self::TwoRivals | Self::RivalJump) && bounds.voters() >= 3;
         is_rivalry.then(|| {
-            let (first, last) = (node_at(0), node_at(bounds.nodes - 1));
+            let (first, last) = (node_at(0), node_at(bounds.voters() - 1));
             [(FIRST_TERM, first), (LAST_TERM, last)]
         })
     }
@@ -98,8 +102,8 @@ fn first_log(bounds: &Bounds) -> Vec<Entry> {
     // Recording the incarnations takes steps, which only a search of the bootstrap needs.
     let incarnations = (0..bounds.nodes).map(|place| (node_at(place), node_at(place).get()));
     let membership = match bounds.bootstraps() {
-        true => voters(bounds),
-        false => voters(bounds).with_incarnations(incarnations),
+        true => members(bounds),
+        false => members(bounds).with_incarnations(incarnations),
     };
     let payload = Payload::membership(membership);
     let entry = payload.map(|payload| {

@@ -54,9 +54,11 @@ impl World {
             What::Heartbeat => spent.heartbeats += 1,
             What::Crashes(_) => spent.crashes += 1,
             What::Proposes(_) => spent.proposals += 1,
+            What::Reads(_) => spent.reads += 1,
             What::Transfers(_) => spent.transfers += 1,
             What::Removes(_) | What::Adds(_) => spent.changes += 1,
             What::Readds(_) => spent.readditions += 1,
+            What::RemovesTwo(_) => spent.joint_changes += 1,
             What::LosesDisk => spent.new_disks += 1,
             What::GetsOldCopy => spent.old_copies += 1,
             What::LearnsContact(..) => spent.contacts += 1,
@@ -123,6 +125,9 @@ impl World {
         if node.has_tasks() {
             may(What::MachineWorks);
         }
+        if spent.reads < bounds.reads {
+            may(What::Reads(spent.reads));
+        }
 
         if spent.crashes < bounds.crashes {
             for kept in [Kept::Nothing, Kept::HardState, Kept::Torn] {
@@ -159,6 +164,9 @@ impl World {
             let is_member = node.raft.membership().contains(node_at(place));
             if spent.readditions < bounds.readditions && is_member {
                 may(What::Readds(place));
+            }
+            if spent.joint_changes < bounds.joint_changes && is_member && place > 0 {
+                may(What::RemovesTwo(place));
             }
             if spent.changes < bounds.changes {
                 may(if is_member {

@@ -256,3 +256,92 @@ fn members_that_land_in_any_order_break_nothing_and_commit_again() {
     });
     assert!(report.committed_most > 1 << 32);
 }
+
+/// A search with one read and nothing else, unless `set` adds it. Returns whether a read was confirmed without a round.
+fn search_with_reads(start: Start, set: impl FnOnce(&mut Bounds)) -> bool {
+    let report = search(|bounds| {
+        small(bounds);
+        bounds.start = start;
+        bounds.timeouts = 0;
+        bounds.proposals = 0;
+        bounds.reads = 1;
+        set(bounds);
+    });
+    assert!(start != Start::Deposed || (report.elections_most >= 2 && report.committed_most >= 3));
+
+    let is_short = |(name, count): &(&str, u64)| name.ends_with("without a round") && *count > 0;
+    report.actions.iter().any(is_short)
+}
+
+#[test]
+fn no_read_is_stale_after_writes_and_restarts() {
+    assert!(search_with_reads(Start::Elected, |bounds| {
+        bounds.depth = sampled(7, 9);
+        bounds.proposals = 1;
+        bounds.crashes = 1;
+        bounds.reads = 2;
+    }));
+}
+
+#[test]
+fn no_read_is_stale_during_elections() {
+    assert!(search_with_reads(Start::Deposed, |bounds| {
+        bounds.depth = sampled(5, 8);
+        bounds.timeouts = 2;
+        bounds.heartbeats = 1;
+        bounds.crashes = 1;
+    }));
+}
+
+#[test]
+fn no_read_is_stale_during_a_transfer() {
+    assert!(search_with_reads(Start::Elected, |bounds| {
+        bounds.depth = sampled(9, 13);
+        bounds.proposals = 1;
+        bounds.transfers = 1;
+    }));
+}
+
+#[test]
+fn no_read_is_stale_during_changes_of_membership() {
+    assert!(search_with_reads(Start::Deposed, |bounds| {
+        bounds.nodes = 4;
+        bounds.depth = sampled(4, 6);
+        bounds.changes = 2;
+    }));
+}
+
+#[test]
+fn no_read_is_stale_in_a_joint_membership() {
+    search_with_reads(Start::Deposed, |bounds| {
+        bounds.nodes = 5;
+        bounds.depth = sampled(4, 6);
+        bounds.joint_changes = 1;
+    });
+}
+
+#[test]
+fn no_read_is_stale_on_a_new_disk() {
+    assert!(search_with_reads(Start::Deposed, |bounds| {
+        bounds.depth = sampled(5, 8);
+        bounds.heartbeats = 1;
+        bounds.new_disks = 1;
+    }));
+}
+
+#[test]
+fn no_read_is_stale_at_a_learner() {
+    assert!(search_with_reads(Start::Deposed, |bounds| {
+        bounds.nodes = 4;
+        bounds.learners = 1;
+        bounds.depth = sampled(5, 8);
+    }));
+}
+
+#[test]
+fn no_read_among_five_voters_does_without_a_round() {
+    assert!(!search_with_reads(Start::Deposed, |bounds| {
+        bounds.nodes = 5;
+        bounds.depth = sampled(5, 8);
+    }));
+}

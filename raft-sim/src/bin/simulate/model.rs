@@ -148,13 +148,16 @@ impl fmt::Display for Figures {
 
 fn bounds_text(bounds: &Bounds) -> String {
     let counts = [
+        (bounds.learners, "of them learners"),
         (bounds.timeouts, "election timeouts"),
         (bounds.heartbeats, "heartbeats"),
         (bounds.proposals, "proposals"),
+        (bounds.reads, "reads"),
         (bounds.crashes, "crashes"),
         (bounds.transfers, "transfers"),
         (bounds.changes, "changes of membership"),
         (bounds.readditions, "readditions of a voter"),
+        (bounds.joint_changes, "joint changes"),
         (bounds.new_disks, "new disks"),
         (bounds.old_copies, "old copies of disks"),
         (bounds.contacts, "changes of a contact"),

@@ -63,9 +63,12 @@ pub(super) struct ModelOptions {
     /// Actions in a trace.
     #[arg(long, default_value_t = 14)]
     pub(super) depth: u32,
-    /// Voters.
+    /// Nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
     pub(super) nodes: u8,
+    /// Nodes that begin as learners.
+    #[arg(long, default_value_t = 0)]
+    pub(super) learners: u8,
     /// Election timeouts, and so terms beyond the first.
     #[arg(long, default_value_t = 2)]
     pub(super) timeouts: u8,
@@ -87,6 +90,12 @@ pub(super) struct ModelOptions {
     /// Begin with an elected leader whose first entry is committed.
     #[arg(long, conflicts_with = "two_rivals")]
     pub(super) elected: bool,
+    /// Begin with a leader that does not know that a quorum has elected a different one.
+    #[arg(long, conflicts_with_all = ["two_rivals", "elected", "bootstrap"])]
+    pub(super) deposed: bool,
+    /// Linearizable reads, each at any node.
+    #[arg(long, default_value_t = 0)]
+    pub(super) reads: u8,
     /// Commands proposed.
     #[arg(long, default_value_t = 1)]
     pub(super) proposals: u8,
@@ -102,6 +111,9 @@ pub(super) struct ModelOptions {
     /// Membership changes that remove a voter and add it again in one step.
     #[arg(long, default_value_t = 0)]
     pub(super) readditions: u8,
+    /// Membership changes that remove two voters, through a joint membership.
+    #[arg(long, default_value_t = 0)]
+    pub(super) joint_changes: u8,
     /// Restarts of a node on a new, empty disk.
     #[arg(long, default_value_t = 0)]
     pub(super) new_disks: u8,
@@ -140,6 +152,7 @@ impl ModelOptions {
         let mut bounds = Bounds::default();
         bounds.depth = self.depth;
         bounds.nodes = self.nodes;
+        bounds.learners = self.learners;
         bounds.timeouts_each = self.timeouts_each.unwrap_or(u8::MAX);
 
         if self.jump {
@@ -150,15 +163,19 @@ impl ModelOptions {
             bounds.start = Start::Bootstrap;
         } else if self.elected {
             bounds.start = Start::Elected;
+        } else if self.deposed {
+            bounds.start = Start::Deposed;
         }
 
         bounds.timeouts = self.timeouts;
         bounds.heartbeats = self.heartbeats;
         bounds.proposals = self.proposals;
+        bounds.reads = self.reads;
         bounds.crashes = self.crashes;
         bounds.transfers = self.transfers;
         bounds.changes = self.changes;
         bounds.readditions = self.readditions;
+        bounds.joint_changes = self.joint_changes;
         bounds.new_disks = self.new_disks;
         bounds.old_copies = self.old_copies;
         bounds.contacts = self.contacts;

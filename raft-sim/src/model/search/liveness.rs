@@ -5,6 +5,7 @@
 //! so these runs also reach deeper than the search.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use raft_core::id::LogId;
 use raft_core::internal::sim::Contact;
@@ -60,6 +61,17 @@ impl Search {
     pub(super) fn elect_first(&mut self, world: &mut World) -> CheckResult {
         self.settle(world, [action(0, What::Timeout)])?;
         self.settle(world, [action(0, What::Heartbeat)])
+    }
+
+    /// Lets the smallest quorum of the last voters elect the last one, unnoticed by the other nodes.
+    pub(super) fn elect_last(&mut self, world: &mut World) -> CheckResult {
+        let voters = self.bounds.voters();
+        let quorum = (voters - 1) / 2..voters;
+        // Each of them rejects a pre-vote until its own timeout.
+        for place in quorum.clone() {
+            self.settle_among(&quorum, world, [action(place, What::Timeout)])?;
+        }
+        Ok(())
     }
 
     fn run_calmly(&mut self, world: &mut World, transfers: &[Id]) -> CheckResult {
@@ -150,6 +162,16 @@ impl Search {
         world: &mut World,
         first: impl IntoIterator<Item = Action>,
     ) -> CheckResult {
+        self.settle_among(&(0..self.bounds.nodes), world, first)
+    }
+
+    /// As [`settle`](Self::settle), but messages to other nodes than those at `places` are lost.
+    fn settle_among(
+        &mut self,
+        places: &Range<u8>,
+        world: &mut World,
+        first: impl IntoIterator<Item = Action>,
+    ) -> CheckResult {
         let mut queue = VecDeque::from_iter(first);
         for _ in 0..ACTIONS_MAX {
             let next = queue.pop_front();
@@ -158,7 +180,8 @@ impl Search {
                 return Ok(());
             };
             let sent = self.step(world, next)?.sent;
-            queue.extend(sent.iter().filter_map(|id| self.arrival(*id)));
+            let arrivals = sent.iter().filter_map(|id| self.arrival(*id));
+            queue.extend(arrivals.filter(|it| places.contains(&it.actor)));
         }
         broken(
             PROPERTY,
@@ -217,10 +240,11 @@ impl Search {
                 !half.is_empty() && voters.filter(|node| has_vote(node)).count() * 2 <= half.len()
             })
         };
-        let keeps_members = self.bounds.changes == 0 && self.bounds.readditions == 0;
+        let bounds = &self.bounds;
+        let keeps_members = [bounds.changes, bounds.readditions, bounds.joint_changes] == [0; 3];
         match self.group(world).filter(|node| node.disks_lost > 0).count() {
             0 => false,
-            lost if keeps_members && lost * 2 < usize::from(self.bounds.nodes) => false,
+            lost if keeps_members && lost * 2 < usize::from(bounds.voters()) => false,
             lost if lost == usize::from(self.bounds.nodes) => true,
             _ => self
                 .group(world)

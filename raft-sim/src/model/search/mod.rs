@@ -32,6 +32,8 @@ pub(super) struct Search {
     recovering: Table<([Id; NODES_MAX as usize], Vec<Id>)>,
     transitions: u64,
     actions: [u64; KINDS.len()],
+    /// The deliveries of a request for a read index that a leader has confirmed at once.
+    reads_without_round: u64,
     elections_most: u64,
 }
 
@@ -62,6 +64,7 @@ impl Search {
             recovering: Table::default(),
             transitions: 0,
             actions: [0; KINDS.len()],
+            reads_without_round: 0,
             elections_most: 0,
             bounds,
         };
@@ -89,8 +92,11 @@ impl Search {
         for (place, node) in (0..self.bounds.nodes).zip(nodes) {
             world.set_node(place, self.turns.number(node));
         }
-        if start == Start::Elected {
+        if start.has_leader() {
             self.elect_first(&mut world)?;
+        }
+        if start == Start::Deposed && self.bounds.voters() >= 3 {
+            self.elect_last(&mut world)?;
         }
         Ok(world)
     }
@@ -142,12 +148,35 @@ impl Search {
             if let Some(count) = self.actions.get_mut(action.what.kind()) {
                 *count += 1;
             }
+            self.reads_without_round += u64::from(self.confirms_at_once(&world, action, &next));
             if self.worlds.number(next).1 {
                 self.parents.push(id);
                 self.recovers(&next).map_err(fall)?;
             }
         }
         Ok(())
+    }
+
+    /// Whether the action delivers a request for a read index, and the network then has a new confirmation.
+    fn confirms_at_once(&self, before: &World, action: Action, after: &World) -> bool {
+        let body = |parcel: Id| match self.parcels.get(parcel)? {
+            Parcel::Message(message) => Some(&message.body),
+            Parcel::Snapshot { .. } | Parcel::SnapshotArrived { .. } => None,
+        };
+        let confirms = |parcel: &Id| {
+            matches!(
+                body(*parcel),
+                Some(Body::ReadIndexReply { index: Some(_), .. })
+            )
+        };
+        let confirmations =
+            |world: &World| self.parcels.iter(world.parcels).filter(confirms).count();
+
+        let What::Arrives(parcel) = action.what else {
+            return false;
+        };
+        matches!(body(parcel), Some(Body::ReadIndex { .. }))
+            && confirmations(after) > confirmations(before)
     }
 
     fn actions_in(&self, world: &World) -> Vec<Action> {
@@ -288,6 +317,11 @@ impl Search {
             let checks = self.checks.get(Id::try_from(id).ok()?)?;
             Some(checks.committed().get())
         });
+        let mut actions: Vec<_> = KINDS.into_iter().zip(self.actions).collect();
+        actions.push((
+            "deliveries that confirm a read without a round",
+            self.reads_without_round,
+        ));
         Report {
             bounds: self.bounds.clone(),
             states: self.worlds.len(),
@@ -299,7 +333,7 @@ impl Search {
             messages: self.parcels.len(),
             elections_most: self.elections_most,
             committed_most: committed.max().unwrap_or(0),
-            actions: KINDS.into_iter().zip(self.actions).collect(),
+            actions,
             bytes: self.turns.bytes()
                 + self.parcels.bytes()
                 + self.worlds.bytes()

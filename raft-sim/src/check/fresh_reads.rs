@@ -1,0 +1,37 @@
+//! A linearizable read reflects everything that was committed when it began (thesis §6.4).
+//!
+//! The model check has no clients, so it checks this in place of `linearizability`.
+
+use raft_core::id::{LogIndex, NodeId};
+use raft_core::message::ReadId;
+
+use super::{CheckResult, Checks, broken};
+
+impl Checks {
+    /// A read begins at `node`, or its request is sent. A repeated request keeps the floor of the first one.
+    pub(crate) fn read_begins(&mut self, node: NodeId, read: ReadId) {
+        let floor = self.committed();
+        self.read_floors.entry((node, read)).or_insert(floor);
+    }
+
+    /// `node` serves the read from the state after `index`.
+    pub(crate) fn read_reflects(&self, node: NodeId, read: ReadId, index: LogIndex) -> CheckResult {
+        match self.read_floors.get(&(node, read)) {
+            Some(floor) if index < *floor => broken(
+                "linearizability",
+                format!(
+                    "a read at node {node} began after {floor} was committed, and gets {index}"
+                ),
+            ),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// A leader answers the request of `node` with `index`. This finds a stale read in fewer actions than serving it takes.
+    pub(crate) fn read_is_told(&self, node: NodeId, read: ReadId, index: LogIndex) -> CheckResult {
+        if !self.jumps.is_empty() {
+            return Ok(()); // The index of a jump stands for that of its landing.
+        }
+        self.read_reflects(node, read, index)
+    }
+}
