@@ -213,6 +213,7 @@ pub(crate) fn recover(
     let begin = (scan.position, scan.gathering);
     let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots) as _, log.reader()?);
     applier.pass_over(ahead);
+    applier.log_end_at_start = bounds.last.id;
     let base_end = base.as_ref().map(|it| it.id().index);
     applier.spool_into(&snapshots, spooled.zip(base_end));
     let command_versions = applier.learn_versions().map_err(StartError::StateMachine)?;

@@ -58,6 +58,8 @@ pub struct Applier {
     /// The last command that the machine has stored itself, if the log that contained it is lost. Earlier
     /// commands are skipped when they come again.
     kept: Option<LogId>,
+    /// The last entry that the log had when the replica started.
+    pub(crate) log_end_at_start: LogId,
     /// The latest version of commands that the machine knows.
     pub(crate) command_version: u16,
     /// The build of this process, if it is known.
@@ -138,6 +140,7 @@ impl Applier {
             is_overtaken: false,
             batch: Vec::new(),
             kept: None,
+            log_end_at_start: LogId::ORIGIN,
             build: None,
             may_wait: false,
             unknown_entry: None,

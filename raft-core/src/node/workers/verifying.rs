@@ -18,7 +18,7 @@ impl Applier {
         progress: &mut Progress,
     ) -> Result<(), StopReason> {
         match step {
-            VerificationEntry::Digest { .. } if !self.is_ahead() && !is_over(entry, batch) => {
+            VerificationEntry::Digest { .. } if self.must_digest(entry, batch) => {
                 let job = DigestJob {
                     at: entry.id(),
                     command_version: self.command_version,
@@ -36,9 +36,18 @@ impl Applier {
         }
         Ok(())
     }
+
+    /// A digest reads the whole state, so a start repeats none. An idle log ends with its last verification, and does not show
+    /// that the findings are committed, so [`is_over`] cannot tell.
+    fn must_digest(&self, entry: &Entry, batch: &[Entry]) -> bool {
+        let end = self.log_end_at_start;
+        // A later leader may have replaced the end of that log.
+        let is_new = entry.index() > end.index || entry.term() > end.term;
+        is_new && !self.is_ahead() && !is_over(entry, batch)
+    }
 }
 
-/// Whether `batch` shows that no leader waits for the digest at `entry`. So a replay does not repeat old digests.
+/// Whether `batch` shows that no leader waits for the digest at `entry`. So a member that catches up skips old digests.
 fn is_over(entry: &Entry, batch: &[Entry]) -> bool {
     let first = batch.partition_point(|it| it.index() <= entry.index());
     batch

@@ -1,6 +1,7 @@
 //! Members compare their states, and keep a diverged or corrupt one from spreading.
 
 use std::io::Read;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,6 +30,8 @@ enum Flaw {
     Corrupt,
     DigestPanics,
     FreezingPanics,
+    /// It is correct, and counts the states that it freezes for a digest.
+    CountsDigests(&'static AtomicUsize),
 }
 
 struct Flawed(Book, Flaw);
@@ -37,7 +40,10 @@ impl Flaw {
     fn check(self) -> Result<(), StateMachineError> {
         match self {
             Self::Corrupt => Err(StateMachineError::corrupt("page 7 is empty", ["book"])),
-            Self::Records(_) | Self::DigestPanics | Self::FreezingPanics => Ok(()),
+            Self::Records(_)
+            | Self::DigestPanics
+            | Self::FreezingPanics
+            | Self::CountsDigests(_) => Ok(()),
         }
     }
 }
@@ -69,6 +75,9 @@ impl StateMachine for Flawed {
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
         let flaw = self.1;
         assert!(!matches!(flaw, Flaw::FreezingPanics), "told to panic");
+        if let Flaw::CountsDigests(count) = flaw {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
         let view = self.0.digest_view()?.unwrap();
         Ok(Some(view.and(move |_| {
             assert!(!matches!(flaw, Flaw::DigestPanics), "told to panic");
@@ -388,6 +397,51 @@ async fn a_member_that_has_purged_its_finding_learns_it_before_it_serves_a_read(
         fails(node.read_barrier(ReadMode::Linearizable)).await,
         ReadError::Diverged
     );
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_restart_repeats_no_verification() {
+    static DIGESTS: AtomicUsize = AtomicUsize::new(0);
+    let mut cluster = with_flaws(&[]).await;
+    lead(&cluster, 2).await;
+    verify(&cluster).await;
+    let last = succeeds(cluster.node(1).read_barrier(ReadMode::Linearizable)).await;
+
+    // Node 1 replays the first entry of the verification before it learns that the findings are committed.
+    cluster.network.isolate(1);
+    cluster.stop_node(1).await;
+    cluster
+        .start_by(1, |it, book| {
+            it.builder(1, Flawed(book, Flaw::CountsDigests(&DIGESTS)))
+        })
+        .await;
+    succeeds(
+        cluster
+            .node(1)
+            .read_barrier(ReadMode::AtLeast(last.previous())),
+    )
+    .await;
+    cluster.network.heal();
+    succeeds(cluster.node(1).read_barrier(ReadMode::AtLeast(last))).await;
+    assert_eq!(DIGESTS.load(Ordering::Relaxed), 0);
+
+    assert_eq!(agreements(&verify(&cluster).await), [Agreement::Agrees; 3]);
+    assert_eq!(DIGESTS.load(Ordering::Relaxed), 1);
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_verification_that_replaces_the_end_of_a_restarted_log_is_not_skipped() {
+    let mut cluster = with_flaws(&[]).await;
+    lead(&cluster, 1).await;
+    cluster.network.isolate(1);
+    let lost = soon(cluster.node(1).propose_many(vec![Bytes::from("lost"); 8])).await;
+    assert!(lost.iter().all(Result::is_err));
+    cluster.stop_node(1).await;
+    cluster.leader().await;
+
+    cluster.network.heal();
+    cluster.start_node(1).await;
+    assert_eq!(agreements(&verify(&cluster).await), [Agreement::Agrees; 3]);
 }
 
 #[cluster_test(start_paused = true)]
