@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -19,12 +20,17 @@ pub(super) struct BuildFile {
     directory: PathBuf,
     /// Whether the last write has failed. It is locked during a write.
     is_stale: Mutex<bool>,
+    /// The size of the last write.
+    written_bytes: AtomicUsize,
 }
 
 const NAME: &str = "build";
 const ASIDE: &str = "build.new";
 /// The changes within this time share one write.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
+/// Each write has the records of all groups. So a larger file gets one such pause for each of these, and the rate of writing
+/// does not grow with the groups.
+const BYTES_PER_PAUSE: usize = 256 << 10;
 
 impl BuildFile {
     /// Reads the ledger, and records `build` before that applies any command. `is_new` says that the node has no data yet. The
@@ -49,6 +55,7 @@ impl BuildFile {
             ledger: Arc::new(ledger),
             directory: directory.to_owned(),
             is_stale: Mutex::new(false),
+            written_bytes: AtomicUsize::new(0),
         };
         if !file.save_now() {
             // After a rollback, the old file would hide that this build has run. A removal works on a full disk too.
@@ -61,11 +68,17 @@ impl BuildFile {
     pub(super) async fn keep_saved(self: &Arc<Self>) {
         loop {
             let is_saved = self.save().await;
-            tokio::time::sleep(SAVE_PAUSE).await;
+            tokio::time::sleep(self.pause()).await;
             if is_saved {
                 self.ledger.changed().await;
             }
         }
+    }
+
+    fn pause(&self) -> Duration {
+        let bytes = self.written_bytes.load(Ordering::Relaxed);
+        let pauses = bytes.div_ceil(BYTES_PER_PAUSE).max(1);
+        SAVE_PAUSE.saturating_mul(u32::try_from(pauses).unwrap_or(u32::MAX))
     }
 
     /// Writes the ledger durably, if it has changed. Returns whether the file is current.
@@ -97,8 +110,11 @@ impl BuildFile {
     }
 
     fn write(&self) -> io::Result<()> {
+        let encoded = self.ledger.encode();
+        self.written_bytes.store(encoded.len(), Ordering::Relaxed);
+
         let aside = self.directory.join(ASIDE);
-        match fs::write(&aside, self.ledger.encode()) {
+        match fs::write(&aside, encoded) {
             Ok(()) => publish(&aside, &self.directory.join(NAME)).map_err(io::Error::other),
             // Stores in memory create no directory.
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -130,6 +146,18 @@ mod tests {
     fn names(directory: &Path, build: BuildId) -> bool {
         let bytes = fs::read(directory.join(NAME)).unwrap();
         BuildLedger::decode(build, &bytes).unwrap().is_saved()
+    }
+
+    #[test]
+    fn the_pause_after_a_write_grows_with_its_size() {
+        let place = tempfile::tempdir().unwrap();
+        let file = BuildFile::open(place.path(), BuildId::of(b"any"), true);
+        let stored = fs::read(place.path().join(NAME)).unwrap();
+        assert_eq!(file.written_bytes.load(Ordering::Relaxed), stored.len());
+        assert_eq!(file.pause(), Duration::from_secs(1));
+
+        file.written_bytes.store(2 << 20, Ordering::Relaxed);
+        assert_eq!(file.pause(), Duration::from_secs(8));
     }
 
     #[test]
