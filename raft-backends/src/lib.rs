@@ -55,6 +55,7 @@
 //!
 //! Implement [`StoreProvider`] or [`TransportProvider`], as the built-in backends do, and call [`register_store`] or
 //! [`register_transport`] at the start of `main`. A configuration can then name the backend, and have a section for it.
+//! For a store on a key-value database, implement the three methods of [`KeyValueEngine`], and register its [`KeyValueStore`].
 //!
 //! # Features
 //!
@@ -67,6 +68,7 @@ mod address;
 mod built_in;
 mod config;
 mod deprecated;
+mod key_value;
 mod kinds;
 mod names;
 mod provider;
@@ -80,6 +82,7 @@ mod transport;
 
 pub use address::{Address, InvalidAddress};
 pub use config::BackendConfig;
+pub use key_value::{Changes, KeyValueEngine, KeyValueStore};
 pub use kinds::{NotCompiled, StoreKind, TransportKind, UnknownWord};
 pub use names::{StoreName, TransportName, register_store, register_transport};
 pub use provider::{BindOptions, StoreProvider, TransportProvider};

@@ -3,6 +3,6 @@
 //! `docs/build/backends.md` in the repository has the steps.
 
 pub use raft_backends::{
-    BindOptions, RegisterError, StoreName, StoreProvider, TransportName, TransportProvider,
-    register_store, register_transport,
+    BindOptions, Changes, KeyValueEngine, KeyValueStore, RegisterError, StoreName, StoreProvider,
+    TransportName, TransportProvider, register_store, register_transport,
 };

@@ -1,11 +1,11 @@
-//! The code that `raft-store-wal`, `raft-store-redb` and `raft-store-rocksdb` share.
+//! The code that `raft-store-wal`, `raft-store-redb`, `raft-store-rocksdb` and the `KeyValueStore` of `raft-backends` share.
 //!
 //! [`Format`] creates and salvages its files, and gets the rules for opening and
 //! rebuilding a data directory. [`Engine`] commits and reads, and gets the log store and the stable store.
 //! [`DatabaseFormat`] joins the two for a [`KeyedDatabase`], which also gets the store of a host.
 //!
 //! Only those crates of the same version may use this one. Anything in it may change in any release. To write a store
-//! of your own, use [`raft_core::store`].
+//! of your own, use the `KeyValueEngine` of `raft-backends`, or [`raft_core::store`].
 
 mod database;
 mod directory;

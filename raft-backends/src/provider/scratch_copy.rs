@@ -7,7 +7,9 @@ use std::sync::Arc;
 use raft_core::id::{LogId, LogIndex};
 use raft_core::internal::stores::read_what_is_left;
 use raft_core::snapshot::{SnapshotHeader, SnapshotMeta};
-use raft_core::store::{SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores};
+use raft_core::store::{
+    SnapshotRead, SnapshotSink, SnapshotStore, StoreError, Stores, reject_other_store,
+};
 use tempfile::TempDir;
 
 use super::files::{StoreFiles, is_snapshot, names_in, place};
@@ -25,6 +27,11 @@ pub(super) struct ScratchCopy {
 impl ScratchCopy {
     /// The caller keeps nodes out of the directory.
     pub(super) fn of(files: &StoreFiles) -> Result<Self, StoreError> {
+        // The copy would lack the files that show a different store, and look corrupt.
+        if !files.has_own_file()? {
+            reject_other_store(&files.directory, "")?;
+        }
+
         let mut builder = tempfile::Builder::new();
         builder.prefix("raft-copy-");
         #[cfg(unix)]
