@@ -382,16 +382,53 @@ impl Iterator for Crashes {
     type Item = Crash;
 
     fn next(&mut self) -> Option<Crash> {
+        let shape = self.next_shape()?;
+        let mut files = self.files.clone();
+        shape.apply(&self.unsynced, &mut files, &mut self.chance);
+        Some(Crash {
+            operations: self.operations,
+            reached: format!("{shape} of {} unsynced", self.unsynced.len()),
+            is_in_order: shape.is_in_order(),
+            files,
+        })
+    }
+
+    fn nth(&mut self, skipped: usize) -> Option<Crash> {
+        for _ in 0..skipped {
+            self.skip_one()?;
+        }
+        self.next()
+    }
+
+    fn count(mut self) -> usize {
+        std::iter::from_fn(|| self.skip_one()).count()
+    }
+}
+
+impl Crashes {
+    /// The first crash of each moment, which leaves only the synced bytes.
+    #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+    pub(super) fn first_of_each_moment(mut self) -> impl Iterator<Item = Crash> {
+        std::iter::from_fn(move || {
+            self.shapes.clear();
+            self.next()
+        })
+    }
+
+    /// Does not copy the files, which an engine may have preallocated by many MiB.
+    fn skip_one(&mut self) -> Option<()> {
+        let shape = self.next_shape()?;
+        if !shape.is_in_order() {
+            // Later crashes get the same random numbers as if this one had been made.
+            shape.apply(&self.unsynced, &mut Files::new(), &mut self.chance);
+        }
+        Some(())
+    }
+
+    fn next_shape(&mut self) -> Option<Shape> {
         loop {
             if let Some(shape) = self.shapes.pop_front() {
-                let mut files = self.files.clone();
-                shape.apply(&self.unsynced, &mut files, &mut self.chance);
-                return Some(Crash {
-                    operations: self.operations,
-                    reached: format!("{shape} of {} unsynced", self.unsynced.len()),
-                    is_in_order: matches!(shape, Shape::Prefix(_) | Shape::Torn(..)),
-                    files,
-                });
+                return Some(shape);
             }
 
             if let Some(sync) = self.sync.take() {
@@ -431,6 +468,10 @@ enum Shape {
 }
 
 impl Shape {
+    fn is_in_order(self) -> bool {
+        matches!(self, Self::Prefix(_) | Self::Torn(..))
+    }
+
     fn apply(self, unsynced: &[Operation], files: &mut Files, chance: &mut Pcg64) {
         for (at, operation) in unsynced.iter().enumerate() {
             match self {

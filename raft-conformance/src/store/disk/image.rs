@@ -110,6 +110,7 @@ impl Disk {
             (b'C' | b'M', _) => self.create(record),
             (b'R', _) => self.rename(record),
             (b'U', _) => self.remove(record),
+            (b'N', Some(node)) => self.find_renamed(node, record),
             (b'W', Some(node)) => {
                 let written = self.file(node).write_at(record.number, &record.bytes);
                 written.expect("the medium has power");
@@ -139,7 +140,7 @@ impl Disk {
             // Either the length does not change, or the file was created by a call that the shim does not
             // see. If such a file matters, it is synced, and `assert_complete` notices that its content is
             // missing.
-            (b'L' | b'W' | b'S' | b'X', _) => {}
+            (b'L' | b'W' | b'S' | b'X' | b'N', _) => {}
             (kind, _) => unreachable!("the shim writes no records of kind {kind}"),
         }
     }
@@ -174,6 +175,23 @@ impl Disk {
             // Each half is durable once its own folder is synced.
             self.happen(folder_to, vec![(to, Some(node))]);
             self.happen(folder, vec![(from, None)]);
+        }
+    }
+
+    /// `node` is in a folder that is about to be synced. If it has a new name, it was renamed without the C library, as the crate
+    /// `tempfile` does.
+    fn find_renamed(&mut self, node: Node, record: &Record) {
+        let name = text(record);
+        let Some(&folder) = self.inodes.get(&record.number) else {
+            return;
+        };
+        let mut names = self.current.get(&folder).into_iter().flatten();
+        let Some((old, _)) = names.find(|(_, named)| **named == node) else {
+            return;
+        };
+
+        if *old != name {
+            self.happen(folder, vec![(old.clone(), None), (name, Some(node))]);
         }
     }
 
@@ -251,14 +269,18 @@ impl Disk {
         self.medium.crashes(1).step_by(all.div_ceil(most).max(1))
     }
 
+    /// The losses of power that leave only the synced bytes, one for each sync.
+    pub(super) fn bare_crashes(&self) -> impl Iterator<Item = Crash> {
+        self.medium.crashes(1).first_of_each_moment()
+    }
+
     /// Losses of power that destroy one of the physical sectors that a sync is writing, about `most` of them. No other
     /// unsynced bytes have reached the disk.
     pub(super) fn torn_sectors(&self, most: usize) -> Vec<Crash> {
         let step = self.written.len().div_ceil(most.max(1)).max(1);
-        let mut crashes = self.medium.crashes(1).peekable();
+        let mut crashes = self.bare_crashes().peekable();
         let tear = |(operations, node, sector): &(usize, Node, usize)| {
             while crashes.next_if(|it| it.operations < *operations).is_some() {}
-            // The first crash of a moment has only the synced bytes.
             let mut crash = crashes.peek().expect("each sync has its crashes").clone();
             let bytes = crash.files.entry(node.to_string()).or_default();
             if let Some(bytes) = bytes.chunks_mut(PHYSICAL_SECTOR_BYTES).nth(*sector) {

@@ -24,7 +24,8 @@
 //!   including the bytes of it that the write did not touch.
 //!
 //! The shim does not see writes through mapped memory or kernel rings, nor what the C library does
-//! internally (`fprintf`). The suite fails if a synced file has content that the shim has not seen. The
+//! internally (`fprintf`). The suite fails if a synced file has content that the shim has not seen. A rename
+//! that bypasses the C library is found when its folder is synced, if the file has stayed in that folder. The
 //! threads of an engine run in varying order, so the same number may mean another call in another run. A
 //! failure therefore names the call.
 //!

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use raft_core::store::StoreError;
 
+use super::Open;
 use super::child::{Bench, Errno, Fault, Way, in_words, reporter};
 use super::failing::{assert_honest, sample};
 use super::script::Told;
-use super::{EVERY_CALL, Open};
 use crate::store::kill::Order;
 
 /// A name, and calls whose effect is atomic, and durable when they return.
@@ -44,7 +44,7 @@ impl<S> Plan<'_, S> {
         // The first crash after a step has only the bytes that were fsynced.
         let disk = &whole.disk;
         let mut returned = None;
-        let after_steps = disk.crashes(EVERY_CALL).filter(|crash| {
+        let after_steps = disk.bare_crashes().filter(|crash| {
             let now = disk.told_at(crash).returned;
             returned.replace(now) != Some(now)
         });

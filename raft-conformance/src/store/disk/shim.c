@@ -14,9 +14,10 @@
 // S synced                                  X failed to sync
 // R renamed, bytes are "FROM\nTO"           U removed, bytes are the path
 // T reported the bytes after NUMBER calls   F failed call NUMBER, bytes are "CALL PATH"
-// E the process ended after NUMBER calls
+// E the process ended after NUMBER calls    N has the name in the bytes, in the directory NUMBER
 
 #define _GNU_SOURCE
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -312,6 +313,21 @@ ssize_t writev(int fd, const struct iovec *parts, int count) { return write_all(
 ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t at) { return write_all(fd, parts, count, at); }
 ssize_t pwritev64(int fd, const struct iovec *parts, int count, off64_t at) { return write_all(fd, parts, count, at); }
 
+// Lists the files that have only one name. A program may have renamed them by a system call of its own.
+static void record_names(const char *path, ino_t inode)
+{
+    DIR *directory = opendir(path);
+    if (!directory)
+        return;
+    for (struct dirent *item; (item = readdir(directory));) {
+        struct stat file;
+        int is_there = fstatat(dirfd(directory), item->d_name, &file, AT_SYMLINK_NOFOLLOW) == 0;
+        if (is_there && S_ISREG(file.st_mode) && file.st_nlink == 1)
+            record('N', file.st_ino, inode, item->d_name, strlen(item->d_name));
+    }
+    closedir(directory);
+}
+
 // The kinds of record for a call that succeeded and for one that failed. Zero means no record.
 struct kinds {
     char success, failure;
@@ -326,6 +342,8 @@ static int on_file(const char *call, struct kinds kinds, int fd, long number, lo
     if (!name)
         return syscall(number, fd, first, second, third);
     pthread_mutex_lock(&turn);
+    if (S_ISDIR(file.st_mode))
+        record_names(path, file.st_ino);
     int error = fault_of(call, name, file.st_ino);
     int done = error ? -1 : syscall(number, fd, first, second, third);
     int kept = error ? error : errno;
