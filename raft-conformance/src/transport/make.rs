@@ -48,6 +48,22 @@ pub(super) fn append_of(payload: Bytes) -> Body {
     }
 }
 
+/// A message of at most this many bytes, with as many empty entries as fit.
+pub(super) fn append_of_many(bytes: usize) -> Body {
+    let mut last = ChainLink::ORIGIN;
+    let next = |_| {
+        let entry = entry(last, Proposal::command(Bytes::new()));
+        last = entry.link();
+        entry
+    };
+    let count = bytes.saturating_sub(MESSAGE_BYTES) / HEADER_BYTES;
+    Body::Append {
+        previous: LogId::ORIGIN,
+        entries: (0..count).map(next).collect(),
+        commit: LogIndex::ZERO,
+    }
+}
+
 /// A message with one command of this many bytes.
 pub(super) fn propose(payload_bytes: usize) -> Body {
     Body::Propose {

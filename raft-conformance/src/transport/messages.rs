@@ -102,7 +102,8 @@ pub fn many_peers_are_reached_and_answer(backend: &mut dyn TransportBackend) -> 
     })
 }
 
-/// The message has exactly the limit of the transport, or 64 MiB if there is none.
+/// The message has exactly the limit of the transport, or 64 MiB if there is none. A further one has as many entries as a node
+/// with default settings puts into one message.
 pub fn a_message_at_the_limit_arrives(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         let one = net.end(1);
@@ -114,6 +115,9 @@ pub fn a_message_at_the_limit_arrives(backend: &mut dyn TransportBackend) -> Ver
             assert_eq!(message.bytes(), limit, "the suite means to be at the limit");
             one.voice.tell(&mut two, body).await;
         }
+
+        let many = make::append_of_many(limit.min(1 << 20));
+        one.voice.tell(&mut two, many).await;
         one.voice.tell(&mut two, append(10)).await;
         Verdict::Held
     })

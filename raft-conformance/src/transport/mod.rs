@@ -61,6 +61,7 @@ pub mod connections;
 pub mod delivery;
 pub mod disturbed;
 mod endpoint;
+mod hanging;
 pub mod hosts;
 pub mod lanes;
 pub mod links;

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::backend::{TransportBackend, Verdict};
 use super::endpoint::{End, Setup};
+use super::hanging::Hanging;
 use super::make::{append, heartbeat};
 use super::running::run;
 
@@ -103,7 +104,7 @@ pub fn a_changed_address_is_used_and_the_old_one_is_left(
     })
 }
 
-/// Messages to the absent peer may be lost (rule 153).
+/// Messages to the absent peer may be lost (rule 153). If the transport uses ports or Unix sockets, many further peers hang.
 pub fn an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
@@ -111,7 +112,9 @@ pub fn an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes(
         let one = net.end(1);
         let two = net.end(2);
         let mut three = net.end(3);
+        let hanging = Hanging::beside(&three);
         two.stop().await;
+        hanging.are_called_by(&one).await;
         for _ in 0..50 {
             one.voice.say(&two.peer(), heartbeat());
             one.voice.say(&two.peer(), append(10_000));

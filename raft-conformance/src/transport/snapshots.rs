@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::backend::{TransportBackend, Verdict};
 use super::blocking_reader::Valve;
 use super::endpoint::{End, Setup};
+use super::hanging::Hanging;
 use super::make::{append, heartbeat};
 use super::receiving::Shelf;
 use super::running::{run, run_if_applicable};
@@ -137,16 +138,28 @@ pub fn a_receiver_that_cannot_write_is_told_as_not_sent(
     })
 }
 
-/// Nothing listens at the address.
+/// Nothing listens at the address, or the peer there hangs.
 pub fn a_snapshot_to_an_absent_node_is_told_as_not_sent(
     backend: &mut dyn TransportBackend,
 ) -> Verdict {
     run(backend, async |net| {
         let mut one = net.end(1);
         let two = net.end(2);
+        let hanging = Hanging::beside(&two);
         two.stop().await;
+
+        // Both transfers may have to wait for a timeout, so they run at the same time.
+        let hung = hanging
+            .peers
+            .first()
+            .map(|peer| (peer, one.voice.send_snapshot(peer, State::of(100))));
         let source = Source::from(State::of(100));
         fails(&mut one, &two, source, "its receiver has stopped").await;
+
+        if let Some((peer, id)) = hung {
+            let outcome = one.outcome(peer, id).await;
+            assert!(outcome.is_err(), "a snapshot was sent to a peer that hangs");
+        }
         Verdict::Held
     })
 }

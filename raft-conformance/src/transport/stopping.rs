@@ -10,16 +10,19 @@ use tokio::time::timeout;
 
 use super::backend::{TransportBackend, Verdict};
 use super::endpoint::{End, Setup};
+use super::hanging::Hanging;
 use super::make::{append, heartbeat, identity};
 use super::receiving::Shelf;
 use super::running::{Net, run};
 use super::sending::{Source, State};
 
-/// Either end is stopped while its queues are full of entries and a snapshot is being sent.
+/// Either end is stopped while its queues are full of entries, a snapshot is being sent, and other peers hang.
 pub fn stopping_while_sending_returns_at_once(backend: &mut dyn TransportBackend) -> Verdict {
     run(backend, async |net| {
         for stops_first in [0, 1] {
             let (one, two, _valve) = busy(net).await;
+            let hanging = Hanging::beside(&two);
+            hanging.are_called_by(&one).await;
             let mut ends = [&one, &two];
             ends.rotate_left(stops_first);
             for end in ends {

@@ -12,13 +12,15 @@ use raft_core::id::NodeId;
 use raft_core::membership::Peer;
 use raft_core::message::Message;
 use raft_core::transport::{Inbox, OutboundSnapshot, Transport};
+use raft_core::units::HumanDuration;
 use raft_core::wire::Lane;
 use raft_transport_stream::{
     CredentialExpiry, Established, IncomingStream, PeerIdentity, Pending, StreamTransport, Streams,
     Tasks, TransportConfig,
 };
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use super::broken::TIMEOUT_MAX;
 use super::{Property, all_at_once, until_conclusive};
@@ -35,6 +37,8 @@ enum Fault {
     CountsClosedConnections,
     StopsAtASecondStart,
     NeverLiftsTheRate,
+    DialsTakeTurns,
+    HasNoTimeouts,
 }
 
 macro_rules! rows {
@@ -53,6 +57,9 @@ const ROWS: &[(Fault, Property, &str)] = rows! {
     IgnoresFallbacks => addresses::a_fallback_address_is_dialed: "at node 2",
     HasASchemeInItsAddress => addresses::the_own_address_has_the_declared_form: "not of the form",
     NeverLiftsTheRate => snapshots::the_snapshot_rate_is_shared_and_can_be_lifted: "to node 2 is told",
+    DialsTakeTurns =>
+        reconnecting::an_absent_peer_holds_up_no_other_and_is_reached_when_it_comes: "at node 3",
+    HasNoTimeouts => snapshots::a_snapshot_to_an_absent_node_is_told_as_not_sent: "to node 100 is told",
 };
 
 #[test]
@@ -100,11 +107,16 @@ impl TransportBackend for Backend {
         if self.states_address {
             config.advertise.clone_from(&address);
         }
+        if matches!(fault, Some(Fault::DialsTakeTurns | Fault::HasNoTimeouts)) {
+            config.connect_timeout = HumanDuration::from_millis(600_000);
+            config.handshake_timeout = config.connect_timeout;
+        }
         let inner = StreamTransport::new(
             Arc::new(Sockets {
                 fault,
                 address,
                 listener,
+                turn: Mutex::default(),
             }),
             config,
         )
@@ -130,6 +142,7 @@ struct Sockets {
     fault: Option<Fault>,
     address: String,
     listener: watch::Sender<Option<Arc<TcpListener>>>,
+    turn: Mutex<()>,
 }
 
 impl Streams for Sockets {
@@ -138,18 +151,30 @@ impl Streams for Sockets {
     }
 
     fn dial<'a>(&'a self, _: NodeId, address: &'a str, _: Lane) -> Pending<'a, Established> {
-        Box::pin(async move { established(TcpStream::connect(address).await?) })
+        Box::pin(async move {
+            if self.fault != Some(Fault::DialsTakeTurns) {
+                return established(TcpStream::connect(address).await?);
+            }
+
+            let _turn = self.turn.lock().await;
+            let mut stream = TcpStream::connect(address).await?;
+            let _greeting = stream.read_u8().await?;
+            established(stream)
+        })
     }
 
     fn accept(&self) -> Pending<'_, IncomingStream> {
         let listener = self.listener.borrow().clone();
         Box::pin(async move {
-            let (stream, from) = listener
+            let (mut stream, from) = listener
                 .ok_or(io::ErrorKind::NotConnected)?
                 .accept()
                 .await?;
             if self.fault == Some(Fault::WaitsForBytesInAccept) {
                 stream.peek(&mut [0]).await?;
+            }
+            if self.fault == Some(Fault::DialsTakeTurns) {
+                stream.write_u8(0).await?;
             }
             Ok(IncomingStream {
                 from: from.to_string(),
