@@ -7,7 +7,7 @@ use raft_core::store::free_bytes;
 
 const PREFIX: &str = "the test environment is unsuitable, which says nothing about the backend: ";
 /// Generous, because several properties run at once. It only selects the advice after a failure, and stops no test.
-const FREE_BYTES_WANTED: u64 = 512 << 20;
+const FREE_BYTES_WANTED: u64 = 2 << 30;
 
 /// Fails the test for a reason that is not the backend's fault. `problem` also says what to do.
 #[track_caller]

@@ -6,12 +6,15 @@
 //! |---|---|
 //! | the name of a trait or method | a sentence of its documentation |
 //! | `property` | a property that tests the paragraph's sentences |
+//! | `symptom` | words of an error that tell the cause, whichever property has met that error |
 //! | `cause` | the mistake that usually makes those properties fail |
 //! | `exempt` | the reason why the sentences have no property |
 //!
 //! `tests/it/contract.rs` compares them with the traits, the macros and the broken backends.
 
-use std::panic::{self, AssertUnwindSafe};
+mod screen;
+
+use std::panic;
 
 use raft_core::internal::sim::scratch_parent;
 
@@ -24,13 +27,14 @@ const CONTRACTS: [&str; 2] = [include_str!("stores.txt"), include_str!("transpor
 #[track_caller]
 #[expect(clippy::panic, reason = "a property that fails panics")]
 pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
-    let failure = match panic::catch_unwind(AssertUnwindSafe(property)) {
+    let failure = match screen::catch(property) {
         Ok(outcome) => return outcome,
         Err(failure) if is_unsuitable(failure.as_ref()) => panic::resume_unwind(failure),
         Err(failure) => failure,
     };
 
-    let Some(explanation) = explanation(name) else {
+    let message = failure.downcast_ref::<String>().map_or("", String::as_str);
+    let Some(explanation) = explanation(name, message) else {
         panic::resume_unwind(failure)
     };
     match lack_of_room(&scratch_parent()) {
@@ -39,12 +43,17 @@ pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
     }
 }
 
-fn explanation(name: &str) -> Option<String> {
+fn explanation(name: &str, message: &str) -> Option<String> {
     let wanted = format!("property: {name}");
     let lines: Vec<&str> = CONTRACTS.into_iter().flat_map(str::lines).collect();
-    let paragraph = lines
-        .split(|line| line.is_empty())
-        .find(|paragraph| paragraph.contains(&wanted.as_str()))?;
+    let paragraphs = || lines.split(|line| line.is_empty());
+    let is_shown = |line: &&str| {
+        line.strip_prefix("symptom: ")
+            .is_some_and(|words| message.contains(words))
+    };
+    let paragraph = paragraphs()
+        .find(|paragraph| paragraph.iter().any(is_shown))
+        .or_else(|| paragraphs().find(|paragraph| paragraph.contains(&wanted.as_str())))?;
 
     let mut text = vec![format!(
         "`{name}` has failed, as shown above. The contract says:"
@@ -52,7 +61,7 @@ fn explanation(name: &str) -> Option<String> {
     for line in paragraph {
         if let Some(cause) = line.strip_prefix("cause: ") {
             text.push(format!("Usual cause: {cause}"));
-        } else if !line.starts_with("property: ") {
+        } else if line.starts_with(char::is_uppercase) {
             text.push(format!("  {line}"));
         }
     }

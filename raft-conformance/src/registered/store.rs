@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::cluster::Parts;
 use crate::store::host_store::{HostStoreBackend, among_others};
-use crate::store::{Backend, directory};
+use crate::store::{Backend, DEFAULT_LOG_BYTES, DEFAULT_LOG_ENTRIES, directory};
 
 /// The store that [`full_store_conformance!`](crate::full_store_conformance) tests, and the size of the tests.
 #[derive(Clone)]
@@ -22,6 +22,7 @@ pub struct RegisteredStore {
     open_host: Option<Open<Box<dyn HostStore>>>,
     runs: usize,
     long_log_entries: usize,
+    long_log_bytes: usize,
     survives_torn_sectors: bool,
 }
 
@@ -46,7 +47,8 @@ impl RegisteredStore {
             open_lone: None,
             open_host: None,
             runs: 40,
-            long_log_entries: 70_000,
+            long_log_entries: DEFAULT_LOG_ENTRIES,
+            long_log_bytes: DEFAULT_LOG_BYTES,
             survives_torn_sectors: false,
         }
     }
@@ -66,9 +68,16 @@ impl RegisteredStore {
         self
     }
 
-    /// Sets the number of entries in the test of a long log. The default is 70,000, and the least is ten.
+    /// Sets the number of entries in the test of a long log. The default is 110,000, which a node with default settings
+    /// reaches. The least is ten.
     pub fn long_log_entries(mut self, entries: usize) -> Self {
         self.long_log_entries = entries.max(10);
+        self
+    }
+
+    /// Sets the size of the large entries in that test. The default is 320 MiB, which such a node reaches too.
+    pub fn long_log_bytes(mut self, bytes: usize) -> Self {
+        self.long_log_bytes = bytes;
         self
     }
 
@@ -108,8 +117,10 @@ impl RegisteredStore {
     }
 
     pub fn host_backend(self) -> impl HostStoreBackend {
-        let directory = directory();
-        move || self.open_host(directory.path()).expect("the store opens")
+        InDirectory {
+            store: self,
+            directory: directory(),
+        }
     }
 
     pub fn parts(&self) -> Parts {
@@ -176,5 +187,25 @@ impl Backend for InDirectory {
 
     fn long_log_entries(&self) -> usize {
         self.store.long_log_entries
+    }
+
+    fn long_log_bytes(&self) -> usize {
+        self.store.long_log_bytes
+    }
+}
+
+impl HostStoreBackend for InDirectory {
+    fn open(&mut self) -> Box<dyn HostStore> {
+        self.store
+            .open_host(self.directory.path())
+            .expect("the store opens")
+    }
+
+    fn long_log_entries(&self) -> usize {
+        self.store.long_log_entries
+    }
+
+    fn long_log_bytes(&self) -> usize {
+        self.store.long_log_bytes
     }
 }

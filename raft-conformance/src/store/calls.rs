@@ -46,7 +46,12 @@ pub(super) fn assert_log(stores: &Stores, purged: ChainLink, entries: &[Entry]) 
     }
     let range = bounds(stores).range();
     let found = read(stores, range.start.get(), range.end.get(), usize::MAX);
-    assert_eq!(found.expect("every entry is there"), entries);
+    let found = found.expect("every entry is there");
+
+    for (found, expected) in found.iter().zip(entries) {
+        assert_eq!(found, expected, "the first entry that differs");
+    }
+    assert_eq!(found.len(), entries.len(), "the number of entries");
 }
 
 #[track_caller]

@@ -23,7 +23,7 @@ pub(super) enum Call {
 }
 
 /// The contents of a store, except for snapshots.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub(super) struct State {
     pub(super) log: Log,
     pub(super) records: BTreeMap<StableKey, Vec<u8>>,
@@ -126,6 +126,18 @@ impl State {
             records.extend(stores.stable.get(key)?.map(|value| (key, value)));
         }
         Ok(Self { log, records })
+    }
+}
+
+/// Prints only the size and the checksum of each record.
+impl fmt::Debug for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the log {:?}", self.log)?;
+        for (key, value) in &self.records {
+            let checksum = crc32c::crc32c(value);
+            write!(f, ", {key:?} of {} bytes ({checksum:08x})", value.len())?;
+        }
+        Ok(())
     }
 }
 
@@ -263,7 +275,7 @@ impl History {
     pub(super) fn check(&self, found: &State, moment: &dyn fmt::Display) {
         assert!(
             self.explains(found),
-            "{moment}: found {found:?}, expected {:?}, with at most {} calls more: {:?}",
+            "{moment}: found {found:?},\nexpected {:?},\nwith at most {} calls more: {:?}",
             self.durable,
             self.unsynced.len() + self.new_records().count(),
             self.now(),

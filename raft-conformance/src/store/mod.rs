@@ -38,7 +38,18 @@ pub trait Backend {
     fn long_log_entries(&self) -> usize {
         1_000_000
     }
+
+    /// The size of the large entries that follow in that test, in bytes. The default is 320 MiB, which the log of a node with
+    /// default settings reaches.
+    fn long_log_bytes(&self) -> usize {
+        DEFAULT_LOG_BYTES
+    }
 }
+
+/// With default settings, a log grows by 100,000 entries or 256 MiB between two snapshots. It keeps 10,000 entries or 64 MiB
+/// from before.
+pub(crate) const DEFAULT_LOG_ENTRIES: usize = 110_000;
+pub(crate) const DEFAULT_LOG_BYTES: usize = 320 << 20;
 
 /// Makes one `#[test]` for each property.
 #[doc(hidden)]

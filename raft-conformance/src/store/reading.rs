@@ -3,16 +3,16 @@
 #![expect(clippy::indexing_slicing, reason = "a property that fails panics")]
 
 use std::sync::mpsc::{self, Receiver, SyncSender};
-use std::thread;
+use std::{slice, thread};
 
-use raft_core::entry::Entry;
+use raft_core::entry::{Entry, Proposal};
 use raft_core::id::{ChainLink, LogIndex};
 use raft_core::store::{LogBounds, LogReader, StoreError, Stores};
 use rand_core::SeedableRng;
 use rand_pcg::Pcg64;
 
 use super::calls::{
-    append, bounds, commit, filled, last_link, purge, read, reopen, sync, truncate,
+    append, assert_log, bounds, commit, filled, last_link, purge, read, reopen, sync, truncate,
 };
 use super::history::below;
 use super::{Backend, command, entries_after, sized};
@@ -115,7 +115,7 @@ pub fn a_reader_reads_on_while_the_log_grows(backend: &mut dyn Backend) {
     for index in 1..60 {
         let entry = sized(last, 1, index * 37);
         last = entry.link();
-        commit(&mut stores, std::slice::from_ref(&entry));
+        commit(&mut stores, slice::from_ref(&entry));
         let range = entry.index()..entry.index().next();
         let found = reader.read(range, usize::MAX);
         assert_eq!(found.expect("it is there"), [entry]);
@@ -241,9 +241,10 @@ fn check_read(found: &[Entry], from: usize, to: usize, entries: &[Entry]) {
     }
 }
 
-/// Uses the number of entries of [`Backend::long_log_entries`], by default a million.
+/// Has the sizes of a node with default settings: one sync covers 65,536 entries or 64 MiB, and one purge removes most of the log.
+/// [`Backend::long_log_entries`] and [`Backend::long_log_bytes`] give its length.
 pub fn a_long_log_is_kept_and_found(backend: &mut dyn Backend) {
-    const BATCH: usize = 5_000;
+    const BATCH: usize = 65_536;
     let count = backend.long_log_entries();
 
     let mut links = vec![ChainLink::ORIGIN];
@@ -260,21 +261,53 @@ pub fn a_long_log_is_kept_and_found(backend: &mut dyn Backend) {
     assert_eq!(bounds(&stores), LogBounds { purged, last });
     check_some(&stores, &links, 0);
 
-    let cut = count - count / 10;
+    let purged_count = count * 10 / 11;
+    let cut = count - count / 20;
     truncate(&mut stores, cut as u64 + 1);
     links.truncate(cut + 1);
     let more = entries_after(links[cut], 2, 10);
     append(&mut stores, &more);
-    purge(&mut stores, links[count / 2]);
+    purge(&mut stores, links[purged_count]);
     sync(&mut stores);
 
     let stores = reopen(backend, stores);
     let last = last_link(&more);
-    let purged = links[count / 2];
+    let purged = links[purged_count];
     assert_eq!(bounds(&stores), LogBounds { purged, last });
     let found = read(&stores, cut as u64 + 1, cut as u64 + 11, usize::MAX);
     assert_eq!(found.expect("the new suffix"), more);
-    check_some(&stores, &links, count / 2);
+    check_some(&stores, &links, purged_count);
+
+    grow_by_large_entries(backend, stores);
+}
+
+fn grow_by_large_entries(backend: &mut dyn Backend, mut stores: Stores) {
+    const ENTRY_BYTES: usize = 1 << 20;
+    // The entries share one payload, so the test itself needs little memory.
+    let template = sized(ChainLink::ORIGIN, 2, ENTRY_BYTES);
+    let mut last = bounds(&stores).last;
+    let mut entries = Vec::new();
+    for _ in 0..backend.long_log_bytes().div_ceil(ENTRY_BYTES) {
+        let proposal = Proposal::new(template.payload().clone());
+        let entry = Entry::new(last, template.term(), template.time(), proposal);
+        last = entry.link();
+        entries.push(entry);
+    }
+
+    for batch in entries.chunks(64) {
+        commit(&mut stores, batch);
+    }
+
+    let mut stores = reopen(backend, stores);
+    for entry in &entries {
+        let index = entry.index().get();
+        let found = read(&stores, index, index + 1, usize::MAX).expect("the entry is there");
+        assert!(found == slice::from_ref(entry), "entry {index} has changed");
+    }
+
+    purge(&mut stores, last);
+    sync(&mut stores);
+    assert_log(&reopen(backend, stores), last, &[]);
 }
 
 /// Reads the first entries after the purged ones, the last entries, and some in between.

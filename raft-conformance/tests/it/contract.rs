@@ -1,8 +1,9 @@
 //! Keeps the sentences of the contracts, the properties, the macros and the broken backends in step.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
 
 use raft_conformance::files::read_files;
 
@@ -55,6 +56,8 @@ fn every_sentence_of_the_traits_is_quoted() {
 
     // The provider's methods have working defaults, so only some of its sentences are quoted.
     documented.extend(sentences("raft-backends/src/provider/store.rs"));
+    // An engine is tested through its store, so only the sentences with a symptom of their own are quoted.
+    documented.extend(sentences("raft-backends/src/key_value/engine.rs"));
     let outdated: Vec<_> = quoted
         .iter()
         .filter(|line| !documented.iter().any(|it| it == *line))
@@ -69,7 +72,8 @@ fn every_sentence_of_the_traits_is_quoted() {
 fn every_sentence_has_a_property_and_a_cause_or_is_exempt() {
     for paragraph in CONTRACT.split("\n\n") {
         let count = |key| values(paragraph, key).count();
-        let keys = (count("property: "), count("cause: "), count("exempt: "));
+        let tests = count("property: ") + count("symptom: ");
+        let keys = (tests, count("cause: "), count("exempt: "));
 
         assert!(paragraph.lines().any(is_sentence), "{paragraph}");
         assert!(matches!(keys, (1.., 1, 0) | (0, 0, 1)), "{paragraph}");
@@ -120,6 +124,28 @@ fn a_failure_names_the_sentence_and_the_usual_cause() {
             .contains("LogStore::truncate_suffix: Does nothing if `from` is after the last entry.")
     );
     assert!(message.contains("\nUsual cause: "), "{message}");
+}
+
+#[test]
+fn the_output_of_a_failure_fits_on_a_screen() {
+    const CHILD: &str = "FAILS_WITH_A_LONG_MESSAGE";
+    if env::var_os(CHILD).is_some() {
+        return raft_conformance::explained("a_disk_that_fails_once_loses_nothing", &mut || {
+            assert_eq!(vec![1; 100_000], vec![2; 100_000]);
+        });
+    }
+
+    let output = Command::new(env::current_exe().unwrap())
+        .args(["the_output_of_a_failure_fits_on_a_screen", "--nocapture"])
+        .envs([(CHILD, "1"), ("RUST_BACKTRACE", "0")])
+        .output()
+        .unwrap();
+
+    let said = String::from_utf8(output.stderr).unwrap();
+    let rows: usize = said.lines().map(|line| line.len() / 120 + 1).sum();
+    assert!(rows <= 40, "{rows} rows");
+    assert!(said.contains("right: [2, 2"), "{said}");
+    assert!(said.contains("Usual cause"), "{said}");
 }
 
 fn is_sentence(line: &str) -> bool {

@@ -12,4 +12,4 @@
 pub mod script;
 mod short_log;
 
-pub use short_log::{ShortLog, registered};
+pub use short_log::{ShortLog, registered, shortened};

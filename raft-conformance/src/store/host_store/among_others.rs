@@ -32,9 +32,12 @@ impl<B: HostStoreBackend> Backend for AmongOthers<B> {
         among_others(self.0.open()).expect("the group is opened")
     }
 
-    /// The lone store's suite tests long logs.
     fn long_log_entries(&self) -> usize {
-        5_000
+        self.0.long_log_entries()
+    }
+
+    fn long_log_bytes(&self) -> usize {
+        self.0.long_log_bytes()
     }
 }
 

@@ -8,7 +8,7 @@ use raft_core::id::{ChainLink, GroupId};
 use raft_core::store::{HostStore, StableKey, Stores};
 
 use crate::store::calls::{append, assert_log};
-use crate::store::entries_after;
+use crate::store::{DEFAULT_LOG_BYTES, DEFAULT_LOG_ENTRIES, entries_after};
 
 /// The host store to test. A closure that returns `Box<dyn HostStore>` implements this.
 pub trait HostStoreBackend {
@@ -16,6 +16,17 @@ pub trait HostStoreBackend {
     /// of an earlier opening, and those of its groups, are dropped before this is called. Simulate a power failure here if
     /// you can.
     fn open(&mut self) -> Box<dyn HostStore>;
+
+    /// As [`Backend::long_log_entries`](crate::Backend::long_log_entries). The default is 110,000, which the log of a group with
+    /// default settings reaches.
+    fn long_log_entries(&self) -> usize {
+        DEFAULT_LOG_ENTRIES
+    }
+
+    /// As [`Backend::long_log_bytes`](crate::Backend::long_log_bytes).
+    fn long_log_bytes(&self) -> usize {
+        DEFAULT_LOG_BYTES
+    }
 }
 
 impl<F: FnMut() -> Box<dyn HostStore>> HostStoreBackend for F {

@@ -173,6 +173,10 @@ impl Backend for Broken {
     fn long_log_entries(&self) -> usize {
         70_000
     }
+
+    fn long_log_bytes(&self) -> usize {
+        2 << 20
+    }
 }
 
 /// Changes the data while the store is closed.

@@ -6,6 +6,7 @@ mod careless;
 mod clusters;
 #[cfg(target_os = "linux")]
 mod disk;
+mod engines;
 mod host;
 mod journal;
 mod lazy;
