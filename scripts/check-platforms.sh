@@ -90,7 +90,7 @@ use_minimum_rust
 features=raft-examples/redb,raft-examples/quic,raft-examples/s3,raft-admin/metrics
 
 echo "checking this machine, with the tests"
-cargo check --locked --features "$features,raft-examples/sqlite" --all-targets
+cargo check --locked --features "$features,raft-examples/sqlite,raft-examples/fjall" --all-targets
 echo "checking $macos"
 cross_check "$macos" --features "$features"
 echo "checking $windows"

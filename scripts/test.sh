@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 # Every feature of a package that does not build RocksDB. Cargo refuses features of packages that are not selected.
 features_of() {
   case "$1" in
-    raft-examples) echo "$1/redb,$1/quic,$1/sqlite," ;;
+    raft-examples) echo "$1/redb,$1/quic,$1/sqlite,$1/fjall," ;;
     raft-kv | raft-service | raft-backends) echo "$1/redb,$1/quic," ;;
     raft-admin) echo "$1/metrics," ;;
     raft-transport-stream) echo "$1/tls," ;;

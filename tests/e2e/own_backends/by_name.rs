@@ -223,6 +223,39 @@ async fn a_host_migrates_both_ways() {
     migrates_both_ways(true).await;
 }
 
+/// A member moves to fjall by its configuration, and repairs itself when its journal is lost.
+#[cfg(feature = "fjall")]
+async fn runs_on_an_engine(is_host: bool) {
+    let mut tickets = Tickets::used(is_host).await;
+    let directory = tickets.data(1).with_file_name("on-fjall");
+    tickets.processes.kill(1);
+    succeeds(&tickets.run("migrate --from 1 --to on-fjall --to-store fjall"));
+    assert_eq!(tickets.inspect("on-fjall")["store"], "fjall");
+
+    tickets.start(1, "fjall", &directory);
+    tickets.draw().await;
+    tickets.until_whole().await;
+
+    tickets.processes.kill(1);
+    fs::write(directory.join("raft-engine-fjall/data/0.jnl"), "").unwrap();
+    tickets.start(1, "fjall", &directory);
+    tickets.draw().await;
+    tickets.until_whole().await;
+    assert!(directory.join("damaged-1/raft-engine-fjall").is_dir());
+}
+
+#[cfg(feature = "fjall")]
+#[tokio::test]
+async fn a_node_runs_on_an_engine() {
+    runs_on_an_engine(false).await;
+}
+
+#[cfg(feature = "fjall")]
+#[tokio::test]
+async fn a_host_runs_on_an_engine() {
+    runs_on_an_engine(true).await;
+}
+
 async fn repairs(tickets: &mut Tickets, file: &Path) {
     tickets.processes.kill(1);
     corrupt_first_byte(file);

@@ -4,5 +4,7 @@
 #[cfg(all(unix, feature = "wal", feature = "tcp"))]
 mod by_name;
 mod damage;
+#[cfg(feature = "fjall")]
+mod fjall_store;
 mod store;
 mod transport;
