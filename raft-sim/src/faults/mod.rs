@@ -12,6 +12,7 @@ pub(crate) mod late_messages;
 mod moments;
 mod overtaking;
 mod random;
+mod readers;
 mod servers;
 mod stalled_sync;
 pub(crate) mod tampering;
@@ -27,6 +28,7 @@ use self::healing::Healing;
 use self::moments::Moments;
 use self::overtaking::Overtaking;
 use self::random::RandomFaults;
+use self::readers::Readers;
 use self::servers::ServerFaults;
 use self::stalled_sync::StalledSync;
 use self::tampering::Tampering;
@@ -82,6 +84,7 @@ pub(crate) fn of_plan(plan: &Plan, hosting: &Hosting) -> Vec<Rc<dyn Fault>> {
         ),
         Some(operator),
         active(Some(Restorer::new(seed))),
+        active(Readers::new(seed)),
     ];
     all.into_iter().flatten().collect()
 }

@@ -15,6 +15,8 @@ use crate::report::coverage::Situation;
 pub(crate) enum Seen {
     TimePassed,
     Vote,
+    /// A member asks for a read index, and permits no lease.
+    ReadRequest(NodeId),
     Message,
     Snapshot,
     Other,
@@ -63,6 +65,7 @@ impl Cluster {
                         self.meet_if(sender.is_some_and(leads_on), Situation::LateTimeoutNow);
                     }
                     Body::Vote { .. } => return Seen::Vote,
+                    Body::ReadIndex { lease: false, .. } => return Seen::ReadRequest(message.from),
                     _ => {}
                 }
                 Seen::Message
@@ -112,12 +115,49 @@ impl Cluster {
         if seen == Seen::Vote && effects.is_empty() && before.is_member {
             self.meet(Situation::VoteIgnored);
         }
+        if let Seen::ReadRequest(reader) = seen {
+            self.observe_read_request(id, raft, reader, effects);
+        }
         let restores = |effect: &Effect| matches!(effect, Effect::Restore(_));
         if seen == Seen::Snapshot && !effects.iter().any(restores) {
             self.meet(Situation::SnapshotUnneeded);
         }
         for effect in effects {
             self.observe_effect(id, before, effect);
+        }
+    }
+
+    /// Counts the reads that a leader confirms without a round, and the circumstances in which that could be wrong.
+    fn observe_read_request(
+        &mut self,
+        id: NodeId,
+        raft: &Raft,
+        reader: NodeId,
+        effects: &[Effect],
+    ) {
+        let confirms = |effect: &Effect| {
+            matches!(effect, Effect::Send(message)
+                if matches!(message.body, Body::ReadIndexReply { index: Some(_), .. }))
+        };
+        let membership = raft.membership();
+        if !membership.is_voter(reader) || !effects.iter().any(confirms) {
+            return;
+        }
+
+        let brief = raft.status_brief();
+        let is_new = raft.term_at(brief.committed) < Some(brief.term);
+        let is_changing =
+            membership.goal().is_some() || raft.membership_at().index > brief.committed;
+        let is_hosted = !self.is_lone(id);
+        let circumstances = [
+            (true, "reads without a round"),
+            (is_hosted, "reads without a round on a host"),
+            (is_new, "reads without a round after an election"),
+            (brief.is_transferring, "reads without a round in a transfer"),
+            (is_changing, "reads without a round in a change"),
+        ];
+        for (_, what) in circumstances.into_iter().filter(|(is_met, _)| *is_met) {
+            self.count(what);
         }
     }
 

@@ -33,6 +33,7 @@ fn no_seed_breaks_a_promise() {
 
     // Runs in which nothing happens prove nothing.
     assert!(total.writes > 100 && total.reads > 100 && total.faults() > 100);
+    assert!(total.counts["reads without a round on a host"] > 10);
     // Rare faults need all seeds.
     if sampled(true, false) {
         return;
@@ -70,6 +71,9 @@ fn no_seed_breaks_a_promise() {
         "clock jumps",
         "snapshots resumed",
         "snapshot round trips",
+        "reads without a round after an election",
+        "reads without a round in a transfer",
+        "reads without a round in a change",
     ] {
         assert!(total.counts.contains_key(what), "there were no {what}");
     }

@@ -41,6 +41,7 @@ fn no_seed_breaks_a_promise() {
     // Runs in which nothing happens prove nothing.
     assert!(total.elections > total.nodes && total.writes > 100 && total.reads > 100);
     assert!(total.faults() > 100);
+    assert!(total.counts["reads without a round"] > 100);
     // Rare faults and situations need all seeds.
     if sampled(false, true) {
         assert_varied(&total);
@@ -65,6 +66,9 @@ fn assert_varied(total: &Report) {
         "jumps of the log",
         "upgrades of waiting members",
         "majorities that wait for an upgrade",
+        "reads without a round after an election",
+        "reads without a round in a transfer",
+        "reads without a round in a change",
     ] {
         assert!(total.counts.contains_key(fault), "there were no {fault}");
     }
