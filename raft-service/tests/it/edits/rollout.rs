@@ -95,8 +95,7 @@ impl Rollout {
                 self.deploy(&[3], &old).await?;
                 self.expect_failed_check(3, words)?;
 
-                self.cluster.wipe(3).await?;
-                self.expect_rejection(3, &new, words).await?;
+                self.expect_refusal_on_new_disk(3, words).await?;
                 self.replace_disk(3, &old).await
             }
             Outcome::NoRollback(words) => {
@@ -222,6 +221,21 @@ impl Rollout {
         }
     }
 
+    /// The node must not start, or must wait with the state that it receives: it cannot tell an edit from a newer program.
+    async fn expect_refusal_on_new_disk(
+        &mut self,
+        node: usize,
+        words: Words,
+    ) -> Result<(), Failure> {
+        self.cluster.wipe(node).await?;
+        if let Err(failure) = self.cluster.deploy(node, &self.new).await {
+            return require(&failure.to_string(), &words);
+        }
+
+        until_shown(words, async || self.troubles(node, "follower").await).await?;
+        self.cluster.stop(node).await
+    }
+
     /// The new program's `check` must find the reason too, beside the running node.
     fn expect_failed_check(&self, node: usize, words: Words) -> Result<(), Failure> {
         let directory = toml::Value::try_from(self.cluster.data_directory(node)?).unwrap();
@@ -242,7 +256,7 @@ impl Rollout {
 
     /// Waits until the replica has stopped for this reason, and stops its node.
     async fn await_stop(&mut self, node: usize, words: Words) -> Result<(), Failure> {
-        until_shown(words, async || self.troubles(node).await).await?;
+        until_shown(words, async || self.troubles(node, "stopped").await).await?;
 
         // A host outlasts its replica.
         let stopped = self.cluster.stop(node).await;
@@ -262,8 +276,8 @@ impl Rollout {
         format!("{:?}", self.cluster.get::<Value>(node, path).await)
     }
 
-    /// The verdict, and the list of a host's replicas.
-    async fn troubles(&self, node: usize) -> String {
+    /// The verdict, and the list of a host's replicas in this state.
+    async fn troubles(&self, node: usize, state: &str) -> String {
         let Err(verdict) = self.cluster.check_health().await else {
             return "healthy".to_owned();
         };
@@ -271,11 +285,9 @@ impl Rollout {
             return verdict.to_string();
         }
 
-        let stopped = self
-            .cluster
-            .get::<Value>(node, "/raft/groups?state=stopped")
-            .await;
-        format!("{verdict} {stopped:?}")
+        let path = format!("/raft/groups?state={state}");
+        let replicas = self.cluster.get::<Value>(node, &path).await;
+        format!("{verdict} {replicas:?}")
     }
 
     async fn place(&mut self, node: usize) -> Result<(), Failure> {
