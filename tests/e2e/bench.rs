@@ -52,6 +52,13 @@ fn durable_writes_are_compared_with_the_floor() {
 }
 
 #[test]
+fn no_write_is_faster_than_the_delay_between_the_members() {
+    let report = report("writes --only tcp --writers 1 --delay-ms 10", &[]);
+    let median = &report["lines"][0]["figures"]["p50_micros"]["median"];
+    assert!(median.as_f64() >= Some(10_000.0), "{report}");
+}
+
+#[test]
 fn nodes_in_other_processes_are_counted_and_sync_every_write_even_in_their_event_loops() {
     for blocking in [&[][..], &["--blocking-sync-timeout", "10ms"]] {
         let lines = writes("2", &[&["--processes"], blocking].concat());
@@ -186,6 +193,14 @@ fn sessions_and_a_large_state_have_rows_of_their_own() {
     assert_eq!(kinds, ["state of 1 MiB", "session", "Replica::execute"]);
 }
 
+#[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
+fn a_registered_store_has_a_row_of_its_own() {
+    let lines = writes("0", &["--beside-store", "file"]);
+    let kinds: Vec<&Value> = lines.iter().map(|line| &line["kind"]).collect();
+    assert_eq!(kinds.last().unwrap().as_str(), Some("store file"));
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "takes long; scripts/long.sh runs it"]
@@ -219,7 +234,7 @@ fn servers_are_measured_and_a_missing_one_is_skipped() {
 fn more_tenants_than_can_be_open_are_measured_and_survive_a_kill() {
     let output = Command::new(env!("CARGO_BIN_EXE_bench"))
         .args("tenants --tenants 40 --active 4 --clients 4 --open-files 256".split(' '))
-        .args("--seconds 0 --idle-after 0s --json".split(' '))
+        .args("--migrations 5 --seconds 0 --idle-after 0s --json".split(' '))
         .output()
         .unwrap();
     assert!(
@@ -231,6 +246,9 @@ fn more_tenants_than_can_be_open_are_measured_and_survive_a_kill() {
     let report = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(fact(&report, "intact after the kill"), 40.0);
     assert!(fact(&report, "payments against plain SQLite") > 0.0);
+    assert!(fact(&report, "payments to idle tenants") > 0.0);
+    assert!(fact(&report, "log of a new tenant") >= 2.0);
+    assert!(report.to_string().contains("quiet tenants at migration 5"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use raft_admin::failure::{Failure, OrFail};
-use raft_backends::BackendConfig;
+use raft_backends::{BackendConfig, StoreName};
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
@@ -15,6 +15,7 @@ use raft_core::memory::{MemoryStores, Network};
 use raft_core::node::{Node, NodeBuilder, ReadMode};
 use raft_core::sessions::Sessions;
 use raft_core::state_machine::StateMachine;
+use raft_core::transport::Transport;
 use raft_core::typed::TypedAdapter;
 use raft_kv::local::{certified, free_ports};
 use raft_service::InMemory;
@@ -24,6 +25,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::delay::delayed;
 use super::load::Counts;
 use super::options::BenchOptions;
 use super::records::Records;
@@ -43,6 +45,10 @@ pub(super) struct Shape {
     pub(super) machine: Machine,
     /// Whether nodes on sockets run on the runtime of their callers.
     pub(super) shares_runtime: bool,
+    /// The name of the store that replaces that of the setting.
+    pub(super) other_store: Option<String>,
+    /// The time that is added to a round trip between two nodes.
+    pub(super) delay: Duration,
 }
 
 /// The state machine of the nodes.
@@ -95,7 +101,23 @@ impl Shape {
             state_bytes: 8,
             machine: Machine::Sink,
             shares_runtime: false,
+            other_store: None,
+            delay: Duration::ZERO,
         }
+    }
+
+    /// The same group with this delay. Its election timeout lasts at least ten round trips, as the manual advises.
+    pub(super) fn with_delay(mut self, delay: Duration) -> Self {
+        let config = &mut self.config;
+        if config.election_timeout < 10 * delay {
+            config.election_timeout = 10 * delay;
+            config.disk_stall_timeout = 100 * delay;
+        }
+        Self { delay, ..self }
+    }
+
+    fn delayed(&self, transport: Box<dyn Transport>) -> Result<Box<dyn Transport>, Failure> {
+        delayed(transport, self.delay).or_fail(|| "cannot start a thread".into())
     }
 
     fn machine(&self) -> Box<dyn StateMachine> {
@@ -171,7 +193,7 @@ impl Cluster {
             if now.role != RoleName::Candidate {
                 node.campaign();
             }
-            sleep(CAMPAIGN_AGAIN).await;
+            sleep(CAMPAIGN_AGAIN + 2 * self.shape.delay).await;
         }
     }
 
@@ -182,7 +204,7 @@ impl Cluster {
             false => {
                 let runtime = self.thread.as_ref().map(RuntimeThread::handle);
                 let stores = MemoryStores::new().open();
-                let transport = Box::new(self.network.transport(id));
+                let transport = self.shape.delayed(Box::new(self.network.transport(id)))?;
                 Node::builder_boxed(id, stores, transport, self.shape.machine())
                     .runtime(runtime.unwrap_or_else(Handle::current))
             }
@@ -290,12 +312,17 @@ impl Place {
         let listen = self.address.parse().or_fail(|| "a free port".into())?;
         let mut config = BackendConfig::new(self.directory.join(self.id.to_string()), listen);
         config.store = store;
+        if let Some(name) = &self.shape.other_store {
+            let name = name.parse::<StoreName>();
+            config.set_store(name.or_fail(|| "cannot use --beside-store".into())?);
+        }
         config.transport = transport;
         config.tls = certified(CLUSTER, self.id, transport, &self.directory)?;
         let stores = config.open_stores();
         let stores = stores.map_err(|error| Failure::of(&error))?;
         let transport = config.bind_transport();
         let transport = transport.map_err(|error| Failure::of(&error))?;
+        let transport = self.shape.delayed(transport)?;
         let machine = self.shape.machine();
         Ok(Node::builder_boxed(self.id, stores, transport, machine))
     }

@@ -5,6 +5,7 @@ mod catch_up;
 mod chart;
 mod cluster;
 mod compare;
+mod delay;
 mod failover;
 mod figures;
 mod floor;
@@ -49,6 +50,7 @@ pub use tenants::TenantsOptions;
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::ValueEnum as _;
 use raft_admin::failure::{Failure, OrFail};
@@ -183,6 +185,13 @@ fn measure_all(options: &BenchOptions, rows: &WriteRows) -> Result<(), Failure> 
             "cannot measure CPU time on this system: run the benchmark on Linux or macOS",
         ));
     }
+    let takes_delay = |work: &Work| matches!(work, Work::Writes | Work::Reads);
+    if !rows.delay().is_zero() && (options.peers || !options.work.iter().all(takes_delay)) {
+        return Err(Failure::new(
+            "--delay-ms applies only to `writes` and `reads` of this library: leave out other work and --peers",
+        ));
+    }
+
     let mut subjects = subjects(options);
     subjects.retain(|_| options.includes(Work::Writes));
     let peers = Peers::build(if options.peers { &subjects } else { &[] })?;
@@ -194,7 +203,7 @@ fn measure_all(options: &BenchOptions, rows: &WriteRows) -> Result<(), Failure> 
             runs.try_for_each(|_| measure_in_turn(subject, &peers, options, rows, &mut report));
         report.note(&subject.to_string(), measured);
     }
-    other_work(options, &mut report);
+    other_work(options, rows.delay(), &mut report);
     publish(&report, options)
 }
 
@@ -229,7 +238,8 @@ fn measure_in_turn(
         };
         let measured = in_runtime(measure_writes(subject, row, options, rows))?;
         report.add(subject, OURS, measured);
-        if !row.is_compared() {
+        // The baseline has no delay.
+        if !row.is_compared() || !rows.delay().is_zero() {
             continue;
         }
         if subject.setting.is_durable() && !subject.processes {
@@ -245,14 +255,14 @@ fn measure_in_turn(
 }
 
 /// Everything but writes.
-fn other_work(options: &BenchOptions, report: &mut Report) {
+fn other_work(options: &BenchOptions, delay: Duration, report: &mut Report) {
     for &work in Work::value_variants() {
         let name = work.to_possible_value().map(|it| it.get_name().to_owned());
         let name = name.unwrap_or_default();
         for setting in options.settings_for(work) {
             announce(format_args!("{name}; {}", setting.title()));
             let (begun, usage) = (Instant::now(), Usage::now());
-            let done = in_runtime(measure_work(work, setting, options, report));
+            let done = in_runtime(measure_work(work, setting, delay, options, report));
             report.note(&name, done);
             // Reads have a column for the noise, and a failover has a node in a process of its own.
             if Figure::Others.is_available() && !matches!(work, Work::Reads | Work::Failover) {
@@ -266,12 +276,13 @@ fn other_work(options: &BenchOptions, report: &mut Report) {
 async fn measure_work(
     work: Work,
     setting: Setting,
+    delay: Duration,
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
     match work {
         Work::Budget => budget(setting, options, report).await,
-        Work::Reads => reads(setting, options, report).await,
+        Work::Reads => reads(setting, delay, options, report).await,
         Work::Failover => failover(setting, options, report).await,
         Work::Idle => idle(setting, options, report).await,
         Work::Restart => restart(setting, options, report).await,

@@ -26,10 +26,11 @@ struct Read {
 /// Measures reads of every mode, at the leader and at a follower.
 pub(super) async fn reads(
     setting: Setting,
+    delay: Duration,
     options: &BenchOptions,
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let mut shape = Shape::new(setting, 3, options);
+    let mut shape = Shape::new(setting, 3, options).with_delay(delay);
     shape.config.lease_reads = true;
     let cluster = Cluster::start(shape).await?;
     let leader = cluster.leader().await?;

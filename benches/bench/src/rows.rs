@@ -1,10 +1,12 @@
 //! The variants of writes that `bench writes` can show side by side.
 
+use std::time::Duration;
+
 use clap::{Args, ValueEnum, value_parser};
 
 use super::setting::Setting;
 
-/// The rows of `bench writes`. The default has only plain writes.
+/// The rows of `bench writes`, and the delay of writes and reads. The default has only plain writes, without a delay.
 #[derive(Clone, Debug, Default, Args)]
 pub struct WriteRows {
     /// The variants of writes, which each run measures in turn. Default: `plain`.
@@ -13,6 +15,13 @@ pub struct WriteRows {
     /// The size of the state in the row `state`, in MiB. Default: 256.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     state_mib: Option<u32>,
+    /// Adds a row to each setting on disk, in which the nodes use this store instead. It may be a registered one, such as
+    /// `fjall` with the feature of that name.
+    #[arg(long, value_name = "STORE")]
+    beside_store: Option<String>,
+    /// Add this many milliseconds to each round trip between the members, for `writes` and `reads`.
+    #[arg(long, value_name = "MS", value_parser = value_parser!(u16).range(..=1_000))]
+    delay_ms: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -30,6 +39,9 @@ pub(super) enum Row {
     /// The nodes have no threads of their own.
     #[value(skip)]
     SharedRuntime,
+    /// On the store of `--beside-store`.
+    #[value(skip)]
+    OtherStore,
 }
 
 const STATE_MIB: u32 = 256;
@@ -47,8 +59,17 @@ impl WriteRows {
             .collect()
     }
 
+    pub(super) fn other_store(&self) -> Option<&str> {
+        self.beside_store.as_deref()
+    }
+
     pub(super) fn state_mib(&self) -> u64 {
         self.state_mib.unwrap_or(STATE_MIB).into()
+    }
+
+    /// The time that is added to a round trip.
+    pub(super) fn delay(&self) -> Duration {
+        Duration::from_millis(self.delay_ms.unwrap_or(0).into())
     }
 
     /// The name of a row in the report.
@@ -60,6 +81,7 @@ impl WriteRows {
             Row::Session => "session".to_owned(),
             Row::Execute => "Replica::execute".to_owned(),
             Row::SharedRuntime => "nodes on the caller's runtime".to_owned(),
+            Row::OtherStore => format!("store {}", self.other_store().unwrap_or_default()),
         }
     }
 }

@@ -86,7 +86,9 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
 
 /// The rows in which these writes are measured.
 pub(super) fn rows_of(subject: &Subject, options: &BenchOptions, rows: &WriteRows) -> Vec<Row> {
+    let has_other_store = rows.other_store().is_some() && subject.setting.is_durable();
     let mut rows = rows.of(subject.setting);
+    rows.extend(has_other_store.then_some(Row::OtherStore));
     // The Go libraries run all nodes and the writer on one scheduler. That matters most to a single writer.
     let is_single = subject.load == Load::Callers(1);
     if options.peers && is_single && subject.setting.has_network() && !subject.processes {
@@ -106,12 +108,17 @@ pub(super) async fn measure_writes(
         shares_runtime: row == Row::SharedRuntime,
         machine: match row {
             Row::Session | Row::Execute => Machine::SinkInSessions,
-            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime => Machine::Sink,
+            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime | Row::OtherStore => {
+                Machine::Sink
+            }
         },
-        ..Shape::new(subject.setting, subject.nodes, options)
+        ..Shape::new(subject.setting, subject.nodes, options).with_delay(rows.delay())
     };
     if row == Row::State {
         shape.state_bytes = rows.state_mib() << 20;
+    }
+    if row == Row::OtherStore {
+        shape.other_store = rows.other_store().map(str::to_owned);
     }
 
     let (cluster, processes) = match subject.processes && subject.nodes > 1 {
@@ -188,7 +195,9 @@ impl Through {
                 Self::Session(opened.await.or_fail(|| "cannot open a session".into())?)
             }
             Row::Execute => Self::Replica(Replica::new(leader)),
-            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime => Self::Node,
+            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime | Row::OtherStore => {
+                Self::Node
+            }
         })
     }
 }

@@ -23,13 +23,13 @@ struct Arguments {
     options: BenchOptions,
     /// Instead of other work, measure purging and catching up with this many MiB of state in RocksDB. Needs the feature
     /// `rocksdb`, and room for the state two and a half times.
-    #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "only", "peers"], value_parser = value_parser!(u32).range(16..))]
+    #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "only", "peers", "delay_ms"], value_parser = value_parser!(u32).range(16..))]
     large_state: Option<u32>,
     /// Instead of other work, measure the restore of a backup of 1 MB that ends at this log index.
-    #[arg(long, value_name = "INDEX", conflicts_with_all = ["work", "peers", "large_state"])]
+    #[arg(long, value_name = "INDEX", conflicts_with_all = ["work", "peers", "large_state", "delay_ms"])]
     restore_from: Option<u64>,
     /// Instead of other work, measure the longest write beside a snapshot and a verification of this many MiB in memory.
-    #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "peers", "large_state", "restore_from"], value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "MIB", conflicts_with_all = ["work", "peers", "large_state", "restore_from", "delay_ms"], value_parser = value_parser!(u32).range(1..))]
     pauses: Option<u32>,
     #[command(subcommand)]
     command: Option<Command>,
@@ -58,6 +58,12 @@ fn main() -> ExitCode {
         pauses,
         command,
     } = Arguments::parse();
+
+    // For `--beside-store`.
+    if let Err(error) = raft_examples::own::register() {
+        raft_admin::terminal::complain(format_args!("bench: {error}"));
+        return ExitCode::FAILURE;
+    }
 
     match command {
         Some(Command::Groups(options)) => return run_groups(&options),
