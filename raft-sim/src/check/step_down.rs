@@ -13,15 +13,16 @@ use super::{CheckResult, broken};
 const PROPERTY: &str = "a leader that cannot lead gives up";
 
 impl Step<'_> {
-    /// An unreadable snapshot is replaced by another one (rule 67).
-    pub(crate) fn replaces_what_it_cannot_read(&self) -> CheckResult {
+    /// An unreadable snapshot is replaced by another one (rule 67). A member that waits for an upgrade cannot take one, because it
+    /// never calls its machine again (rule 305).
+    pub(crate) fn replaces_what_it_cannot_read(&self, is_outdated: bool) -> CheckResult {
         let takes = |effect: &Effect| matches!(effect, Effect::TakeSnapshot);
         let is_replaced = || {
             self.replica.is_installing_snapshot()
                 || self.replica.is_taking_snapshot()
                 || self.effects.iter().any(takes)
         };
-        if self.moment.took != Took::Unreadable || is_replaced() {
+        if self.moment.took != Took::Unreadable || is_outdated || is_replaced() {
             return Ok(());
         }
         let node = self.node;

@@ -103,7 +103,7 @@ impl Cluster {
             return Ok(());
         }
 
-        step.replaces_what_it_cannot_read()?;
+        step.replaces_what_it_cannot_read(node.is_outdated())?;
         let at = (self.now, self.report.steps);
         let clocks_jump = self.plan.mishaps.clock_jump > 0;
         group
