@@ -6,7 +6,7 @@ pub(crate) const ON_A_HOST: &str =
 
 /// Follows the news that no leader is known. The released errors have no field for the reason, and callers retry on them until an
 /// operator has bootstrapped the group.
-pub(crate) const UNTIL_FOUND: &str = " (the sole voter of a new group leads only after `found`)";
+pub const UNTIL_FOUND: &str = " (the sole voter of a new group leads only after `found`)";
 
 /// Follows the description of a corrupt store.
 pub(crate) const KEEP_DIRECTORY: &str = "; keep the directory for inspection";

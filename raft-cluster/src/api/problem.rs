@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use raft_core::consensus::{ChangeRefusal, TransferError};
 use raft_core::host::{DestroyedGroup, GroupError};
 use raft_core::id::NodeId;
+use raft_core::internal::cluster::UNTIL_FOUND;
 use raft_core::node::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
     SetConfigError, SnapshotError, StopReason, TransferLeadershipError,
@@ -44,9 +45,12 @@ pub struct Problem {
 impl Problem {
     /// A problem of a service's own API. `message` should name the remedy.
     pub fn new(status: StatusCode, code: &str, message: &dyn Display) -> Self {
+        // In an outage that hint would mislead. A service has its status and its readiness, which name the actual obstacle.
+        let message = message.to_string().replace(UNTIL_FOUND, "");
+
         Self {
             code: code.to_owned(),
-            message: message.to_string(),
+            message,
             leader: None,
             status: status.as_u16(),
         }
@@ -299,6 +303,12 @@ mod tests {
         assert_eq!(answer.status(), StatusCode::PAYLOAD_TOO_LARGE);
         let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await.unwrap();
         assert!(str::from_utf8(&text).unwrap().contains("2 MiB"), "{text:?}");
+    }
+
+    #[test]
+    fn a_client_is_not_told_to_found_a_group_that_has_no_leader() {
+        let problem = Problem::from(ProposeError::NotLeader { leader: None });
+        assert!(problem.message.ends_with("no leader is known"), "{problem}");
     }
 
     #[tokio::test]
