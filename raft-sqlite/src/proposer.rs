@@ -61,11 +61,11 @@ struct Survey {
     plan: Plan,
 }
 
-/// Gives the database of `node` its missing [`Migrations`], and waits until this replica has applied them.
+/// Gives the database of `node` its missing [`Migrations`](crate::Migrations), and waits until this replica has applied them.
 ///
 /// Commands and `Query` do this by themselves. Call it after the read barrier if you read through a [`Reader`]. It returns at
 /// once if the database is known to be up to date. While a member runs release 0.1.3, it omits a
-/// [baseline](Migrations::baseline).
+/// [baseline](crate::Migrations::baseline).
 ///
 /// # Errors
 /// A [`ProposeError`] if the group has not committed them `within` that time; the call is safe to repeat. A [`Rejection`] if a
