@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use raft_cluster::health::ClusterReport;
 use raft_cluster::internal::health::{
-    add_edited_migrations, add_migration_failures, compare_engines,
+    Backups, add_backup_troubles, add_edited_migrations, add_migration_failures, add_task_panics,
+    compare_engines,
 };
 use raft_core::node::Status;
 use serde::de::{DeserializeOwned, Error as _};
@@ -28,6 +29,15 @@ pub(crate) struct About {
     /// A migration that the database has applied with a different text than the node's program has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) edited_migration: Option<String>,
+    /// The state of the node's backup schedule. `None` on a host, whose verdict has it, and for a node of an older release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backups: Option<Backups>,
+    /// The interval of that schedule, in seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backup_interval: Option<u64>,
+    /// The latest panic of a background task, if there was one in the last minute. `None` on a host, whose verdict has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) task_panic: Option<String>,
     /// How far the node's clock is ahead of that of the node that has asked it, in milliseconds. `None` if no difference
     /// was found.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,6 +75,8 @@ impl About {
         let report = compare_engines(report, |id| abouts.get(&id)?.engine.as_deref());
         let report =
             add_migration_failures(report, |id| abouts.get(&id)?.migration_failure.as_deref());
+        let report = add_backup_troubles(report, |id| abouts.get(&id)?.backups);
+        let report = add_task_panics(report, |id| abouts.get(&id)?.task_panic.as_deref());
         add_edited_migrations(report, |id| abouts.get(&id)?.edited_migration.as_deref())
     }
 

@@ -10,7 +10,7 @@ use axum::http::{Method, StatusCode};
 use raft_core::id::GroupId;
 use raft_core::node::{Node, Status, StopReason};
 
-use super::state::{Admin, Surveys};
+use super::state::{Admin, BackupMeter, Surveys};
 use super::urls::Location;
 use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
 
@@ -78,7 +78,13 @@ impl Api {
 
     /// The description of this node, with the state of its replica if that runs.
     pub(super) async fn about_replica(&self) -> About {
-        let about = self.about(self.node.identity().group);
+        let meter = self.lone().map(|it| it.backups.borrow().clone());
+        let about = About {
+            backups: meter.as_ref().map(BackupMeter::of_one_group),
+            backup_interval: meter.and_then(|it| it.every).map(|it| it.as_secs()),
+            task_panic: self.lone().and_then(|it| it.recent.task_panic()),
+            ..self.about(self.node.identity().group)
+        };
         match self.node.status().await {
             Ok(status) => about.with_status(&status),
             Err(_) => about,
