@@ -5,9 +5,9 @@ use std::io::{self, ErrorKind};
 use super::history::{Backup, History};
 use super::manifests::Manifests;
 use super::store::{Location, Store};
-use crate::backup::file::{Header, Verifier};
+use crate::backup::file::Header;
 use crate::backup::manifest::{SavedGroup, file_of};
-use crate::backup::name::{Name, parse_rfc3339};
+use crate::backup::name::{Name, parse_rfc3339, prefix_of};
 use crate::cluster::Subject;
 
 /// The backups that a caller needs. Each costs a request to a bucket.
@@ -38,7 +38,13 @@ impl<'a> Scan<'a> {
         }
     }
 
-    pub(super) async fn run(mut self, has_folder: bool, depth: Depth) -> io::Result<Vec<History>> {
+    /// `at_root` has the names of the group's scheduled backups that are in no folder.
+    pub(super) async fn run(
+        mut self,
+        has_folder: bool,
+        at_root: &[String],
+        depth: Depth,
+    ) -> io::Result<Vec<History>> {
         if self.manifests.single_file(self.id).is_some() {
             let began = self
                 .manifests
@@ -58,6 +64,7 @@ impl<'a> Scan<'a> {
         if has_folder {
             self.add_folder(depth).await?;
         }
+        self.add_scheduled(None, at_root, depth).await;
 
         // Such a file may be the one that is meant. It must fail its group, so that an earlier state is not restored unnoticed.
         if self.histories.is_empty() && !self.unreadable.is_empty() && self.store.manifest.is_none()
@@ -68,7 +75,8 @@ impl<'a> Scan<'a> {
         }
         for backup in self.unreadable {
             let last_before = |it: &&mut History| it.latest(Some(backup.time)).map(|it| it.time);
-            if let Some(history) = self.histories.iter_mut().max_by_key(last_before) {
+            let candidates = self.histories.iter_mut().filter(|it| may_have(it, &backup));
+            if let Some(history) = candidates.max_by_key(last_before) {
                 history.backups.push(backup);
             }
         }
@@ -82,9 +90,14 @@ impl<'a> Scan<'a> {
             .await
             .map_err(|error| io::Error::other(format!("cannot list {folder}: {error}")))?;
 
+        self.add_scheduled(Some(self.id), &files, depth).await;
+        Ok(())
+    }
+
+    async fn add_scheduled(&mut self, folder: Option<u64>, files: &[String], depth: Depth) {
         let mut backups: Vec<_> = files
-            .into_iter()
-            .filter_map(|file| self.by_name(file))
+            .iter()
+            .filter_map(|file| by_name(folder, file))
             .collect();
         backups.sort_by_key(|it| it.time);
 
@@ -98,22 +111,6 @@ impl<'a> Scan<'a> {
                 self.add(backup).await;
             }
         }
-        Ok(())
-    }
-
-    /// A scheduled backup as its name describes it. Its state may be a moment later.
-    fn by_name(&self, file: String) -> Option<Backup> {
-        let name = Name::of_any_group(&file)?;
-        Some(Backup {
-            location: Location {
-                folder: Some(self.id),
-                file,
-            },
-            time: name.time,
-            epoch: name.epoch,
-            index: name.index,
-            bytes: None,
-        })
     }
 
     fn needs(&self, backup: &Backup, depth: Depth) -> bool {
@@ -121,16 +118,19 @@ impl<'a> Scan<'a> {
             return true;
         };
 
-        let order = |it: &Backup| (it.epoch, it.index, it.time);
+        let order = |it: &Backup| (it.index, it.time);
         let is_superseded = match self.histories.as_slice() {
-            [only] => only.latest(at).is_some_and(|it| order(it) > order(backup)),
+            // Without manifests, any file may be the one that shows a further cluster. A different epoch may be that of a recovered copy.
+            [only] if only.cluster.is_some() => only
+                .latest(at)
+                .is_some_and(|it| it.epoch == backup.epoch && order(it) > order(backup)),
             _ => false,
         };
         at.is_none_or(|at| backup.time <= at) && !is_superseded
     }
 
     async fn add(&mut self, mut backup: Backup) {
-        let is_scheduled = backup.location.folder.is_some();
+        let is_scheduled = backup.location.is_scheduled();
         let verifier = match self
             .store
             .read(&backup.location, |it| it.header().is_some())
@@ -153,7 +153,11 @@ impl<'a> Scan<'a> {
         backup.index = header.backup.snapshot.id().index.get();
         backup.bytes = Some(header.backup.snapshot.size);
 
-        if let Some(history) = self.history_of(bootstrap_of(header), &verifier) {
+        let label = match verifier.hosted() {
+            Some(hosted) => Some(hosted.label),
+            None => backup.location.is_of_lone_node().then(String::new),
+        };
+        if let Some(history) = self.history_of(bootstrap_of(header), label) {
             history.backups.push(backup);
         }
     }
@@ -162,7 +166,7 @@ impl<'a> Scan<'a> {
     fn history_of(
         &mut self,
         bootstrap_id: Option<String>,
-        file: &Verifier,
+        label: Option<String>,
     ) -> Option<&mut History> {
         let find = |wanted: Option<&String>| {
             self.histories
@@ -175,10 +179,7 @@ impl<'a> Scan<'a> {
             return Some(history);
         }
 
-        let label = file
-            .hosted()
-            .filter(|_| self.store.manifest.is_none())?
-            .label;
+        let label = label.filter(|_| self.store.manifest.is_none())?;
         let is_named = matches!(Subject::of(self.id, &label), Subject::Name(_));
         let group = SavedGroup {
             id: self.id,
@@ -194,6 +195,31 @@ impl<'a> Scan<'a> {
         });
         self.histories.last_mut()
     }
+}
+
+/// A scheduled backup as its name describes it. Its state may be a moment later.
+fn by_name(folder: Option<u64>, file: &str) -> Option<Backup> {
+    let name = Name::of_any_group(file)?;
+    Some(Backup {
+        location: Location {
+            folder,
+            file: file.to_owned(),
+        },
+        time: name.time,
+        epoch: name.epoch,
+        index: name.index,
+        bytes: None,
+    })
+}
+
+/// Whether a file that cannot be read may belong to a history. Services that share a folder may be unable to read each other's files.
+fn may_have(history: &History, unreadable: &Backup) -> bool {
+    let location = &unreadable.location;
+    let has_prefix = |it: &Backup| prefix_of(&it.location.file) == prefix_of(&location.file);
+
+    !location.is_of_lone_node()
+        || history.backups.is_empty()
+        || history.backups.iter().any(has_prefix)
 }
 
 pub(super) fn bootstrap_of(header: &Header) -> Option<String> {

@@ -1,19 +1,20 @@
 //! Opens the place that a command line names, and reads its files.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, BufReader, ErrorKind};
 use std::path::Path;
 use std::{fmt, fs};
 
 use futures_util::TryStreamExt as _;
 use serde::Deserialize;
 
-use crate::backup::config::BackupConfig;
+use crate::backup::config::{BackupConfig, S3Role};
 use crate::backup::destination::{Destination, Folders, open, open_folders};
-use crate::backup::file::Verifier;
+use crate::backup::file::{Header, Verifier};
 use crate::backup::manifest::is_manifest;
+use crate::backup::name::{Name, group_of};
 use crate::backup::stream::Pieces;
 
-pub(crate) const SOURCE_HELP: &str = "A folder, a manifest in it, s3://BUCKET/PREFIX, or a host's configuration file with a [backup] section";
+pub(crate) const SOURCE_HELP: &str = "A folder, a manifest in it, s3://BUCKET/PREFIX, or a configuration file with a [backup] section";
 const BUCKET_SCHEME: &str = "s3://";
 
 /// A folder or a bucket with the backups of a cluster. Nothing is ever written to it.
@@ -27,7 +28,7 @@ pub(super) struct Store {
 /// The place of a file in a [`Store`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Location {
-    /// The group in whose folder the file is. `None` if it is beside the manifest.
+    /// The group in whose folder the file is. `None` if it is at the root.
     pub(super) folder: Option<u64>,
     pub(super) file: String,
 }
@@ -52,6 +53,7 @@ impl Store {
             let (bucket, prefix) = url.split_once('/').unwrap_or((url, ""));
             config.s3.bucket = Some(bucket.to_owned());
             prefix.clone_into(&mut config.s3.prefix);
+            config.s3.role = S3Role::in_environment(|name| std::env::var(name).ok());
         } else if source.metadata()?.is_dir() || manifest.is_some() {
             config.directory = Some(Path::new(".").join(place));
         } else if source.extension().is_some_and(|it| it == "toml") {
@@ -97,6 +99,18 @@ impl Store {
     }
 }
 
+impl Location {
+    /// Whether a schedule has written the file, and not `raftctl backup`.
+    pub(super) fn is_scheduled(&self) -> bool {
+        Name::of_any_group(&self.file).is_some()
+    }
+
+    /// Whether the schedule of a lone node has written the file. It has no folder for its one group.
+    pub(crate) fn is_of_lone_node(&self) -> bool {
+        self.folder.is_none() && self.is_scheduled()
+    }
+}
+
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.folder {
@@ -104,6 +118,30 @@ impl fmt::Display for Location {
             None => f.write_str(&self.file),
         }
     }
+}
+
+/// Whether a command line names a place with backups, and not one backup.
+pub(crate) fn is_source(path: &Path) -> bool {
+    let is_backup = || {
+        let header = fs::File::open(path).and_then(|it| Header::read(&mut BufReader::new(it)));
+        header.is_ok()
+    };
+    let is_bucket = path.to_string_lossy().starts_with(BUCKET_SCHEME);
+    let is_config = path.is_file() && path.extension().is_some_and(|it| it == "toml");
+
+    is_bucket || path.is_dir() || (is_config && !is_backup())
+}
+
+/// Whether a folder has scheduled backups, at its root or in the folder of a group.
+pub(crate) fn has_scheduled_backups(folder: &Path) -> bool {
+    let entries = |folder: &Path| folder.read_dir().into_iter().flatten().flatten();
+    let is_backup = |it: &fs::DirEntry| it.file_name().to_str().and_then(group_of).is_some();
+    let is_of_group = |it: &fs::DirEntry| it.file_name().as_encoded_bytes().starts_with(b"g");
+
+    entries(folder).any(|entry| {
+        is_backup(&entry)
+            || (is_of_group(&entry) && entries(&entry.path()).any(|it| is_backup(&it)))
+    })
 }
 
 fn schedule_in(file: &Path) -> io::Result<BackupConfig> {

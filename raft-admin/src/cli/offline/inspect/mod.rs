@@ -64,7 +64,7 @@ pub struct InspectOptions {
 pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
     let directory = &options.directory;
     #[cfg(feature = "client")]
-    if StoreConfig::detect(directory).is_none() && crate::backup::manifest::is_at(directory) {
+    if StoreConfig::detect(directory).is_none() && cluster_backup::is_at(directory) {
         return cluster_backup::inspect(directory, options.json);
     }
     if is_standard_stream(directory) || directory.metadata().is_ok_and(|it| !it.is_dir()) {

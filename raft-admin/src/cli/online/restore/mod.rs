@@ -1,11 +1,14 @@
-//! Restores a group from a file or from standard input.
+//! Restores a group from a file or from standard input. The modules restore from a folder or a bucket.
 
 mod cancel;
 mod dropped_fields;
 mod hashicorp;
 mod identity;
 pub(super) mod many_groups;
+mod one_group;
 mod plan;
+mod progress;
+mod readiness;
 mod reservations;
 mod stopped;
 mod unreserved;
@@ -15,39 +18,40 @@ use std::io::{self, BufReader};
 use std::path::Path;
 use std::time::Duration;
 
-use axum::body::Body;
+use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{StreamExt as _, TryStreamExt as _};
-use indicatif::ProgressBar;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 pub(super) use self::cancel::cancel;
 use self::dropped_fields::Loader;
+use self::progress::{body_of, follow};
 use super::client::Session;
-use crate::api::{Changed, Extended, NodeReport};
+use crate::api::{Extended, NodeReport};
+use crate::backup::catalog::is_source;
 use crate::backup::file::{Header, Verifier};
-use crate::backup::manifest;
 use crate::backup::stream::{BackupStream, pieces};
 use crate::cli::backup_input::{BackupInput, is_standard_stream};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::Candidate;
-use crate::cli::terminal::{progress_of_bytes, say_text, show_text, thousands};
-use crate::health::ClusterReport;
+use crate::cli::terminal::{progress_of_bytes, say_text, thousands};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A backup is described without a comparison if no node responds in this time.
 const COMPARE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Result<(), Failure> {
+    let flags = session.overrides();
+    if !flags.is_raw && !is_standard_stream(file) && is_source(file) {
+        return Box::pin(one_group::restore(session, file, yes)).await;
+    }
+
     let name = BackupInput::name(file);
-    let cannot = || format!("cannot restore {name}, so the group is unchanged");
-    if !is_standard_stream(file) && file.is_dir() && manifest::is_at(file) {
-        session.require_answer().await?;
+    if flags.at.is_some() || flags.from.is_some() {
         return Err(Failure::new(format!(
-            "nothing was done: {name} is the backup of a cluster. It needs hosts, and --groups in place of --group. Or name one file in it"
+            "nothing was done: --at and --from choose among scheduled backups, and {name} is not their folder or bucket"
         )));
     }
 
+    let cannot = || format!("cannot restore {name}, so the group is unchanged");
     let mut input = BackupInput::open(file).or_fail(cannot)?;
     let raw_above = raw_index(session, file).or_fail(cannot)?;
     if !yes {
@@ -80,14 +84,14 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
 
     let bar = progress_of_bytes("sending the backup", stream.length);
-    let body = body_of(stream, &bar);
+    let body = body_of(stream.pieces, &bar);
     let read_again = || {
         let mut data = BufReader::new(BackupInput::open(file).or_fail(cannot)?);
         if raw_above.is_none() {
             Header::read(&mut data).or_fail(cannot)?;
         }
         let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
-        Ok(body_of(stream, &bar))
+        Ok(body_of(stream.pieces, &bar))
     };
 
     let upload = Box::pin(async {
@@ -99,29 +103,7 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
         }
         session.upload("/restore", body).await
     });
-    let restored = tokio::select! {
-        restored = upload => restored,
-        () = show_rest(session, &bar) => return Ok(()), // It has no end.
-    };
-    bar.finish_and_clear();
-
-    let restored: Changed = restored?;
-    let Changed { index, term } = restored;
-    session.tell(
-        &restored,
-        &format_args!("the backup is the state of the group (entry {index}.{term})"),
-    )
-}
-
-/// Shows the progress of the upload in `bar`.
-fn body_of(stream: BackupStream, bar: &ProgressBar) -> Body {
-    let sent = bar.clone();
-    sent.set_position(0);
-    Body::from_stream(
-        stream
-            .pieces
-            .inspect_ok(move |piece| sent.inc(piece.len() as u64)),
-    )
+    follow(session, &bar, upload).await
 }
 
 /// The index above which the log continues after a raw snapshot. `None` if the file is a backup.
@@ -197,62 +179,5 @@ async fn any_status(session: &Session<'_>) -> Option<Extended<NodeReport>> {
         if let Ok(status) = answers.next().await? {
             return Some(status);
         }
-    }
-}
-
-/// Shows at a terminal what the group does after it has got the whole backup, until it is dropped.
-async fn show_rest(session: &Session<'_>, bar: &ProgressBar) {
-    loop {
-        sleep(LOOK_EVERY).await;
-        if bar.length().is_some_and(|total| bar.position() >= total)
-            && let Ok((cluster, _)) = session.cluster().await
-        {
-            show_text(bar, rest(&cluster));
-        }
-    }
-}
-
-/// The work that is left for a group that has got the whole backup.
-fn rest(cluster: &ClusterReport) -> String {
-    let Some(leader) = cluster.leader() else {
-        return "the group has no leader".into();
-    };
-    if leader.committed < leader.last {
-        let committed = thousands(leader.committed);
-        let last = thousands(leader.last);
-        return format!("the nodes store the backup: {committed} of {last} entries are committed");
-    }
-    let reports = cluster.nodes.iter().filter_map(|node| node.report.as_ref());
-    let restoring = reports.filter(|report| report.applied < leader.committed);
-    let restoring: Vec<String> = restoring.map(|report| report.id.to_string()).collect();
-    match restoring.as_slice() {
-        [] => "the nodes check that the backup loads".into(),
-        nodes => format!("the backup becomes the state of node {}", nodes.join(", ")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::samples::{follower, leader, views};
-
-    #[test]
-    fn after_the_upload_it_is_told_what_the_nodes_still_do() {
-        let rest_of = |committed: u64, applied: [u64; 2]| {
-            let mut reports = [leader([0, 0]), follower(2)];
-            for (report, applied) in reports.iter_mut().zip(applied) {
-                (report.last, report.committed, report.applied) = (4_000, committed, applied);
-            }
-            rest(&ClusterReport::new(views(&reports)))
-        };
-        let stores = "the nodes store the backup: 3,000 of 4,000 entries are committed";
-        assert_eq!(rest_of(3_000, [9, 9]), stores);
-        let becomes = "the backup becomes the state of node";
-        assert_eq!(rest_of(4_000, [9, 9]), format!("{becomes} 1, 2"));
-        assert_eq!(rest_of(4_000, [4_000, 9]), format!("{becomes} 2"));
-        assert_eq!(
-            rest(&ClusterReport::new(Vec::new())),
-            "the group has no leader"
-        );
     }
 }

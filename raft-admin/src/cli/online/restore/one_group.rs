@@ -1,0 +1,201 @@
+//! Restores lone nodes from the destination of their schedule. The backup is chosen as for each group of a cluster.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::dropped_fields::Loader;
+use super::progress::{body_of, follow};
+use super::readiness;
+use crate::api::now;
+use crate::backup::catalog::{
+    Backup, Catalog, Choice, Depth, History, Question, Running, Wish, choose,
+};
+use crate::backup::file::Header;
+use crate::backup::manifest;
+use crate::cli::failure::{Failure, OrFail as _};
+use crate::cli::online::client::{Miss, Session};
+use crate::cli::terminal::{complain, progress_of_bytes, say_text};
+use crate::cli::time::{PointInTime, in_both_zones};
+
+/// The group that gets the backup.
+struct Target {
+    cluster: String,
+    group: u64,
+    /// `None` until it has had a leader.
+    running: Option<Running>,
+    /// The interval of its schedule, in seconds. `None` if it tells none.
+    interval: Option<u64>,
+}
+
+pub(super) async fn restore(
+    session: &Session<'_>,
+    source: &Path,
+    is_confirmed: bool,
+) -> Result<(), Failure> {
+    let cannot = || {
+        let source = source.display();
+        format!("cannot restore {source}, so the group is unchanged")
+    };
+    let target = Target::of(session).await?;
+    let catalog = open(session, source, &target).await?;
+    let interval = target.interval;
+    let (history, backup) = choose_backup(session, &catalog, target).await?;
+
+    let at = session
+        .overrides()
+        .at
+        .map_or(u64::MAX, PointInTime::seconds);
+    if interval.is_some_and(|it| has_gap(backup.time, at.min(now() / 1000), it)) {
+        complain(format_args!(
+            "warning: the schedule should have written a later backup than that of {}. If each node has its own folder, copy them all into one",
+            in_both_zones(backup.time)
+        ));
+    }
+
+    let verified = catalog.verify(&history.group, &backup).await;
+    let mut header = verified.or_fail(cannot)?;
+    header.backup = session.overrides().apply(header.backup);
+    if !is_confirmed {
+        return describe(session, &catalog, &backup, &header).await;
+    }
+
+    if !session.is_for_program() {
+        let time = in_both_zones(backup.time);
+        complain(format_args!("restoring the state of {time}"));
+    }
+    let file = catalog.read_as(&backup, &header).await.or_fail(cannot)?;
+    let bar = progress_of_bytes("sending the backup", header.backup.snapshot.size);
+    let upload = Box::pin(session.upload("/restore", body_of(file, &bar)));
+    follow(session, &bar, upload).await
+}
+
+impl Target {
+    async fn of(session: &Session<'_>) -> Result<Self, Failure> {
+        let survey = session.survey().await?;
+        let Some(report) = survey.report.newest() else {
+            session.require_answer().await?;
+            return Err(Failure::new("nothing was done: no node is running"));
+        };
+
+        let about = survey.abouts.get(&report.id);
+        let bootstrap_id = about.and_then(|it| it.bootstrap_id.clone());
+        Ok(Self {
+            cluster: report.cluster.clone(),
+            group: report.group,
+            interval: about.and_then(|it| it.backup_interval),
+            running: bootstrap_id.map(|bootstrap_id| Running {
+                bootstrap_id,
+                term: survey.report.leader().map(|it| it.term),
+                restored_first: None,
+            }),
+        })
+    }
+}
+
+async fn open(session: &Session<'_>, source: &Path, target: &Target) -> Result<Catalog, Failure> {
+    let needs_hosts = || {
+        Failure::new(format!(
+            "nothing was done: {} has the backups of a cluster. It needs hosts, and --groups in place of --group. Or name one file in it",
+            source.display()
+        ))
+    };
+    if session.group.is_some() {
+        return Err(needs_hosts());
+    }
+
+    // A drill's own schedule may write there too. Its backups must not hide those that the operator wants to copy.
+    let cluster = (!session.overrides().any_cluster).then_some(target.cluster.as_str());
+    match Catalog::of_lone_nodes(source, cluster).await {
+        Err(_) if manifest::is_at(source) => Err(needs_hosts()),
+        opened => opened.or_fail(|| format!("cannot restore {}", source.display())),
+    }
+}
+
+async fn choose_backup(
+    session: &Session<'_>,
+    catalog: &Catalog,
+    target: Target,
+) -> Result<(History, Backup), Failure> {
+    let flags = session.overrides();
+    let at = flags.at.map(PointInTime::seconds);
+
+    let wanted = BTreeMap::from([(target.group, Depth::All)]);
+    let histories = catalog.histories(wanted).await;
+    let mut histories = histories.or_fail(|| "nothing was done".into())?;
+
+    let question = Question {
+        running: &BTreeMap::from_iter(target.running.map(|it| (target.group, it))),
+        from: flags.from.as_deref(),
+        wish: &|_, _| Wish {
+            at,
+            is_asked_for: true,
+        },
+    };
+    let source = question.narrow(&mut histories).map_err(Failure::new)?;
+    if !session.is_for_program() {
+        let at = flags.at.and_then(PointInTime::note);
+        for note in source.note.iter().chain(&at) {
+            complain(format_args!("{note}"));
+        }
+    }
+
+    let histories = Vec::from_iter(histories.into_values().flatten());
+    match choose(&histories, at, true) {
+        Choice::Backup(history, backup) => Ok((history.clone(), backup.clone())),
+        // A lone group is never deleted, and its successor is a different cluster.
+        Choice::Nothing | Choice::Deleted(_) | Choice::Ambiguous(..) => Err(Failure::new(
+            "nothing was done: the group has no backup that is early enough. `backups` lists them",
+        )),
+    }
+}
+
+/// Whether a whole interval lies between a backup and the `wanted` time. A lone leader writes in each, also if nothing has changed.
+fn has_gap(backup: u64, wanted: u64, interval: u64) -> bool {
+    let interval = interval.max(1);
+    (wanted / interval).saturating_sub(backup / interval) > 1
+}
+
+/// Prints the plan. Fails if the leader would reject the backup.
+async fn describe(
+    session: &Session<'_>,
+    catalog: &Catalog,
+    backup: &Backup,
+    header: &Header,
+) -> Result<(), Failure> {
+    for node in session.nodes() {
+        match readiness::ask(session, node, header).await {
+            Ok(()) => break,
+            Err(Miss::Refused(failure)) => return Err(failure),
+            Err(_) => {} // A different node may reach the leader.
+        }
+    }
+
+    let mut lines = vec![format!(
+        "{} is an intact {}",
+        backup.location, header.backup
+    )];
+    if let Some(loader) = Loader::find(session).await {
+        let file = catalog.read_as(backup, header).await;
+        let file = file.or_fail(|| format!("cannot read {}", backup.location))?;
+        let warning = loader.warning(file).await;
+        lines.extend(warning.map(|it| format!("warning: {it}")));
+    }
+    lines.push(format!(
+        "nothing was changed: with --yes, the group is restored to {}, and what was written since is lost",
+        in_both_zones(backup.time)
+    ));
+
+    say_text(&lines.join("\n"));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_interval_that_is_over_can_lack_its_backup() {
+        let gaps = [50, 199, 299, 300].map(|wanted| has_gap(110, wanted, 100));
+        assert_eq!(gaps, [false, false, false, true]);
+    }
+}
