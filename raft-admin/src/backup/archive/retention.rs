@@ -8,7 +8,7 @@ use crate::backup::name::Name;
 
 impl Archive {
     /// Deletes the group's own backups that the verified one has superseded, except for the newest of them. A backup with a
-    /// higher index or epoch is never superseded.
+    /// higher index is never superseded. Nor is one of a different epoch: a drill may have recovered a copy of a group that still runs.
     pub(crate) async fn prune(&mut self) -> io::Result<()> {
         let Some(verified) = self.verified.filter(|name| self.pruned != Some(*name)) else {
             return Ok(());
@@ -20,7 +20,7 @@ impl Archive {
             return Err(self.failed("find", &file, &ErrorKind::NotFound.into()));
         }
         names.retain(|it| {
-            *it < verified && it.index <= verified.index && it.epoch <= verified.epoch
+            *it < verified && it.index <= verified.index && it.epoch == verified.epoch
         });
         let superseded = self.own_among(names).await;
         let mut outcome = Ok(());

@@ -355,6 +355,22 @@ async fn a_group_that_was_given_up_neither_replaces_nor_deletes_the_backups_of_t
 }
 
 #[tokio::test]
+async fn a_recovered_copy_deletes_no_backups_of_the_original() {
+    let place = tempdir().unwrap();
+    Writer::new(&place, 1, author(1)).round(100).await;
+
+    let recovered = Author {
+        epoch: 7,
+        ..author(1)
+    };
+    let mut copy = Writer::new(&place, 1, recovered);
+    for now in [200, 300] {
+        assert!(copy.round(now).await);
+    }
+    assert_eq!(times(&place), [100, 300]);
+}
+
+#[tokio::test]
 async fn a_backup_from_a_wrong_clock_does_not_stop_the_schedule_or_count_for_retention() {
     let place = tempdir().unwrap();
     Writer::new(&place, 2, author(1)).round(1_000_000).await;
