@@ -89,9 +89,26 @@ pub(super) async fn restore(api: Api, uri: Uri, body: Body) -> Result<Json<Value
         Some(directory) => directory.restores().load(restore, &api.node, load).await?,
         None => load.await?,
     };
+    if let Some(admin) = api.lone() {
+        let index = entry.index.get();
+        admin.backups.send_modify(|meter| meter.restored_at = index);
+    }
+
     Ok(Json(
         json!({ "index": entry.index.get(), "term": entry.term.get() }),
     ))
+}
+
+/// Takes the first line of a backup, and fails as its restore would before the upload.
+pub(super) async fn check_restore(api: Api, line: Bytes) -> Result<Json<Value>, Problem> {
+    let backup = Header::read(&mut line.as_ref())
+        .map_err(|error| Problem::new(StatusCode::BAD_REQUEST, "refused", &error))?
+        .backup;
+    check_space_of_peers(&api, &backup).await?;
+
+    let checked = api.node.check_restore(backup.clone()).await;
+    checked.map_err(|error| for_operator(error, &backup))?;
+    Ok(Json(json!({})))
 }
 
 /// Passes the parts of an upload on. After the restore has failed, it discards them for a while: if the

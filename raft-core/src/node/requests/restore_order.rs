@@ -27,6 +27,8 @@ pub struct RestoreOrder {
     /// Holds at most one demand, because the replica waits for each answer.
     pub(crate) source: mpsc::UnboundedSender<Demand>,
     pub(crate) reply: oneshot::Sender<RestoreResult>,
+    /// Whether the restore is cancelled just before its first entry.
+    pub(crate) is_check: bool,
 }
 
 /// Work that may block, for the owner of the backup's bytes. The replica needs a turn after each answer.
@@ -74,6 +76,7 @@ impl RestoreOrder {
             deadline,
             source,
             reply,
+            is_check: false,
         }
     }
 

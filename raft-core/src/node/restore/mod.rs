@@ -25,7 +25,7 @@ mod reading;
 
 pub(crate) use initial_state::InitialState;
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::thread;
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ use self::reading::BackupReader;
 use super::backup::{BackupDescription, BackupMeta, BackupRejection, check_space};
 use super::error::{Outcome, RestoreError};
 use super::handle::Node;
+use super::requests::loss_hook::{LOSS_HOOK_WITHIN, StateLoss};
 use super::requests::request::Request;
 use super::requests::restore_order::{RestoreOrder, RestoreResult, Restored};
 use crate::id::NodeId;
@@ -71,6 +72,8 @@ impl Node {
     /// [check](crate::state_machine::StateMachine::restore_check), if there is one. If one of them objects, the old state
     /// stays. The leader does not wait for a member that gives no answer for two election timeouts, because it is down or of a
     /// release before 0.1.3. [`Status::restore`](super::Status::restore) shows the progress.
+    ///
+    /// If the node's admin API has a backup schedule, that first tries to back up the old state.
     ///
     /// The backup is written to the log like a command. So it is ordered with all commands, and takes
     /// effect at one entry, on every member or on none. Commands before that entry change the old state,
@@ -169,6 +172,34 @@ impl Node {
         check_space(member, free, needed.saturating_add(disk_reserve))
     }
 
+    /// Makes the checks that [`Node::restore_backup`] makes before it writes to the log.
+    ///
+    /// # Errors
+    /// Those that the restore would have.
+    #[doc(hidden)]
+    pub async fn check_restore(&self, backup: BackupDescription) -> Result<(), RestoreError> {
+        self.check_backup(&backup).await?;
+
+        match self.order_restore(backup, None, None).await {
+            Ok(_) | Err(RestoreError::Cancelled) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Leaves half of the time until `deadline` to the restore.
+    async fn save_replaced_state(&self, deadline: Option<Timestamp>) {
+        let leads = self.watch().borrow().leader == Some(self.id());
+        if !leads || self.shared.is_internal {
+            return;
+        }
+
+        let now = self.shared.clock.now();
+        let within = deadline.map_or(LOSS_HOOK_WITHIN, |it| it.since(now) / 2);
+        let hook = &self.shared.host.loss_hook;
+        hook.before(self.identity().group, StateLoss::Restore, within)
+            .await;
+    }
+
     async fn restore_until(
         &self,
         backup: BackupDescription,
@@ -176,13 +207,31 @@ impl Node {
         deadline: Option<Timestamp>,
     ) -> Result<Restored, RestoreError> {
         self.check_backup(&backup).await?;
+        self.save_replaced_state(deadline).await;
+        self.order_restore(backup, Some(data), deadline).await
+    }
 
+    /// Without `data`, the restore is only a check.
+    async fn order_restore(
+        &self,
+        backup: BackupDescription,
+        data: Option<Box<dyn Read + Send>>,
+        deadline: Option<Timestamp>,
+    ) -> Result<Restored, RestoreError> {
+        let is_check = data.is_none();
         let (source, demands) = mpsc::unbounded_channel();
         let (reply, answer) = oneshot::channel();
-        let order = RestoreOrder::new(backup.snapshot.clone(), deadline, source, reply);
+        let order = RestoreOrder {
+            is_check,
+            ..RestoreOrder::new(backup.snapshot.clone(), deadline, source, reply)
+        };
 
-        let node = self.clone();
-        let reader = BackupReader { node, backup, data };
+        let reader = BackupReader {
+            node: self.clone(),
+            backup,
+            data: data.unwrap_or_else(|| Box::new(io::empty())),
+            is_check,
+        };
         thread::Builder::new()
             .name(format!("raft-{}-restore", self.id()))
             .spawn(move || reader.serve(demands))

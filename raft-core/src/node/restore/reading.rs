@@ -22,6 +22,8 @@ pub(super) struct BackupReader {
     pub(super) node: Node,
     pub(super) backup: BackupDescription,
     pub(super) data: Box<dyn Read + Send>,
+    /// Whether the restore ends before it needs any data.
+    pub(super) is_check: bool,
 }
 
 impl BackupReader {
@@ -52,7 +54,7 @@ impl BackupReader {
         if let Ok(Some(free)) = loan.with_snapshots(SnapshotStore::free_bytes) {
             node.check_restore_space(&self.backup, node.id(), free, node.config().disk_reserve)?;
         }
-        let check = loan.restore_check();
+        let check = loan.restore_check().filter(|_| !self.is_check);
         if let Some(check) = check.as_ref().filter(|_| !is_of_this_log) {
             let rewritten = without_sessions(check, &mut self.backup.snapshot, &mut self.data);
             rewritten.map_err(|error| RestoreError::Unreadable(error.to_string()))?;

@@ -269,6 +269,23 @@ async fn a_leader_that_has_no_placeholder_yet_begins_no_restore_while_a_voter_la
 }
 
 #[cluster_test(start_paused = true)]
+async fn a_check_foretells_that_a_restore_needs_a_lagging_voter_and_writes_nothing() {
+    let group = Group::start().await;
+    let (description, _) = backup();
+    let before = succeeds(group.node(0).status()).await.raft.last;
+    succeeds(group.node(0).check_restore(description.clone())).await;
+    assert_eq!(succeeds(group.node(0).status()).await.raft.last, before);
+
+    succeeds(group.node(2).shutdown()).await;
+    let missed = MembershipChange::new().add_learner(9, "memory:9");
+    succeeds(group.node(0).change_membership(missed)).await;
+    assert_matches!(
+        group.node(0).check_restore(description).await,
+        Err(RestoreError::Rejected(BackupRejection::VoterBehind { .. }))
+    );
+}
+
+#[cluster_test(start_paused = true)]
 async fn a_failed_restore_frees_its_spool_although_a_placeholder_names_it() {
     let mut group = Group::start().await;
     let restore = group.begin_restore().await;

@@ -216,7 +216,7 @@ impl Attempt {
     fn advance_phase(&mut self, raft: &Raft, now: Timestamp, busy: Busy) -> StepResult {
         match &mut self.phase {
             Phase::Opening(opened) => Ok(match received(opened)? {
-                Some(opened) => self.on_opened(opened, now),
+                Some(opened) => self.on_opened(raft, opened, now),
                 None => Step::Wait,
             }),
             Phase::Crossing(_) | Phase::Draining if !self.unapplied.is_empty() => Ok(Step::Wait),
@@ -276,12 +276,16 @@ impl Attempt {
         Ok(())
     }
 
-    fn on_opened(&mut self, opened: OpenedBackup, now: Timestamp) -> Step {
+    fn on_opened(&mut self, raft: &Raft, opened: OpenedBackup, now: Timestamp) -> Step {
         self.order.backup = opened.backup;
         if opened.uses_placeholders {
             self.placeholders = Placeholders::Used;
         }
         self.purge_step_bytes = opened.purge_step_bytes;
+        if self.order.is_check {
+            return self.enter(Phase::Beginning(raft.last_index()));
+        }
+
         let gap = Gap::new(self.order.backup.id().index, now);
         self.enter(Phase::Crossing(gap))
     }
@@ -325,6 +329,9 @@ impl Attempt {
             (Voters::Stuck(_), Placeholders::Probed) => self.placeholders = Placeholders::Unused,
         }
 
+        if self.order.is_check {
+            return Err(RestoreError::Cancelled);
+        }
         if !has_room(raft, 0) {
             return Ok(Step::Wait);
         }

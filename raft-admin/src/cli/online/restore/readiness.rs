@@ -1,0 +1,97 @@
+//! Asks the leaders whether they would accept their backups, so that a restore does not stop halfway.
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use serde::de::IgnoredAny;
+
+use super::plan::{Job, candidate};
+use crate::backup::catalog::Catalog;
+use crate::backup::file::Header;
+use crate::cli::bulk::{Outcome, Tally};
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::hosts::each::for_each;
+use crate::cli::online::hosts::fleet::Fleet;
+use crate::cli::online::hosts::inventory::Inventory;
+
+/// Fails if a group that lacks a voter cannot be restored. Whether it can depends on its state machine, which its leader knows.
+pub(super) async fn check_voters(
+    inventory: &Inventory<'_>,
+    catalog: &Catalog,
+    jobs: &[Job<'_>],
+) -> Result<(), Failure> {
+    let Inventory { session, fleet, .. } = inventory;
+    let doubtful: Vec<_> = jobs
+        .iter()
+        .filter(|job| job.conflict().is_none() && lacks_voter(inventory, job))
+        .collect();
+    let groups = doubtful.iter().map(|job| candidate(&job.saved));
+    let tally = Tally::of("groups checked", groups);
+
+    let doubtful = doubtful.into_iter().map(|job| (job.saved.id, job));
+    for_each(
+        session,
+        fleet,
+        &tally,
+        doubtful,
+        async |fleet: &Fleet, job: &&Job<'_>| {
+            // One reason is enough, and each may take an election timeout. A file that cannot be read fails only its own group, later.
+            if !tally.has_failures()
+                && let Some((group, backup)) = job.existing.zip(job.backup.as_ref())
+                && let Some(mut header) = catalog.header(backup).await
+            {
+                header.backup = session.overrides().apply(header.backup);
+                let leader = group.leader(session, fleet).await?;
+                ask(session, &leader.url, &header).await?;
+            }
+            Ok(Outcome::Done)
+        },
+    )
+    .await;
+
+    tally.finish().check().map_err(|failure| {
+        Failure::new(format!(
+            "nothing was done, because the restore would stop halfway: {failure}\n--groups can select the other groups"
+        ))
+    })
+}
+
+/// Fails with the reason for which this leader would reject the backup. One of a release before 0.1.5 cannot tell.
+pub(super) async fn ask(session: &Session<'_>, leader: &str, header: &Header) -> Result<(), Miss> {
+    let line = header
+        .to_line(None)
+        .map_err(|error| Miss::Refused(Failure::of(&error)))?;
+    let request = Request::post("/check-restore");
+
+    match session
+        .change::<IgnoredAny>(leader, request, Body::from(line))
+        .await
+    {
+        Err(Miss::Refused(failure)) if !is_rejection(&failure) => Ok(()),
+        answer => answer.map(drop),
+    }
+}
+
+fn is_rejection(failure: &Failure) -> bool {
+    failure
+        .problem()
+        .is_some_and(|it| it.status() == StatusCode::CONFLICT)
+}
+
+fn lacks_voter(inventory: &Inventory<'_>, job: &Job<'_>) -> bool {
+    let Some(group) = job.existing else {
+        return false;
+    };
+    let is_silent = |host: u64| inventory.fleet.silent().any(|it| it.id == host);
+    let Some(listed) = inventory.listed.get(&group.id) else {
+        return group.hosts.iter().any(|host| is_silent(*host));
+    };
+
+    let members = &listed.report.members;
+    let voters = Vec::from_iter(members.iter().filter(|it| it.voter).map(|it| it.id));
+    let behind = voters.iter().filter(|it| listed.report.behind.contains(it));
+
+    // A restore replaces a group in which too many replicas have stopped.
+    (1..voters.len().div_ceil(2)).contains(&behind.count()) || voters.into_iter().any(is_silent)
+}
