@@ -1,4 +1,4 @@
-//! JSON files that name their kind and their format version, and end with a checksum: manifests and surveys.
+//! JSON files that name their kind and their format version, and end with a checksum: manifests, marks and surveys.
 //!
 //! The last field, `checksum`, is the CRC-32C of the bytes before its comma, as eight hexadecimal digits.
 
@@ -10,6 +10,17 @@ use raft_core::snapshot::ContentDigest;
 use raft_core::store::publish;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+#[cfg(feature = "server")]
+use {
+    super::destination::Destination,
+    super::stream::{BackupStream, pieces},
+    futures_util::TryStreamExt as _,
+    tokio::task::spawn_blocking,
+};
+
+/// More than the manifest of the largest cluster directory needs.
+#[cfg(feature = "server")]
+const BYTES_MAX: usize = u32::MAX as usize;
 
 /// A struct that is stored as such a file. Readers ignore unknown fields.
 pub(crate) trait Document: Serialize + DeserializeOwned {
@@ -41,6 +52,38 @@ pub(crate) trait Document: Serialize + DeserializeOwned {
     fn save(&self, path: &Path) -> io::Result<()> {
         replace(path, &self.encode()?)
     }
+}
+
+/// Reads a document in a destination. The errors are those of the destination, and of [`Document::decode`].
+#[cfg(feature = "server")]
+pub(super) async fn read<T: Document + Send + 'static>(
+    destination: &dyn Destination,
+    name: &str,
+) -> io::Result<T> {
+    let mut pieces = destination.read(name).await?;
+    let mut bytes = Vec::new();
+    while bytes.len() < BYTES_MAX
+        && let Some(piece) = pieces.try_next().await?
+    {
+        bytes.extend_from_slice(&piece);
+    }
+
+    spawn_blocking(move || T::decode(&bytes)).await?
+}
+
+/// Stores a document in a destination, under a name that is not in use.
+#[cfg(feature = "server")]
+pub(super) async fn write(
+    destination: &dyn Destination,
+    name: &str,
+    document: impl Document + Send + 'static,
+) -> io::Result<()> {
+    let bytes = spawn_blocking(move || document.encode()).await??;
+    let file = BackupStream {
+        length: bytes.len() as u64,
+        pieces: pieces(io::Cursor::new(bytes)),
+    };
+    destination.write(name, file, 0).await
 }
 
 #[derive(Serialize)]

@@ -1,12 +1,7 @@
 //! The list of groups in the backup of a cluster. It names no hosts, so that it can be restored onto any.
 
-use std::io;
-
-use futures_util::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
-use super::destination::Destination;
 use super::document::Document;
 use crate::api::REPLICAS_MAX;
 use crate::cluster::{GroupRecord, RecordState};
@@ -15,8 +10,6 @@ use crate::cluster::{RestoreTarget, Subject};
 
 /// The beginning of the name of every manifest.
 pub(crate) const PREFIX: &str = "manifest";
-/// More than the largest cluster directory needs.
-const BYTES_MAX: usize = u32::MAX as usize;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
@@ -85,19 +78,6 @@ impl Manifest {
         }
     }
 
-    /// The errors are those of the destination, and of [`Document::decode`].
-    pub(super) async fn read(destination: &dyn Destination, name: &str) -> io::Result<Self> {
-        let mut pieces = destination.read(name).await?;
-        let mut bytes = Vec::new();
-        while bytes.len() < BYTES_MAX
-            && let Some(piece) = pieces.try_next().await?
-        {
-            bytes.extend_from_slice(&piece);
-        }
-
-        spawn_blocking(move || Self::decode(&bytes)).await?
-    }
-
     /// Lists a group of the directory. One that is still being created has no data.
     pub(crate) fn add(&mut self, record: &GroupRecord) {
         match record.state {
@@ -136,6 +116,12 @@ impl SavedGroup {
 
 pub(super) fn is_manifest(file: &str) -> bool {
     file.starts_with(PREFIX) && file.ends_with(".json")
+}
+
+/// The id of the cluster directory in a name such as `manifest_CLUSTER_ID_TIME.json`.
+#[cfg(feature = "client")]
+pub(super) fn directory_of(file: &str) -> Option<u64> {
+    file.split('_').nth(2)?.parse().ok()
 }
 
 /// Whether `path` is a manifest, or a folder with one.

@@ -1,17 +1,15 @@
 //! Keeps a current manifest beside the scheduled backups of a cluster.
 
 use std::collections::BTreeMap;
-use std::io::{self, Cursor};
+use std::io;
 
 use raft_core::id::GroupId;
-use tokio::task::spawn_blocking;
 
 use super::config::BackupConfig;
 use super::destination::{Destination, open};
-use super::document::Document as _;
+use super::document;
 use super::manifest::{Manifest, PREFIX, is_manifest};
 use super::name::parse_rfc3339;
-use super::stream::{BackupStream, pieces};
 use crate::cluster::Directory;
 
 const PAGE: usize = 10_000;
@@ -65,7 +63,7 @@ impl ManifestWriter {
             && let Some(name) = earlier.iter().filter(|it| is_manifest(it)).max()
         {
             // An unreadable one costs only the times of earlier deletions.
-            let stored = Manifest::read(&*self.destination, name).await.ok();
+            let stored = document::read(&*self.destination, name).await.ok();
             self.last = stored.map(|it| (name.clone(), it));
         }
         if let Some((_, last)) = &self.last {
@@ -80,13 +78,7 @@ impl ManifestWriter {
         if is_current || earlier.contains(&name) {
             return Ok(());
         }
-        let copy = manifest.clone();
-        let bytes = spawn_blocking(move || copy.encode()).await??;
-        let file = BackupStream {
-            length: bytes.len() as u64,
-            pieces: pieces(Cursor::new(bytes)),
-        };
-        self.destination.write(&name, file, 0).await?;
+        document::write(&*self.destination, &name, manifest.clone()).await?;
         self.last = Some((name, manifest));
         for name in earlier {
             self.destination.delete(&name).await?;

@@ -169,11 +169,15 @@ impl HostShared {
         let mut verdict = HostVerdict::of(status);
         verdict.without_backup = self.backups.borrow().without_backup(status.groups.leader);
         verdict.backup_age = self.backups.borrow().age(now() / 1000);
+        verdict
+            .destination_marks
+            .clone_from(&self.backups.borrow().marks);
         verdict.unnamed_loss = self
             .unnamed_loss
             .borrow()
             .as_ref()
             .map(|file| file.display().to_string());
+        verdict.task_panic = self.recent.task_panic();
         verdict.tls_rejection = self.tls_rejection().map(|event| event.text);
         if let Some(directory) = &self.directory {
             directory.complete_verdict(status, &mut verdict);

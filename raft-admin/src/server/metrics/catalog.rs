@@ -67,7 +67,7 @@ pub(super) async fn measure(api: &Api) -> Result<Vec<Metric>, StopReason> {
         group.as_ref().map(of_verdict).unwrap_or_default(),
         of_backups(
             &api.lone()
-                .map(|it| *it.backups.borrow())
+                .map(|it| it.backups.borrow().clone())
                 .unwrap_or_default(),
         ),
     ];

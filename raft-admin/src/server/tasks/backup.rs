@@ -10,7 +10,9 @@ use crate::api::now;
 use crate::backup::BackupConfig;
 use crate::backup::manifest::{Layout, Manifest};
 use crate::backup::manifest_writer::ManifestWriter;
+use crate::backup::marks::{Mark, MarkName, MarkWriter};
 use crate::backup::schedule::{Round, Schedule};
+use crate::cluster::HostState;
 use crate::replicas::Replicas;
 use crate::server::state::Admin;
 
@@ -25,6 +27,7 @@ const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
 pub(super) async fn run(weak: Weak<Admin>, config: BackupConfig) {
     let mut schedule = None;
     let mut manifests = None;
+    let mut marks = None;
     let mut failures = 0_u32;
     while let Some(admin) = when_it_may_lead(&weak).await {
         let restores = restores_revision(&weak);
@@ -34,7 +37,10 @@ pub(super) async fn run(weak: Weak<Admin>, config: BackupConfig) {
             return;
         };
         let backups = report(&admin, round, began / 1000);
-        let manifest = Box::pin(write_manifest(&admin, &config, &mut manifests));
+        let manifest = Box::pin(async {
+            write_manifest(&admin, &config, &mut manifests).await?;
+            write_mark(&admin, &config, &mut marks).await
+        });
         let Some(manifest) = admin.while_running(manifest).await else {
             return;
         };
@@ -59,9 +65,11 @@ pub(super) async fn run(weak: Weak<Admin>, config: BackupConfig) {
     }
 }
 
-/// A number that changes with each step of a restore. `None` without a cluster directory.
+/// A number that changes with each step of a restore. `None` if the API is dropped.
 fn restores_revision(admin: &Weak<Admin>) -> Option<u64> {
-    Some(admin.upgrade()?.directory.as_ref()?.restores().revision())
+    let admin = admin.upgrade()?;
+    let revision = admin.directory.as_ref().map(|it| it.restores().revision());
+    Some(revision.unwrap_or(admin.backups.borrow().restored_at))
 }
 
 async fn until_restored(admin: &Weak<Admin>, since: Option<u64>) {
@@ -80,11 +88,25 @@ async fn when_it_may_lead(admin: &Weak<Admin>) -> Option<Arc<Admin>> {
         Replicas::Lone(node) => node.watch(),
         Replicas::Hosted(_) => return admin.upgrade(),
     };
+    if leadership.borrow().leader == Some(id) {
+        return admin.upgrade();
+    }
+
+    // A new leader is neither overdue for its time as a follower, nor failing because it once was.
+    admin.upgrade()?.backups.send_modify(|meter| {
+        meter.round_ended = None;
+        meter.groups_failed = 0;
+    });
     leadership
         .wait_for(|now| now.leader == Some(id))
         .await
         .ok()?;
-    admin.upgrade()
+
+    let admin = admin.upgrade()?;
+    admin
+        .backups
+        .send_modify(|meter| meter.round_ended = Some(Instant::now()));
+    Some(admin)
 }
 
 async fn round(
@@ -102,6 +124,7 @@ async fn round(
             schedule.insert(new)
         }
     };
+    schedule.restored_at = admin.backups.borrow().restored_at;
     schedule.round(&admin.replicas, || now() / 1000).await
 }
 
@@ -126,6 +149,43 @@ async fn write_manifest(
     writer.update(directory, admin.id.get(), empty).await
 }
 
+async fn write_mark(
+    admin: &Admin,
+    config: &BackupConfig,
+    writer: &mut Option<MarkWriter>,
+) -> io::Result<()> {
+    let Some(directory) = &admin.directory else {
+        return Ok(());
+    };
+    let report = directory.report().await;
+    // The new cluster that is about to be restored from this destination has no groups.
+    let Some(id) = report.group.filter(|_| report.groups > 0) else {
+        admin.backups.send_modify(|meter| meter.marks.clear());
+        return Ok(());
+    };
+
+    let name = MarkName {
+        cluster: admin.cluster.to_string(),
+        directory: id,
+        host: admin.id.get(),
+        time: now(),
+    };
+    let hosts = report
+        .hosts
+        .iter()
+        .filter(|it| matches!(it.state, HostState::Active | HostState::Leaving))
+        .map(|it| it.id)
+        .collect();
+
+    let writer = match writer {
+        Some(writer) => writer,
+        None => writer.insert(MarkWriter::new(config)?),
+    };
+    let seen = writer.update(name, Mark { hosts }).await?;
+    admin.backups.send_modify(|meter| meter.marks = seen);
+    Ok(())
+}
+
 /// Records a round that `began` at this time, in seconds since 1970. The error describes its failures.
 fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), String> {
     admin.backups.send_modify(|meter| {
@@ -135,17 +195,16 @@ fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), Str
     });
     let round = round.map_err(|error| error.to_string())?;
 
-    let is_lone = admin.replicas.is_lone();
     if let Some(location) = round.location {
         tracing::info!(node = %admin.id, groups = round.written, %location, "wrote and verified a scheduled backup");
-        let text = match is_lone {
-            true => location,
-            false => format!("groups backed up and verified: {}", round.written),
+        let text = match round.written {
+            1 => location,
+            count => format!("groups backed up and verified: {count}"),
         };
         admin.recent.add(admin.id.get(), "backup_written", text);
     }
 
-    let newest = match is_lone {
+    let newest = match admin.replicas.is_lone() {
         true => round.newest,
         // The backup of an idle group is current, however old it is.
         false => (round.failed == 0).then_some(began),
@@ -154,12 +213,9 @@ fn report(admin: &Admin, round: io::Result<Round>, began: u64) -> Result<(), Str
         .backups
         .send_modify(|meter| meter.newest = newest.or(meter.newest));
 
-    let failure = round.failure.map(|first| match is_lone {
-        true => first,
-        false => format!(
-            "backups that failed, and will be retried: {}, such as {first}",
-            round.failed
-        ),
+    let failure = round.failure.map(|first| match round.failed {
+        1 => first,
+        count => format!("backups that failed, and will be retried: {count}, such as {first}"),
     });
     failure.or(round.retention_failure).map_or(Ok(()), Err)
 }
