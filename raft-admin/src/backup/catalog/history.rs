@@ -1,11 +1,19 @@
-//! Chooses among the backups of a name. A name has several histories if it was deleted or lost, and then created again.
+//! Chooses among the backups of a name. In one cluster, a name has several histories if it was deleted or lost, and then created again.
+
+use std::collections::BTreeMap;
 
 use super::store::Location;
 use crate::backup::manifest::SavedGroup;
+use crate::cluster::Subject;
+
+/// The histories of each name.
+pub(crate) type Histories = BTreeMap<Subject, Vec<History>>;
 
 /// The backups of one group, which its id and its bootstrap id identify.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct History {
+    /// The id of its cluster's first cluster directory. `None` if no manifest lists the group.
+    pub(crate) cluster: Option<u64>,
     pub(crate) group: SavedGroup,
     pub(crate) is_destroyed: bool,
     pub(crate) backups: Vec<Backup>,
@@ -43,7 +51,7 @@ impl History {
     }
 
     /// Whether the backup's state comes from a restore, and so continues the name's earlier histories.
-    fn continues(&self, backup: &Backup) -> bool {
+    pub(super) fn continues(&self, backup: &Backup) -> bool {
         self.group
             .restored_at
             .is_some_and(|index| backup.index >= index)
@@ -58,7 +66,7 @@ impl History {
     }
 }
 
-/// The backup of a name at a time, or the newest one. A name that `is_asked_for` is restored although it was deleted.
+/// The backup of a name in one cluster: that at a time, or the newest one. A name that `is_asked_for` is restored although it was deleted.
 pub(crate) fn choose(histories: &[History], at: Option<u64>, is_asked_for: bool) -> Choice<'_> {
     let mut candidates: Vec<_> = histories
         .iter()

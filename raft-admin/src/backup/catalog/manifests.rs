@@ -1,15 +1,18 @@
-//! Combines the manifests of one cluster.
+//! Combines the manifests of the clusters that have one name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 
 use super::history::History;
 use super::store::Store;
+use crate::backup::document;
 use crate::backup::file::Header;
-use crate::backup::manifest::{Layout, Manifest, PREFIX, SavedGroup, is_manifest};
+use crate::backup::manifest::{Layout, Manifest, PREFIX, SavedGroup, directory_of, is_manifest};
 
 /// A running schedule replaces its manifest, so a listed one may be gone when it is read.
 const LISTINGS_MAX: usize = 5;
+/// Stands for the cluster directory of a manifest whose name has none, such as that of `raftctl backup`.
+pub(super) const UNKNOWN_DIRECTORY: u64 = 0;
 
 #[derive(Default)]
 pub(crate) struct Manifests {
@@ -24,13 +27,23 @@ pub(crate) struct Manifests {
     pub(crate) is_incomplete: bool,
     /// The reason for each manifest that is corrupt.
     pub(crate) unreadable: Vec<String>,
-    /// By id and bootstrap id, without backups.
-    groups: BTreeMap<(u64, Option<String>), History>,
+    /// The [cluster](History::cluster) of each cluster directory.
+    clusters: BTreeMap<u64, u64>,
+    /// By id, bootstrap id and cluster, without backups.
+    groups: BTreeMap<(u64, Option<String>, u64), History>,
     /// The groups of [`Layout::Files`].
     single_files: BTreeMap<u64, SavedGroup>,
 }
 
 impl Manifests {
+    /// No manifests. Only the backups of `cluster` count, if it is given.
+    pub(super) fn none(cluster: Option<&str>) -> Self {
+        Self {
+            cluster: cluster.map(str::to_owned),
+            ..Self::default()
+        }
+    }
+
     pub(super) async fn read(store: &Store, preferred: Option<&str>) -> io::Result<Self> {
         for _ in 1..LISTINGS_MAX {
             match Self::read_once(store, preferred).await {
@@ -47,13 +60,10 @@ impl Manifests {
             None => store.root.list(PREFIX).await?,
         };
 
-        let mut all = Self {
-            cluster: preferred.map(str::to_owned),
-            ..Self::default()
-        };
+        let mut all = Self::none(preferred);
         let mut found = Vec::new();
         for name in names.iter().filter(|it| is_manifest(it)) {
-            match Manifest::read(&*store.root, name).await {
+            match document::read::<Manifest>(&*store.root, name).await {
                 Ok(manifest) => found.push((name, manifest)),
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
                     all.unreadable.push(format!("{name}: {error}"));
@@ -76,14 +86,19 @@ impl Manifests {
             )));
         }
 
-        for (_, manifest) in found {
-            all.add(manifest);
+        let found: Vec<_> = found
+            .into_iter()
+            .map(|(name, it)| (directory_of(name).unwrap_or(UNKNOWN_DIRECTORY), it))
+            .collect();
+        all.clusters = clusters_of(&found);
+        for (directory, manifest) in found {
+            all.add(all.cluster_of(directory).unwrap_or(directory), manifest);
         }
         Ok(all)
     }
 
     /// Adds a manifest that is later than all before.
-    fn add(&mut self, manifest: Manifest) {
+    fn add(&mut self, cluster: u64, manifest: Manifest) {
         if manifest.layout == Layout::Files {
             self.requested_at = Some(manifest.created_at.clone());
             self.single_files
@@ -98,8 +113,9 @@ impl Manifests {
             for group in groups {
                 let known = self
                     .groups
-                    .entry((group.id, group.bootstrap_id.clone()))
+                    .entry((group.id, group.bootstrap_id.clone(), cluster))
                     .or_default();
+                known.cluster = Some(cluster);
                 known.is_destroyed = is_destroyed;
                 // A rebuilt cluster directory may know less.
                 known.group = SavedGroup {
@@ -118,9 +134,14 @@ impl Manifests {
     /// The groups that have had this id.
     pub(crate) fn of_group(&self, id: u64) -> impl Iterator<Item = &History> {
         self.groups
-            .range((id, None)..)
+            .range((id, None, 0)..)
             .map(|(_, it)| it)
             .take_while(move |it| it.group.id == id)
+    }
+
+    /// The [cluster](History::cluster) of a cluster directory. `None` if that has no manifest here.
+    pub(super) fn cluster_of(&self, directory: u64) -> Option<u64> {
+        self.clusters.get(&directory).copied()
     }
 
     /// The group, if its backup is a file beside the manifest.
@@ -131,5 +152,63 @@ impl Manifests {
     /// Whether a backup is of this cluster.
     pub(super) fn covers(&self, header: &Header) -> bool {
         self.cluster.is_none() || self.cluster == header.backup.cluster.map(|it| it.to_string())
+    }
+}
+
+/// The cluster of each cluster directory, for manifests in the order of their times. A rebuilt cluster directory has a new id, and
+/// groups with the same bootstrap ids as before. A restore into a different cluster, in contrast, draws new ones.
+fn clusters_of(manifests: &[(u64, Manifest)]) -> BTreeMap<u64, u64> {
+    let mut clusters = BTreeMap::<u64, u64>::new();
+    let mut first_listed_by = BTreeMap::new();
+
+    for (directory, manifest) in manifests {
+        let mut related = BTreeSet::from([*directory]);
+        for group in manifest.groups.iter().chain(&manifest.destroyed) {
+            if let Some(bootstrap_id) = &group.bootstrap_id {
+                let first = first_listed_by.entry((group.id, bootstrap_id));
+                related.insert(*first.or_insert(*directory));
+            }
+        }
+
+        let known: BTreeSet<u64> = related
+            .iter()
+            .filter_map(|it| clusters.get(it).copied())
+            .collect();
+        let merged = known.first().copied().unwrap_or(*directory);
+        for cluster in clusters.values_mut().filter(|it| known.contains(it)) {
+            *cluster = merged;
+        }
+        clusters.insert(*directory, merged);
+    }
+    clusters
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listing(bootstrap_ids: &[Option<&str>]) -> Manifest {
+        let mut manifest = Manifest::new("ab".into(), None, Layout::Scheduled, 0);
+        manifest
+            .groups
+            .extend(bootstrap_ids.iter().map(|it| SavedGroup {
+                bootstrap_id: it.map(str::to_owned),
+                ..SavedGroup::default()
+            }));
+        manifest
+    }
+
+    #[test]
+    fn cluster_directories_with_a_group_in_common_are_of_one_cluster() {
+        let manifests = [
+            (7, listing(&[Some("a"), None])),
+            (5, listing(&[Some("b"), None])),
+            (3, listing(&[Some("a"), Some("c")])),
+            (4, listing(&[Some("c")])),
+        ];
+        assert_eq!(
+            clusters_of(&manifests),
+            BTreeMap::from([(7, 7), (5, 5), (3, 7), (4, 7)])
+        );
     }
 }

@@ -1,11 +1,15 @@
 //! Finds the backups of a cluster in a folder or a bucket.
 //!
 //! The files are the authority: each one names its group, its bootstrap id and its time. The manifests add how a group was placed,
-//! and whether it was deleted or restored. A destination has one for each cluster directory that has written to it, and all count.
+//! whether it was deleted or restored, and in which cluster. A destination has one for each cluster directory that has written to it.
+//!
+//! The schedule of lone nodes writes no manifest, and no folder for its one group.
 
 mod history;
 mod manifests;
+mod parts;
 mod scan;
+mod source;
 mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,16 +18,18 @@ use std::path::Path;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
-pub(crate) use self::history::{Backup, Choice, History, choose};
+pub(crate) use self::history::{Backup, Choice, Histories, History, choose};
 pub(crate) use self::manifests::Manifests;
+use self::parts::Part;
 pub(crate) use self::scan::Depth;
 use self::scan::{Scan, bootstrap_of};
-pub(crate) use self::store::SOURCE_HELP;
+pub(crate) use self::source::{Question, Running, Source, Wish};
 use self::store::Store;
+pub(crate) use self::store::{SOURCE_HELP, has_scheduled_backups, is_source};
 use super::file::Header;
 use super::manifest::SavedGroup;
+use super::name::group_of;
 use super::stream::Pieces;
-use crate::cluster::Subject;
 
 /// The number of groups whose files are read at the same time.
 const READS_MAX: usize = 64;
@@ -33,8 +39,11 @@ pub(crate) const NO_BACKUP: &str = "the folder has no backup of it: use a differ
 pub(crate) struct Catalog {
     store: Store,
     pub(crate) manifests: Manifests,
+    pub(crate) parts: Vec<Part>,
     /// The groups that have a folder of scheduled backups.
     folders: BTreeSet<u64>,
+    /// The files of lone nodes, by group.
+    at_root: BTreeMap<u64, Vec<String>>,
     /// The id and the label of every group in a manifest or a folder.
     pub(crate) groups: BTreeSet<(u64, String)>,
 }
@@ -55,6 +64,8 @@ impl Catalog {
                 .iter()
                 .filter_map(|it| it.strip_prefix('g')?.parse().ok())
                 .collect(),
+            at_root: BTreeMap::new(),
+            parts: Part::find_all(&store, &manifests).await?,
             manifests,
             store,
         };
@@ -63,35 +74,75 @@ impl Catalog {
         let unlisted = catalog
             .folders
             .iter()
-            .filter(|id| catalog.manifests.of_group(**id).next().is_none())
-            .map(|id| (*id, Depth::Latest(None)));
-        let found = catalog.histories(unlisted.collect()).await?;
-        let found = found.into_values().flatten();
-        catalog
-            .groups
-            .extend(found.map(|it| (it.group.id, it.group.label)));
+            .copied()
+            .filter(|id| catalog.manifests.of_group(*id).next().is_none())
+            .collect();
+        catalog.add_groups(unlisted).await?;
 
         if catalog.groups.is_empty() && catalog.manifests.created_at.is_none() {
-            let reason = catalog.manifests.unreadable.pop().unwrap_or_else(|| {
-                "it has no manifest, and no scheduled backups of this cluster's hosts: name a different folder, or one file and its --group".to_owned()
-            });
-            return Err(io::Error::other(reason));
+            return catalog.with_files_of_lone_nodes().await;
         }
         Ok(catalog)
     }
 
+    /// As [`Self::open`], but ignores all that hosts have written into the source.
+    pub(crate) async fn of_lone_nodes(source: &Path, cluster: Option<&str>) -> io::Result<Self> {
+        let empty = Self {
+            store: Store::open(source)?,
+            manifests: Manifests::none(cluster),
+            parts: Vec::new(),
+            folders: BTreeSet::new(),
+            at_root: BTreeMap::new(),
+            groups: BTreeSet::new(),
+        };
+        empty.with_files_of_lone_nodes().await
+    }
+
+    /// Fails if there are none.
+    async fn with_files_of_lone_nodes(mut self) -> io::Result<Self> {
+        for file in self.store.root.list("").await? {
+            if let Some(id) = group_of(&file) {
+                self.at_root.entry(id).or_default().push(file);
+            }
+        }
+        let ids = self.at_root.keys().copied().collect();
+        self.add_groups(ids).await?;
+        if !self.groups.is_empty() {
+            return Ok(self);
+        }
+
+        let has_others = !self.at_root.is_empty() || !self.folders.is_empty();
+        let reason = if has_others && self.manifests.cluster.is_some() {
+            "it has no backups of this cluster. To copy those of a different one, add --any-cluster"
+        } else {
+            "it has no manifest, and no scheduled backups: name a different folder, or one file"
+        };
+        let unreadable = self.manifests.unreadable.pop();
+        Err(io::Error::other(unreadable.as_deref().unwrap_or(reason)))
+    }
+
+    /// Adds the groups with these ids that the files show.
+    async fn add_groups(&mut self, ids: Vec<u64>) -> io::Result<()> {
+        let wanted = ids.into_iter().map(|id| (id, Depth::Latest(None)));
+        let found = self.histories(wanted.collect()).await?;
+
+        let found = found.into_values().flatten();
+        self.groups
+            .extend(found.map(|it| (it.group.id, it.group.label)));
+        Ok(())
+    }
+
     /// The histories of the groups with these ids.
-    pub(crate) async fn histories(
-        &self,
-        groups: BTreeMap<u64, Depth>,
-    ) -> io::Result<BTreeMap<Subject, Vec<History>>> {
+    pub(crate) async fn histories(&self, groups: BTreeMap<u64, Depth>) -> io::Result<Histories> {
         let mut scans = stream::iter(groups)
             .map(|(id, depth)| {
-                Scan::new(&self.store, &self.manifests, id).run(self.folders.contains(&id), depth)
+                let has_folder = self.folders.contains(&id);
+                let at_root = self.at_root.get(&id).map_or(&[][..], Vec::as_slice);
+                Scan::new(&self.store, &self.manifests, id).run(has_folder, at_root, depth)
             })
             .buffered(READS_MAX);
 
-        let mut histories = BTreeMap::<Subject, Vec<History>>::new();
+        let mut histories = Histories::new();
         while let Some(found) = scans.try_next().await? {
             for history in found {
                 histories
@@ -103,6 +154,14 @@ impl Catalog {
         Ok(histories)
     }
 
+    /// The first line of a backup. `None` if it cannot be read.
+    pub(crate) async fn header(&self, backup: &Backup) -> Option<Header> {
+        let read = self
+            .store
+            .read(&backup.location, |it| it.header().is_some());
+        read.await.ok()?.header().cloned()
+    }
+
     /// Reads a whole backup, and checks that it is intact and of this group.
     pub(crate) async fn verify(&self, group: &SavedGroup, backup: &Backup) -> io::Result<Header> {
         let verified = async {
@@ -110,7 +169,7 @@ impl Catalog {
             let hosted = verifier.hosted();
             let header = verifier.finish()?;
 
-            let is_same_state = if backup.location.folder.is_some() {
+            let is_same_state = if backup.location.is_scheduled() {
                 group.bootstrap_id == bootstrap_of(&header)
             } else {
                 let checksum = self

@@ -1,5 +1,6 @@
 //! Lists the backups of a cluster by name and time.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -40,12 +41,16 @@ struct Row<'a> {
     time: String,
     group: u64,
     bootstrap_id: Option<&'a str>,
+    /// A value for `restore --from`. `None` if no manifest lists the group.
+    cluster: Option<String>,
     index: u64,
     /// `None` if the file's first line cannot be read.
     bytes: Option<u64>,
     is_deleted: bool,
     deleted_by: Option<String>,
     file: String,
+    #[serde(skip)]
+    is_of_lone_node: bool,
 }
 
 impl Backups {
@@ -58,6 +63,9 @@ impl Backups {
         let catalog = Catalog::open(&self.source, None).await.or_fail(cannot)?;
         for reason in &catalog.manifests.unreadable {
             complain(format_args!("warning: {}", printable::line(reason)));
+        }
+        for part in &catalog.parts {
+            complain(format_args!("warning: {}", part.warning()));
         }
 
         let all = catalog
@@ -83,8 +91,9 @@ impl Backups {
         }
 
         let mut table = Table::new(["name", "time", "bytes", "id", "bootstrap id", "note"]);
+        let clusters = BTreeSet::from_iter(backups.iter().filter_map(|it| it.cluster.clone()));
         for row in backups {
-            table.row(row.cells());
+            table.row(row.cells(clusters.len() > 1));
         }
         say_text(&table);
         Ok(())
@@ -99,6 +108,7 @@ impl<'a> Row<'a> {
             time: rfc3339(backup.time),
             group: group.id,
             bootstrap_id: group.bootstrap_id.as_deref(),
+            cluster: history.cluster.map(|it| it.to_string()),
             index: backup.index,
             bytes: backup.bytes,
             is_deleted: history.is_destroyed,
@@ -107,15 +117,23 @@ impl<'a> Row<'a> {
                 .filter(|_| history.is_destroyed)
                 .map(rfc3339),
             file: backup.location.to_string(),
+            is_of_lone_node: backup.location.is_of_lone_node(),
         }
     }
 
-    fn cells(self) -> [String; 6] {
+    fn cells(self, names_cluster: bool) -> [String; 6] {
         let note = match self.deleted_by {
             _ if self.bytes.is_none() => format!("cannot read {}", self.file),
             Some(time) => format!("deleted by {time}"),
             None if self.is_deleted => "deleted".to_owned(),
+            // Only that name tells the services apart that share a folder.
+            None if self.is_of_lone_node => self.file,
             None => String::new(),
+        };
+        let note = match self.cluster.filter(|_| names_cluster) {
+            Some(cluster) if note.is_empty() => format!("cluster {cluster}"),
+            Some(cluster) => format!("cluster {cluster}, {note}"),
+            None => note,
         };
 
         [

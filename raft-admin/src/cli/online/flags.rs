@@ -31,6 +31,8 @@ pub(super) struct ExtraFlags {
     pub(super) selection: Selection,
     pub(super) is_dry_run: bool,
     pub(super) at: Option<PointInTime>,
+    /// The cluster whose backups a restore takes.
+    pub(super) from: Option<String>,
     pub(super) cancels: bool,
 }
 
@@ -50,6 +52,7 @@ const GROUPS: &str = "raft-groups";
 const DRY_RUN: &str = "raft-dry-run";
 const JOURNAL: &str = "raft-journal";
 const AT: &str = "raft-at";
+const FROM: &str = "raft-from";
 pub(super) const CANCEL: &str = "raft-cancel";
 const WATCH: &str = "watch";
 
@@ -176,17 +179,22 @@ impl ExtraFlags {
     }
 
     /// The options of `restore` for a cluster.
-    pub(super) fn of_cluster_restore() -> [Arg; 3] {
+    pub(super) fn of_cluster_restore() -> [Arg; 4] {
         [
             Arg::new(AT)
                 .long("at")
                 .value_name("TIME")
                 .value_parser(value_parser!(PointInTime))
                 .conflicts_with(RAW)
-                .help("On hosts: restore each group's last backup at or before this time, such as 2026-03-01T14:30:00Z, or `latest`. `backups` lists the times"),
+                .help("Restore each group's last backup at or before this time, such as 2026-03-01T14:30:00Z, or `latest`. `backups` lists the times"),
+            Arg::new(FROM)
+                .long("from")
+                .value_name("ID")
+                .conflicts_with_all([GROUP, RAW])
+                .help("Take the backups of this cluster, if several with the same name have written into the destination. The command then lists their ids"),
             flag(CANCEL)
                 .long("cancel")
-                .conflicts_with_all([GROUP, AT, RAW])
+                .conflicts_with_all([GROUP, AT, FROM, RAW])
                 .help("On hosts: give up the groups that unfinished restores have left, so that clients can use their names again"),
             Arg::new(JOURNAL)
                 .long("journal")
@@ -202,7 +210,6 @@ impl ExtraFlags {
         let flags = [
             ("--dry-run", self.is_dry_run),
             ("--groups", self.selection.is_given()),
-            ("--at", self.at.is_some()),
             ("--cancel", self.cancels),
         ];
         flags
@@ -274,6 +281,7 @@ impl FromArgMatches for ExtraFlags {
             ),
             is_dry_run: is_set(DRY_RUN),
             at: matches.try_get_one(AT).ok().flatten().copied(),
+            from: matches.try_get_one(FROM).ok().flatten().cloned(),
             cancels: is_set(CANCEL),
         })
     }

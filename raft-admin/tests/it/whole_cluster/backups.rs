@@ -323,10 +323,10 @@ async fn scheduled_backups_restore_a_cluster_and_on_request_a_destroyed_tenant()
     assert_eq!(site.state("acme").await, "second state");
     assert_eq!(site.directory().find("globex").await.unwrap(), None);
 
-    // The new cluster writes into the same folders.
+    // The new cluster writes into the same folders, so each of the two has a backup of the tenant there.
     let id = site.set("acme", "third state").await;
     await_file(&site, &format!("saved/g{id}"), "third state").await;
-    site.run("inspect saved", 0, "intact: 1 of 1").await;
+    site.run("inspect saved", 0, "intact: 2 of 2").await;
     let restore = format!("restore saved/{manifest} --yes --groups");
     site.run(&format!("{restore} name=*"), 0, "1 of 1").await;
     assert_eq!(site.state("acme").await, "second state");

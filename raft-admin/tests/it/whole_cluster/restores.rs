@@ -1,4 +1,4 @@
-//! Restores by name and time, and the reservations of unfinished ones.
+//! Restores among several names, and the reservations of unfinished ones. `scheduled_backups` has the rules for one group.
 
 use std::fs;
 use std::time::{Duration, SystemTime};
@@ -12,7 +12,7 @@ use crate::host_directories::write;
 use crate::site::Site;
 
 /// One host with a schedule, which has saved these tenants. The state of each is `old NAME`.
-async fn with_schedule(names: &[&str]) -> Site {
+pub(super) async fn with_schedule(names: &[&str]) -> Site {
     let mut site = Site::on_files();
     scheduled(&mut site);
     site.start(&[1]).await;
@@ -24,7 +24,7 @@ async fn with_schedule(names: &[&str]) -> Site {
 }
 
 /// Sets the state of a tenant, and returns the time of its backup once that second is over.
-async fn save(site: &Site, name: &str, state: &str) -> String {
+pub(super) async fn save(site: &Site, name: &str, state: &str) -> String {
     let id = site.set(name, state).await;
     await_file(site, &format!("saved/g{id}"), state).await;
     await_file(site, "saved", &site.record(id).await.bootstrap_id.unwrap()).await;
@@ -49,37 +49,6 @@ async fn save(site: &Site, name: &str, state: &str) -> String {
 async fn lose_everything(site: &mut Site) {
     site.stop(&[1]).await;
     site.start(&[2]).await;
-}
-
-#[tokio::test]
-async fn a_tenant_goes_back_to_the_time_that_the_dry_run_names() {
-    let site = with_schedule(&[]).await;
-    let good = save(&site, "acme", "good state").await;
-    let bad = save(&site, "acme", "bad state").await;
-
-    site.run(
-        "restore saved --groups acme",
-        0,
-        &format!("restored to {bad}"),
-    )
-    .await;
-    site.run(
-        "restore saved --groups acme --at 2020-01-01T00:00:00Z --yes",
-        1,
-        "choose a later time",
-    )
-    .await;
-    site.run(
-        "restore saved --at 2020-01-01T00:00:00Z --yes",
-        1,
-        "nothing was done",
-    )
-    .await;
-
-    let restore = format!("restore saved --groups acme --at {good}");
-    site.run(&restore, 0, &format!("restored to {good}")).await;
-    site.run(&format!("{restore} --yes"), 0, "1 of 1").await;
-    assert_eq!(site.state("acme").await, "good state");
 }
 
 #[tokio::test]
@@ -127,8 +96,7 @@ async fn a_tenant_that_a_client_has_created_after_the_loss_does_not_pass_for_the
     lose_everything(&mut site).await;
     save(&site, "acme", "the successor").await;
 
-    site.run("restore saved --yes", 1, &format!("`--at {last}`"))
-        .await;
+    site.run("restore saved --yes", 1, "`--from ID`").await;
     site.run(&format!("restore saved --at {last} --yes"), 0, "2 of 2")
         .await;
     assert_eq!(site.state("acme").await, "old acme");
@@ -247,29 +215,6 @@ async fn a_corrupt_backup_leaves_its_group_serving() {
     site.run("restore saved --yes", 1, "corrupt").await;
     assert_eq!(site.state("acme").await, "acme");
     assert_eq!(site.directory().report().await.restores, []);
-}
-
-#[cfg(feature = "s3")]
-#[tokio::test]
-async fn s3_backups_are_listed_and_restored_straight_from_the_bucket() {
-    let mut site = with_schedule(&["acme"]).await;
-    lose_everything(&mut site).await;
-
-    let endpoint = super::bucket::serve(site.place.path("")).await;
-    let config = format!(
-        "[backup.s3]\nbucket = 'bucket'\nprefix = 'saved'\nendpoint = '{endpoint}'\nregion = 'test'\n\
-         access_key_id = 'id'\nsecret_access_key = 'secret'"
-    );
-    fs::write(site.place.path("2.toml"), config).unwrap();
-
-    let mut list = crate::common::raftctl("backups s3://bucket/saved");
-    list.env("AWS_ENDPOINT_URL_S3", &endpoint)
-        .env("AWS_ACCESS_KEY_ID", "id")
-        .env("AWS_SECRET_ACCESS_KEY", "secret");
-    crate::common::says(&crate::common::output_of(list).await, 0, "acme");
-
-    site.run("restore 2.toml --yes", 0, "1 of 1").await;
-    assert_eq!(site.state("acme").await, "old acme");
 }
 
 impl Site {

@@ -1,20 +1,30 @@
 //! Describes and verifies the backup of a cluster.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::backup::catalog::{Catalog, Choice, Depth, NO_BACKUP, choose};
+use crate::backup::catalog::{
+    Backup, Catalog, Choice, Depth, History, NO_BACKUP, choose, has_scheduled_backups,
+};
+use crate::backup::manifest;
+use crate::backup::manifest::SavedGroup;
 use crate::backup::name::time_span;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::Candidate;
 use crate::cli::runtime::block_on;
-use crate::cli::terminal::{Table, say_text};
+use crate::cli::terminal::{Table, complain, say_text};
+
+/// Whether the backups of a cluster or a schedule are at `path`.
+pub(super) fn is_at(path: &Path) -> bool {
+    manifest::is_at(path) || has_scheduled_backups(path)
+}
 
 pub(super) fn inspect(path: &Path, as_json: bool) -> Result<(), Failure> {
     block_on(|| verify_newest(path, as_json))?
 }
 
-/// Verifies the newest backup of each group that was not deleted.
+/// Verifies the newest backup of each group that was not deleted, in each cluster that has written here.
 async fn verify_newest(path: &Path, as_json: bool) -> Result<(), Failure> {
     let cannot = || path.display().to_string();
     let catalog = Catalog::open(path, None).await.or_fail(cannot)?;
@@ -24,14 +34,10 @@ async fn verify_newest(path: &Path, as_json: bool) -> Result<(), Failure> {
         .map(|(id, _)| (*id, Depth::Latest(None)));
     let histories = catalog.histories(all.collect()).await.or_fail(cannot)?;
 
-    let chosen: Vec<_> = histories
-        .values()
-        .filter_map(|of_name| match choose(of_name, Some(u64::MAX), false) {
-            Choice::Backup(history, backup) => Some((&history.group, Some(backup))),
-            Choice::Nothing => Some((&of_name.iter().find(|it| !it.is_destroyed)?.group, None)),
-            Choice::Deleted(_) | Choice::Ambiguous(..) => None,
-        })
-        .collect();
+    let chosen: Vec<_> = histories.values().flat_map(|it| newest(it)).collect();
+    for part in &catalog.parts {
+        complain(format_args!("warning: {}", part.warning()));
+    }
 
     let manifests = &catalog.manifests;
     if !as_json {
@@ -41,7 +47,7 @@ async fn verify_newest(path: &Path, as_json: bool) -> Result<(), Failure> {
             .or(manifests.cluster.as_ref());
         let times = chosen
             .iter()
-            .filter_map(|(_, backup)| backup.map(|it| it.time));
+            .filter_map(|(_, backup)| backup.as_ref().map(|it| it.time));
         let destroyed = manifests.all().filter(|it| it.is_destroyed).count();
 
         let mut table = Table::plain();
@@ -58,7 +64,7 @@ async fn verify_newest(path: &Path, as_json: bool) -> Result<(), Failure> {
     for (group, backup) in chosen {
         let verified = match backup {
             Some(backup) => catalog
-                .verify(group, backup)
+                .verify(&group, &backup)
                 .await
                 .map_err(|error| Failure::of(&error)),
             None => Err(Failure::new(NO_BACKUP)),
@@ -76,4 +82,25 @@ async fn verify_newest(path: &Path, as_json: bool) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+/// The newest backup of a name in each cluster. A group without any counts only if no cluster has one.
+fn newest(of_name: &[History]) -> Vec<(SavedGroup, Option<Backup>)> {
+    // Where no manifest tells the cluster, each group may be of a different one.
+    let identity = |it: &History| it.cluster.ok_or_else(|| it.group.bootstrap_id.clone());
+
+    let mut found = Vec::new();
+    for cluster in BTreeSet::from_iter(of_name.iter().map(identity)) {
+        let own = of_name.iter().filter(|it| identity(it) == cluster);
+        let own = Vec::from_iter(own.cloned());
+        if let Choice::Backup(history, backup) = choose(&own, Some(u64::MAX), false) {
+            found.push((history.group.clone(), Some(backup.clone())));
+        }
+    }
+
+    if of_name.iter().all(|it| it.backups.is_empty()) {
+        let live = of_name.iter().find(|it| !it.is_destroyed);
+        found.extend(live.map(|it| (it.group.clone(), None)));
+    }
+    found
 }

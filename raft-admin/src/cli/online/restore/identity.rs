@@ -19,6 +19,7 @@ pub(super) fn of_folder(source: &Path, manifests: &Manifests, flags: &ExtraFlags
         options.push(format!("--groups {}", quoted(&term)));
     }
     options.extend(flags.at.map(|at| format!("--at {at}")));
+    options.extend(flags.from.iter().map(|id| format!("--from {}", quoted(id))));
 
     let identity = [
         manifests.cluster.as_deref().unwrap_or_default(),

@@ -9,11 +9,11 @@ use super::cancel::give_up;
 use super::dropped_fields::Loader;
 use super::identity;
 use super::plan::{Job, Plan, candidate};
+use super::readiness::check_voters;
 use super::reservations::Reservations;
 use super::unreserved;
 use super::work::{Mode, Work};
 use crate::backup::catalog::Catalog;
-use crate::backup::name::time_span;
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::online::client::{PAUSE, Session};
@@ -21,6 +21,7 @@ use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Inventory;
 use crate::cli::terminal::{complain, say_text};
+use crate::cli::time::{self, PointInTime};
 use crate::cluster::{NewRestore, RestoreStep, UPGRADE_NEEDED};
 
 /// A host that has just joined passes for one of an earlier release until it has told its version.
@@ -62,6 +63,17 @@ pub(crate) async fn restore(
         ));
     }
 
+    // A continued restore has changed groups already, and each further one that it restores serves again.
+    if !is_continued {
+        Box::pin(check_voters(&inventory, &catalog, &plan.jobs)).await?;
+    }
+    if !session.is_for_program() {
+        let at = flags.at.and_then(PointInTime::note);
+        for note in plan.source.note.iter().chain(&at) {
+            complain(format_args!("{note}"));
+        }
+    }
+
     let mode = if is_confirmed {
         reserve(reservations.as_ref(), &new, &plan).await?
     } else {
@@ -71,7 +83,7 @@ pub(crate) async fn restore(
         complain(format_args!("warning: {}", unreserved::WARNING));
     }
 
-    let times = time_span(
+    let times = time::span(
         plan.jobs
             .iter()
             .filter_map(|job| Some(job.backup.as_ref()?.time)),
@@ -91,6 +103,7 @@ pub(crate) async fn restore(
     let work = Work {
         inventory: &inventory,
         catalog: &catalog,
+        source: &plan.source,
         mode,
         loader: loader.as_ref(),
     };
@@ -123,9 +136,12 @@ async fn open(session: &Session<'_>, fleet: &Fleet, source: &Path) -> Result<Cat
         .answering()
         .next()
         .map(|(host, _)| host.cluster.as_str());
-    let catalog = Catalog::open(source, own)
-        .await
-        .or_fail(|| format!("cannot restore {}", source.display()))?;
+    let opened = match Catalog::open(source, own).await {
+        // Without a manifest, only the files name the other cluster.
+        Err(_) if session.overrides().any_cluster => Catalog::open(source, None).await,
+        opened => opened,
+    };
+    let catalog = opened.or_fail(|| format!("cannot restore {}", source.display()))?;
 
     if let Some(cluster) = &catalog.manifests.cluster
         && fleet.answering().any(|(host, _)| host.cluster != *cluster)
@@ -221,6 +237,11 @@ fn tally_of(plan: &Plan<'_>, catalog: &Catalog, done_before: usize) -> Tally {
 
     for (reason, groups) in &plan.warnings {
         tally.warn(&format!("these groups {reason}: {}", some_of(groups)));
+    }
+    for part in &catalog.parts {
+        if plan.source.includes(part.cluster) {
+            tally.warn(&part.warning());
+        }
     }
     for reason in &catalog.manifests.unreadable {
         tally.warn(&format!(

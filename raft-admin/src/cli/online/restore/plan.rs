@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::backup::catalog::{Backup, Catalog, Choice, Depth, History, choose};
+use crate::api::{Extended, NodeReport};
+use crate::backup::catalog::{
+    Backup, Catalog, Choice, Depth, Histories, History, Question, Running, Source, Wish, choose,
+};
 use crate::backup::manifest::SavedGroup;
 use crate::backup::name::rfc3339;
 use crate::cli::bulk::some_of;
@@ -10,10 +13,11 @@ use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::time::PointInTime;
-use crate::cluster::{GroupRecord, PendingGroup, Subject};
+use crate::cluster::{GroupRecord, LastRestore, PendingGroup, Subject};
 
 #[derive(Default)]
 pub(super) struct Plan<'a> {
+    pub(super) source: Source,
     pub(super) jobs: Vec<Job<'a>>,
     /// The groups that are left out or need the operator's attention, by the reason.
     pub(super) warnings: BTreeMap<&'static str, Vec<String>>,
@@ -72,6 +76,23 @@ impl<'a> Plan<'a> {
             history.group.restored_at = history.group.restored_at.or(last.map(|it| it.index));
         }
 
+        histories.retain(|subject, _| is_wanted(subject));
+        let is_named = |of_name: &[History]| {
+            of_name
+                .iter()
+                .any(|it| flags.selection.singles_out(candidate(&it.group)))
+        };
+        let running = running(inventory, &histories).await;
+        let question = Question {
+            running: &running,
+            from: flags.from.as_deref(),
+            wish: &|subject, of_name| Wish {
+                at: time_of(subject),
+                is_asked_for: is_named(of_name),
+            },
+        };
+        let source = question.narrow(&mut histories).map_err(Failure::new)?;
+
         // A name counts more than an id, because a name that was created again has a new one.
         let existing = BTreeMap::from_iter(
             inventory
@@ -81,12 +102,14 @@ impl<'a> Plan<'a> {
         );
 
         let mut plan = Self::default();
+        for group in &source.left_out {
+            plan.warn("are of a different cluster, and are left out", group);
+        }
+        plan.source = source;
+
         let mut ambiguous = Vec::new();
-        for (subject, of_name) in histories.iter().filter(|(it, _)| is_wanted(it)) {
-            let is_asked_for = pending.is_some()
-                || of_name
-                    .iter()
-                    .any(|it| flags.selection.singles_out(candidate(&it.group)));
+        for (subject, of_name) in &histories {
+            let is_asked_for = pending.is_some() || is_named(of_name);
             let existing = existing.get(subject).copied();
 
             match choose(of_name, time_of(subject), is_asked_for) {
@@ -107,7 +130,7 @@ impl<'a> Plan<'a> {
             }
         }
 
-        plan.check_unambiguous(&ambiguous, inventory)?;
+        check_unambiguous(&ambiguous)?;
         if pending.is_none() && flags.selection.is_all() {
             plan.keep_groups_restored_first(inventory);
         }
@@ -151,34 +174,6 @@ impl<'a> Plan<'a> {
         self.warnings.entry(reason).or_default().push(title(group));
     }
 
-    /// Fails with the two times between which the operator must choose.
-    fn check_unambiguous(
-        &self,
-        ambiguous: &[(&History, &Backup)],
-        inventory: &Inventory<'_>,
-    ) -> Result<(), Failure> {
-        let Some(last) = ambiguous.iter().map(|(_, it)| it.time).max() else {
-            return Ok(());
-        };
-
-        // The other groups of a lost cluster may have later backups than these.
-        let last = self
-            .jobs
-            .iter()
-            .filter(|job| own_record(inventory, &job.saved).is_none())
-            .filter_map(|job| job.backup.as_ref())
-            .map(|it| it.time)
-            .fold(last, u64::max);
-        let names = Vec::from_iter(ambiguous.iter().map(|(it, _)| title(&it.group)));
-
-        Err(Failure::new(format!(
-            "nothing was done: these groups were deleted or lost, and their newest backups are of successors that began empty: {}. \
-             For the earlier data, add `--at {}`. For the successors, add `--at latest`. `backups` lists the backups of both",
-            some_of(&names),
-            rfc3339(last)
-        )))
-    }
-
     /// After the loss of a cluster, an operator may restore the most urgent groups first. The restore of the others must not
     /// discard the writes that those have had meanwhile.
     fn keep_groups_restored_first(&mut self, inventory: &Inventory<'_>) {
@@ -189,28 +184,19 @@ impl<'a> Plan<'a> {
                 .get(&job.existing?.id)?
                 .last_restore
         };
-        let is_own = |job: &Job<'_>| own_record(inventory, &job.saved).is_some();
         let is_lost = |job: &Job<'_>| {
-            job.saved.bootstrap_id.is_some() && !is_own(job) && last_restore(job).is_none()
+            job.saved.bootstrap_id.is_some()
+                && own_record(inventory, &job.saved).is_none()
+                && last_restore(job).is_none()
         };
         if !self.jobs.iter().any(is_lost) {
             return;
         }
 
-        let wants_newest = inventory.session.overrides().at.is_none();
         for job in std::mem::take(&mut self.jobs) {
-            let is_done = last_restore(&job).is_some_and(|last| {
-                let is_same_backup = job
-                    .backup
-                    .as_ref()
-                    .is_some_and(|it| it.time == last.backup_time);
-                !last.is_whole
-                    && if is_own(&job) {
-                        wants_newest
-                    } else {
-                        is_same_backup
-                    }
-            });
+            let is_done = last_restore(&job)
+                .zip(job.backup.as_ref())
+                .is_some_and(|(last, it)| !last.is_whole && last.backup_time == it.time);
 
             if is_done {
                 self.warn(
@@ -239,6 +225,57 @@ impl Job<'_> {
         let backup = self.backup.as_ref().filter(|it| it.bytes.is_some());
         PendingGroup::new(self.saved.subject(), backup.map_or(0, |it| it.time))
     }
+}
+
+/// The identities of the cluster's own groups.
+async fn running(inventory: &Inventory<'_>, histories: &Histories) -> BTreeMap<u64, Running> {
+    let Inventory { session, fleet, .. } = inventory;
+    let is_whole = session.overrides().selection.is_all();
+
+    let mut running = BTreeMap::new();
+    let mut add = |id: u64, bootstrap_id: Option<String>, last: Option<LastRestore>| {
+        let term = inventory.listed.get(&id).map(|it| it.report.term);
+        let first = last.filter(|it| is_whole && !it.is_whole);
+        let group = bootstrap_id.map(|bootstrap_id| Running {
+            bootstrap_id,
+            term: term.filter(|it| *it > 0),
+            restored_first: first.map(|it| it.backup_time),
+        });
+        running.extend(group.map(|it| (id, it)));
+    };
+
+    for record in inventory.records.groups.values() {
+        add(record.id, record.bootstrap_id.clone(), record.last_restore);
+    }
+
+    // Without a cluster directory only each group itself knows. That costs requests, and matters only among several clusters.
+    if inventory.directory.is_none() && histories.values().any(|it| it.len() > 1) {
+        for group in inventory.groups.values() {
+            if let Ok(leader) = group.leader(session, fleet).await
+                && let Ok(status) = session
+                    .look::<Extended<NodeReport>>(&leader.url, "/status")
+                    .await
+            {
+                add(group.id, status.more.bootstrap_id, None);
+            }
+        }
+    }
+    running
+}
+
+/// Fails with the two times between which the operator must choose.
+fn check_unambiguous(ambiguous: &[(&History, &Backup)]) -> Result<(), Failure> {
+    let Some(last) = ambiguous.iter().map(|(_, it)| it.time).max() else {
+        return Ok(());
+    };
+    let names = Vec::from_iter(ambiguous.iter().map(|(it, _)| title(&it.group)));
+
+    Err(Failure::new(format!(
+        "nothing was done: these groups were deleted or lost, and their newest backups are of successors that began empty: {}. \
+         For the earlier data, add `--at {}`. For the successors, add `--at latest`. `backups` lists the backups of both",
+        some_of(&names),
+        rfc3339(last)
+    )))
 }
 
 fn no_backup(subject: &Subject, histories: &[History]) -> Failure {

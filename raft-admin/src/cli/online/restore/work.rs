@@ -10,13 +10,13 @@ use tokio::sync::OnceCell;
 
 use super::dropped_fields::Loader;
 use super::plan::Job;
+use super::readiness;
 use super::reservations::Reservations;
 use super::unreserved;
 use crate::api::Changed;
-use crate::backup::catalog::{Backup, Catalog, NO_BACKUP};
+use crate::backup::catalog::{Backup, Catalog, History, NO_BACKUP, Source};
 use crate::backup::file::Header;
 use crate::backup::manifest::SavedGroup;
-use crate::backup::name::rfc3339;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Miss;
@@ -24,6 +24,7 @@ use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::each::{Attempt, for_each};
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
+use crate::cli::time::in_both_zones;
 use crate::cluster::{RecordState, RestoreStep};
 
 const CANNOT_CREATE: &str = "it does not exist, and the hosts have no directory: start all hosts, or use \
@@ -32,6 +33,7 @@ const CANNOT_CREATE: &str = "it does not exist, and the hosts have no directory:
 pub(super) struct Work<'a> {
     pub(super) inventory: &'a Inventory<'a>,
     pub(super) catalog: &'a Catalog,
+    pub(super) source: &'a Source,
     pub(super) mode: Mode<'a>,
     /// Set in a dry run, if the hosts can tell which fields a restore drops.
     pub(super) loader: Option<&'a Loader<'a>>,
@@ -69,9 +71,7 @@ impl Work<'_> {
         let Inventory { session, fleet, .. } = self.inventory;
 
         let live = self
-            .catalog
-            .manifests
-            .all()
+            .listed()
             .filter(|it| !it.is_destroyed)
             .map(|it| &it.group);
         let mut counted: BTreeSet<_> = jobs
@@ -98,12 +98,16 @@ impl Work<'_> {
         for_each(session, fleet, tally, latest, &record).await;
     }
 
+    /// The groups in the manifests of the cluster whose backups are restored.
+    fn listed(&self) -> impl Iterator<Item = &History> {
+        let all = self.catalog.manifests.all();
+        all.filter(|it| self.source.includes(it.cluster))
+    }
+
     /// The groups that the backup has as destroyed, except those that are restored.
     fn destroyed(&self, jobs: &[Job<'_>]) -> BTreeMap<u64, &SavedGroup> {
         let mut destroyed: BTreeMap<_, _> = self
-            .catalog
-            .manifests
-            .all()
+            .listed()
             .filter(|it| it.is_destroyed)
             .map(|it| (it.group.id, &it.group))
             .collect();
@@ -167,7 +171,7 @@ impl Work<'_> {
         };
 
         let (group, route) = match self.mode {
-            Mode::DryRun => return self.describe(job, backup, header).await,
+            Mode::DryRun => return self.describe(fleet, job, backup, header).await,
             Mode::Unreserved => {
                 let group = match job.existing {
                     Some(group) => group.clone(),
@@ -240,8 +244,22 @@ impl Work<'_> {
             .ok_or_else(|| rejected(CANNOT_CREATE))
     }
 
-    async fn describe(&self, job: &Job<'_>, backup: &Backup, header: &Header) -> Attempt {
-        let time = rfc3339(backup.time);
+    async fn describe(
+        &self,
+        fleet: &Fleet,
+        job: &Job<'_>,
+        backup: &Backup,
+        header: &Header,
+    ) -> Attempt {
+        // A group without a leader may be one that the restore replaces.
+        let session = self.inventory.session;
+        if let Some(group) = job.existing
+            && let Ok(leader) = group.leader(session, fleet).await
+        {
+            readiness::ask(session, &leader.url, header).await?;
+        }
+
+        let time = in_both_zones(backup.time);
         let mut work = match job.existing {
             Some(_) => format!("would be restored to {time}, and lose what was written since"),
             None if self.inventory.directory.is_none() => return Err(rejected(CANNOT_CREATE)),
