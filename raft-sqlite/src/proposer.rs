@@ -1,8 +1,6 @@
 //! The part of a database that its node asks before it proposes a command: for missing migrations, and for the stamp.
 
 use std::any::Any;
-use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,12 +11,12 @@ use raft_core::{Node, StateMachineError, codec};
 use rusqlite::Connection;
 
 use crate::command::Command;
-use crate::connection;
 use crate::error::{Error, Rejection};
 use crate::execution::{Effect, Failure, plan};
 use crate::extensions::Extensions;
 use crate::functions::moment::Moment;
-use crate::migrations::{Script, history};
+use crate::migrations::Script;
+use crate::migrations::history::{self, History};
 use crate::options::Options;
 use crate::reader::Reader;
 use crate::stamp::{self, CommandStamp, FIRST_FORMAT, Migration, Plan, Requirement};
@@ -56,7 +54,7 @@ pub(crate) struct Reporters {
 
 /// The result of one read of the database.
 struct Survey {
-    history: BTreeMap<i64, String>,
+    history: History,
     /// Empty unless it was asked for, and a migration is missing.
     plan: Plan,
 }
@@ -167,9 +165,9 @@ impl Proposer {
         while !self.is_prepared_for(format) {
             let generation = self.state().generation;
             let options = Arc::clone(&self.options);
-            let read = move |sql: &mut Connection| Survey::of(sql, &options, room);
+            let read = move |sql: &Connection| Survey::of(sql, &options, room);
 
-            let (missing, plan) = match self.reader.read(read).await {
+            let (missing, plan) = match self.reader.inspect(read).await {
                 Ok(Survey { history, plan }) => (self.settle(&history, generation, format), plan),
                 // The next entry reports the corruption, so that the replica is repaired. It is harmless for intact members.
                 Err(Error::Corrupt(_)) => (self.scripts().first(), Plan::default()),
@@ -192,12 +190,7 @@ impl Proposer {
     }
 
     /// Returns the first missing migration instead, if it may succeed. The database may have further ones, from a newer program.
-    fn settle(
-        &self,
-        history: &BTreeMap<i64, String>,
-        generation: u64,
-        format: u16,
-    ) -> Option<&Script> {
+    fn settle(&self, history: &History, generation: u64, format: u16) -> Option<&Script> {
         let mut state = self.state();
         if state.generation != generation {
             return None;
@@ -311,30 +304,18 @@ impl State {
 impl Survey {
     /// Makes a plan if it gets the `room` for one.
     fn of(sql: &Connection, options: &Options, room: Option<usize>) -> Result<Self, Error> {
-        match (Self::read(sql, options, room), sql.path()) {
-            // `Options::forbid` may keep a reader from the schema.
-            (Err(Error::Rejected(_)), Some(file)) => {
-                let unguarded = connection::for_reads(Path::new(file), options)?;
-                unguarded.execute_batch("BEGIN")?;
-                Self::read(&unguarded, options, room)
-            }
-            (survey, _) => survey,
-        }
-    }
-
-    fn read(sql: &Connection, options: &Options, room: Option<usize>) -> Result<Self, Error> {
         let history = history::read(sql)?;
         let is_behind = first_missing(options.migrations.scripts(), &history).is_some();
 
         let plan = match room {
-            Some(room) if is_behind => plan::make(sql, options, room, &Moment::now)?,
+            Some(room) if is_behind => plan::make(sql, &history, options, room, &Moment::now)?,
             _ => Plan::default(),
         };
         Ok(Self { history, plan })
     }
 }
 
-fn first_missing<'a>(scripts: &'a [Script], history: &BTreeMap<i64, String>) -> Option<&'a Script> {
+fn first_missing<'a>(scripts: &'a [Script], history: &History) -> Option<&'a Script> {
     scripts
         .iter()
         .find(|script| !history.contains_key(&script.number))

@@ -46,7 +46,31 @@ impl Reader {
         F: FnOnce(&mut Connection) -> Result<T, Error> + Send + 'static,
     {
         let reader = self.clone();
-        let result = self.queue.run(move || reader.run(read, reporter)).await;
+        self.in_background(move || reader.run(read, reporter)).await
+    }
+
+    /// Runs a short read of the library's own between two batches, on the connection for writes. That one has loaded the schema
+    /// already, and no rule of the user restricts it.
+    pub(crate) async fn inspect<T, F>(&self, read: F) -> Result<T, Error>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Connection) -> Result<T, Error> + Send + 'static,
+    {
+        let slot = Arc::clone(&self.slot);
+        let inspect = move || {
+            let result = slot.write(|writer| {
+                read(writer.committed()?).inspect_err(|error| slot.pool.note_corruption(error))
+            });
+            result.map_err(|error| slot.files.blame(error))
+        };
+        self.in_background(inspect).await
+    }
+
+    async fn in_background<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let result = self.queue.run(work).await;
         result.unwrap_or_else(|| Err(Error::Failed("the runtime is shutting down".into())))
     }
 

@@ -1,6 +1,5 @@
 //! Decides which migrations a database has already, if commands or a different tool have created its tables.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::slice;
 
@@ -11,8 +10,9 @@ use super::runner::Runner;
 use crate::connection::{self, Dialect};
 use crate::error::Error;
 use crate::functions::moment::Moment;
+use crate::migrations::history::{self, History};
 use crate::migrations::schemas::{Fit, Schemas};
-use crate::migrations::{Script, history, tools};
+use crate::migrations::{Script, tools};
 use crate::options::Options;
 use crate::records;
 use crate::schema::tables;
@@ -22,7 +22,7 @@ use crate::stamp::Migration;
 pub(super) fn to_adopt(
     sql: &Connection,
     options: &Options,
-    history: &BTreeMap<i64, String>,
+    history: &History,
 ) -> Result<usize, Error> {
     let declared = options.migrations.in_baseline();
     let scripts = options.migrations.scripts().iter();

@@ -11,7 +11,8 @@ use super::{baseline, migration};
 use crate::error::{Error, Rejection};
 use crate::extensions::Programs;
 use crate::functions::moment::Moment;
-use crate::migrations::{Script, history};
+use crate::migrations::Script;
+use crate::migrations::history::{self, History};
 use crate::options::Options;
 use crate::stamp::{Migration, Plan};
 
@@ -29,15 +30,15 @@ type Step<'a> = Box<dyn Fn(&mut Runner) -> Result<(), Error> + 'a>;
 /// As many of the missing migrations as fit into `bytes_max`, but at least one.
 pub(crate) fn make(
     sql: &Connection,
+    history: &History,
     options: &Options,
     bytes_max: usize,
     moment: &dyn Fn() -> Result<Moment, Error>,
 ) -> Result<Plan, Error> {
-    let history = history::read(sql)?;
-    let adopted = baseline::to_adopt(sql, options, &history)?;
+    let adopted = baseline::to_adopt(sql, options, history)?;
 
     let mut plan = Plan {
-        basis: history::fingerprint(sql)?,
+        basis: history::fingerprint(sql, history)?,
         ..Plan::default()
     };
     let mut bytes = 0;
@@ -72,7 +73,8 @@ pub(super) fn apply<'a>(
     programs: Programs<'_>,
     records: Records,
 ) -> Result<Applied<'a>, Error> {
-    let is_current = history::fingerprint(&runner.sql)? == plan.basis;
+    let history = history::read(&runner.sql)?;
+    let is_current = history::fingerprint(&runner.sql, &history)? == plan.basis;
 
     let mut transaction = Transaction::begin(runner)?;
     let applied = if is_current {
@@ -86,7 +88,9 @@ pub(super) fn apply<'a>(
 
 /// Applies the missing migrations within the current attempt, where no node proposes them.
 pub(crate) fn apply_missing(runner: &mut Runner, moment: Moment) -> Result<(), Error> {
-    let plan = make(&runner.sql, &runner.options, usize::MAX, &|| Ok(moment))?;
+    let history = history::read(&runner.sql)?;
+    let now = || Ok(moment);
+    let plan = make(&runner.sql, &history, &runner.options, usize::MAX, &now)?;
 
     migration::adopt(runner, &plan.adopted)?;
     for next in &plan.migrations {

@@ -10,6 +10,7 @@ use rusqlite::{Connection, OptionalExtension as _};
 
 use super::runner::Runner;
 use crate::error::Error;
+use crate::schema::tables;
 
 /// The application's setting, and then the directory of each running migration. Empty while none runs.
 static DIRECTORIES: Mutex<Vec<String>> = Mutex::new(Vec::new());
@@ -24,6 +25,11 @@ pub(crate) fn during<T>(
     runner: &mut Runner,
     work: impl FnOnce(&mut Runner) -> Result<T, Error>,
 ) -> Result<T, Error> {
+    // A new database has nothing to rewrite, and the change of the setting would take a quarter of its first migration.
+    if tables::is_empty(&runner.sql)? {
+        return work(runner);
+    }
+
     let file = runner.sql.path().map(Path::new);
     let Some(directory) = file.and_then(Path::parent).and_then(Path::to_str) else {
         return work(runner); // The setting takes only UTF-8.

@@ -15,9 +15,11 @@ const CREATE: &str = "CREATE TABLE IF NOT EXISTS _raft_migrations(\
     number INTEGER PRIMARY KEY, name TEXT NOT NULL, checksum TEXT NOT NULL, has_run INTEGER NOT NULL)";
 
 /// The checksum of each migration, by number.
-pub(crate) fn read(sql: &Connection) -> Result<BTreeMap<i64, String>, Error> {
+pub(crate) type History = BTreeMap<i64, String>;
+
+pub(crate) fn read(sql: &Connection) -> Result<History, Error> {
     if !exists(sql)? {
-        return Ok(BTreeMap::new());
+        return Ok(History::new());
     }
 
     let mut select = sql.prepare("SELECT number, checksum FROM _raft_migrations")?;
@@ -27,8 +29,8 @@ pub(crate) fn read(sql: &Connection) -> Result<BTreeMap<i64, String>, Error> {
 }
 
 /// Identifies the facts on which the choice of the next migrations depends. The log stores it, so it must never change.
-pub(crate) fn fingerprint(sql: &Connection) -> Result<u64, Error> {
-    let numbers = read(sql)?.into_keys();
+pub(crate) fn fingerprint(sql: &Connection, history: &History) -> Result<u64, Error> {
+    let numbers = history.keys().copied();
     let mut bytes: Vec<u8> = numbers.flat_map(i64::to_le_bytes).collect();
     if bytes.is_empty() {
         bytes.push(tables::is_empty(sql)?.into());

@@ -117,6 +117,13 @@ impl Pool {
         result
     }
 
+    /// Lets the next command fail if `error`, of a read outside of the pool, is corruption.
+    pub(crate) fn note_corruption(&self, error: &Error) {
+        if let Error::Corrupt(cause) = error {
+            self.lock().corruption = Some(cause.to_string());
+        }
+    }
+
     /// Fails if a read has found corruption.
     pub(crate) fn check_intact(&self) -> Result<(), Error> {
         match self.lock().corruption.as_deref() {

@@ -341,6 +341,19 @@ fn an_old_foreign_key_that_cannot_be_checked_fails_no_migration() {
 }
 
 #[test]
+fn migrations_and_commands_open_no_connection_for_reads() {
+    let mut options = program(&["CREATE TABLE a(n)"]);
+    options.on_connect = |sql| {
+        assert_eq!(sql.is_readonly("main"), Ok(false));
+        Ok(())
+    };
+
+    let mut member = start(options);
+    let proposed = Log::new().propose(&mut member, "INSERT INTO a VALUES (1)");
+    assert_eq!(proposed, Ok(()));
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn a_migration_keeps_its_undo_data_beside_the_database() {
     use std::fs;
