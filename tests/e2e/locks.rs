@@ -1,4 +1,4 @@
-//! The commands of `docs/start/getting-started.md` run, and the lock service keeps its leases and tokens through faults.
+//! The lock service keeps its leases and tokens through faults.
 
 use std::fs;
 use std::process::Command;
@@ -7,73 +7,10 @@ use raft_backends::{StoreKind, TransportKind};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::common::{bash, mentions, repeat, run_page, succeeds, texts};
+use crate::common::{bash, mentions, repeat, succeeds, texts};
 use crate::processes::Processes;
 
 pub(crate) const LOCKS: &str = env!("CARGO_BIN_EXE_locks");
-const GUIDE: &str = include_str!("../../docs/start/getting-started.md");
-
-/// The text of the guide's first fenced block that contains `words`.
-fn block(words: &str) -> &'static str {
-    let mut blocks = GUIDE.split("\n```").skip(1).step_by(2);
-    let block = blocks.find(|block| block.contains(words)).expect(words);
-    block.split_once('\n').unwrap().1
-}
-
-#[test]
-fn the_guide_runs_three_nodes_with_a_dashboard_and_kills_one() {
-    let place = tempfile::tempdir().unwrap();
-    let commands = [
-        block("raftctl certs"),
-        block("locks serve"),
-        "curl -fsS http://127.0.0.1:8001/raft/page | grep '<title>'",
-        block("kill -9"),
-        block("rm -r data"),
-    ];
-    let said = run_page(place.path(), &commands);
-    for expected in [
-        "healthy, can lose 1 more node",
-        "<title>Raft cluster</title>",
-        r#"{"granted":{"token":"#,
-        r#"{"owner":"ann","token":"#,
-    ] {
-        assert!(said.contains(expected), "{expected}: {said}");
-    }
-}
-
-#[test]
-fn the_template_is_the_program_of_the_guide() {
-    let template = include_str!("../../examples/src/bin/counter.rs");
-    assert_eq!(template.trim_end(), block("fn main"));
-}
-
-#[test]
-fn the_template_counts_on_three_nodes() {
-    let place = tempfile::tempdir().unwrap();
-    let (install, usage) = block("bin/counter").split_once('\n').unwrap();
-    assert!(install.starts_with("cargo install"), "{install}");
-    let usage = usage.replace("bin/counter", "counter");
-    let said = run_page(place.path(), &[block("raftctl certs"), &usage]);
-    assert!(said.ends_with("\n40\n42\n42\n"), "{said}");
-}
-
-#[test]
-#[ignore = "starts cargo: scripts/long.sh packages"]
-fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
-    let place = tempfile::tempdir().unwrap();
-    let save = format!(
-        "cat > counter/src/main.rs <<'END'\n{}\nEND",
-        block("fn main")
-    );
-    let commands = [
-        block("raftctl certs"),
-        block("cargo new"),
-        &save,
-        block("bin/counter"),
-    ];
-    let said = run_page(place.path(), &commands);
-    assert!(said.ends_with("\n40\n42\n42\n"), "{said}");
-}
 
 /// Creates certificates for the nodes 1 to 4, and starts none.
 pub(crate) async fn with_certificates() -> Processes {

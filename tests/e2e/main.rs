@@ -24,6 +24,8 @@ mod demo;
 mod deploy;
 #[cfg(unix)]
 mod dev;
+#[cfg(all(feature = "wal", feature = "tls"))]
+mod getting_started;
 #[cfg(any(feature = "wal", feature = "redb", feature = "rocksdb"))]
 mod inspect;
 #[cfg(any(feature = "wal", feature = "redb", feature = "rocksdb"))]

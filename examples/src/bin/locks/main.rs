@@ -1,4 +1,4 @@
-//! `locks`: a replicated lock service. `docs/start/getting-started.md` shows how to run it.
+//! `locks`: a replicated lock service. It runs like `counter`, and `examples/http-apis.md` has its routes.
 //!
 //! A lock is held for a lease, so a crashed owner loses it. A later lease has a greater fencing token, also after a
 //! restore. The shared resource must reject a token below one it has seen: that stops an owner that was paused.

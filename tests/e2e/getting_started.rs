@@ -1,0 +1,64 @@
+//! The commands of `docs/start/getting-started.md` run, and print what the page says.
+
+use crate::common::{mentions, run_page};
+
+const GUIDE: &str = include_str!("../../docs/start/getting-started.md");
+
+/// The text of each of the guide's fenced blocks in this language.
+fn blocks(language: &str) -> Vec<&'static str> {
+    let fenced = GUIDE.split("\n```").skip(1).step_by(2);
+    fenced
+        .filter_map(|block| block.split_once('\n'))
+        .filter(|(found, _)| *found == language)
+        .map(|(_, text)| text)
+        .collect()
+}
+
+/// Checks the answers of the counter, in the order of the page.
+fn assert_counts(said: &str) {
+    let values: Vec<u64> = said.lines().filter_map(|line| line.parse().ok()).collect();
+    assert_eq!(values, [40, 40, 42, 42, 1042, 42], "{said}");
+}
+
+#[test]
+fn the_template_is_the_program_of_the_guide() {
+    let template = include_str!("../../examples/src/bin/counter.rs");
+    assert_eq!(blocks("rust,no_run"), [template.trim_end()]);
+}
+
+#[test]
+fn the_template_runs_on_three_nodes_loses_one_and_is_restored() {
+    let place = tempfile::tempdir().unwrap();
+
+    // This build has a `counter` already.
+    let mut commands = blocks("sh");
+    commands.retain(|block| !block.contains("cargo "));
+    let dashboard = "curl -fsS http://127.0.0.1:8002/raft/page | grep '<title>'";
+    commands.insert(commands.len() - 1, dashboard);
+
+    let said = run_page(place.path(), &commands);
+    assert_counts(&said);
+    mentions(
+        &said,
+        &[
+            "healthy, can lose 1 more node",
+            "<title>Raft cluster</title>",
+        ],
+    );
+}
+
+#[test]
+#[ignore = "starts cargo: scripts/long.sh packages"]
+fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
+    let place = tempfile::tempdir().unwrap();
+    let mut commands = blocks("sh");
+
+    let create = commands.remove(0).replace("/path/to/clone", "$RAFT");
+    let program = blocks("rust,no_run").concat();
+    let save = format!("cat > src/main.rs <<'END'\n{program}\nEND");
+    let is_own_program = r#"test "$(command -v counter)" = "$PWD/bin/counter""#;
+    commands.splice(..0, [create.as_str(), save.as_str()]);
+    commands.push(is_own_program);
+
+    assert_counts(&run_page(place.path(), &commands));
+}
