@@ -6,9 +6,6 @@ mod backends {}
 #[doc = include_str!("../../docs/build/changing-commands.md")]
 mod changing_commands {}
 
-#[doc = include_str!("../../docs/concepts/comparison.md")]
-mod comparison {}
-
 #[doc = include_str!("../../docs/build/core-api.md")]
 mod core_api {}
 
@@ -18,18 +15,15 @@ mod getting_started {}
 #[doc = include_str!("../../docs/build/handle.md")]
 mod handle {}
 
+#[doc = include_str!("../../docs/reference/other-libraries.md")]
+mod other_libraries {}
+
 #[doc = include_str!("../../README.md")]
 mod readme {}
 
 #[cfg(feature = "sqlite")]
 #[doc = include_str!("../../docs/build/sqlite.md")]
 mod sqlite {}
-
-#[doc = include_str!("../../docs/build/state-machines.md")]
-mod state_machines {}
-
-#[doc = include_str!("../../docs/build/subscriptions.md")]
-mod subscriptions {}
 
 #[doc = include_str!("../../docs/build/testing.md")]
 mod testing {}
