@@ -40,8 +40,12 @@ impl<D: Driver> Groups<D> {
         judged.note(Finding::SlowMachine, is_slow);
         judged.note(Finding::Outdated, own.is_outdated);
         // A leader's clients have no better replica.
-        let lags = (is_slow || raft.has_backlog()) && leader != Some(self.id());
-        hosted.replica.published.set_slow(lags && is_slow);
+        let leads = leader == Some(self.id());
+        let lags = (is_slow || raft.has_backlog()) && !leads;
+        // A read would wait for the entries that the disk does not take. A lone node has nowhere to send it.
+        let is_stalled = own.disk_is_stalled && self.lone.is_none();
+        let is_late = (is_slow || is_stalled) && !leads;
+        hosted.replica.published.set_slow(is_late);
         judged.note(Finding::Conflict, hosted.namesake().is_some());
         judged.note(
             Finding::UnloadableSnapshot,

@@ -48,7 +48,8 @@ impl Node {
     }
 
     /// Whether clients should be sent to this replica, as far as its state is concerned. `false` if the state has diverged or is
-    /// being replaced, if the node waits for an upgrade, and for a host's follower whose state machine is 3 s or more behind. It does not wait.
+    /// being replaced, if the node waits for an upgrade, and for a host's follower whose state machine is 3 s or more behind, or
+    /// whose disk has stalled. It does not wait.
     pub fn is_fit_to_serve(&self) -> bool {
         self.shared.published.serves()
     }

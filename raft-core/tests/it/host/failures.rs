@@ -101,6 +101,24 @@ async fn a_host_whose_disk_stalls_gives_up_its_idle_groups_too() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_replica_on_a_stalled_disk_is_fit_to_serve_whether_busy_or_idle() {
+    let hosts = with_log_thread(2).await;
+    let fitness = |host| [1, 2].map(|group| hosts.node(host, group).is_fit_to_serve());
+
+    hosts.disks[&1].gate.close();
+    let node = hosts.node(1, 1);
+    tokio::spawn(async move { node.propose("line 0").await });
+    hosts.lead(2..=3, 2).await;
+    sleep(TIMEOUT).await;
+    assert_eq!(fitness(1), [false, false]);
+    assert_eq!(fitness(2), [true, true]);
+
+    hosts.disks[&1].gate.open();
+    hosts.become_idle().await;
+    assert_eq!(fitness(1), [true, true]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn short_stalls_of_the_disk_change_no_leader() {
     let hosts = with_log_thread(4).await;
     let changes = hosts.total(|it| it.leader_changes).await;

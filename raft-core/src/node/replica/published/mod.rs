@@ -54,7 +54,7 @@ struct CacheLines {
     words: SeqLock<4>,
     /// Whether the state has diverged or is missing.
     is_withheld: AtomicBool,
-    /// Whether this is a host's follower with a slow state machine.
+    /// Whether this is a host's follower with a slow state machine or a stalled disk.
     is_slow: AtomicBool,
 }
 
