@@ -14,6 +14,7 @@ use raft_core::membership::Membership;
 use raft_core::sessions::{Proposer as _, SessionLimits};
 
 use crate::replica::Replica;
+use crate::request::{note_lookup, take_lookups};
 
 /// The replicas of the local host, with commands as bytes. [`Groups`](crate::Groups) is the typed handle. A clone is a handle
 /// to the same host and sessions.
@@ -68,7 +69,7 @@ impl Replicas {
         name: &str,
         within: Duration,
     ) -> Result<Option<GroupId>, Problem> {
-        if let Some(id) = self.directory().cached_id(name) {
+        if let Some(id) = self.cached_id(name) {
             return Ok(Some(id));
         }
         let retry = Retry::within(within);
@@ -81,6 +82,26 @@ impl Replicas {
                 Err(problem) => return Err(problem),
             }
         }
+    }
+
+    /// The id of the group with this name in this host's copy of the directory, which may lag.
+    pub(crate) fn cached_id(&self, name: &str) -> Option<GroupId> {
+        let id = self.directory().cached_id(name)?;
+        note_lookup(name, id);
+        Some(id)
+    }
+
+    /// Fails if the current request has got a former group for a name that exists. Its 404 would deny that name.
+    pub(crate) async fn check_lookups(&self) -> Result<(), Problem> {
+        for (name, used) in take_lookups() {
+            let current = self.directory().find(&name).await?;
+            if current.is_some_and(|it| it.id != used.get()) {
+                return Err(Problem::unavailable(&format!(
+                    "the name {name:?} has just passed from group {used} to a new group: try again"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// The local replica of a group. Get it for each request, because a replica may restart or move to a different host.

@@ -8,7 +8,6 @@ use raft_admin::cluster::Directory;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::GroupId;
-use tokio::time::timeout;
 
 use super::link::Link;
 use crate::boxed::Boxed;
@@ -26,7 +25,7 @@ impl Names {
     pub(super) fn get<'a>(&'a self, name: &'a str) -> Boxed<'a, Result<GroupId, Problem>> {
         Box::pin(async move {
             let replicas = self.replicas().await?;
-            let found = replicas.id_of(name, self.timeout);
+            let found = Box::pin(replicas.id_of(name, self.timeout));
             let id = self.in_time(replicas.directory(), found).await?;
             id.ok_or_else(|| {
                 let text = format!("no group is named {name:?}: create it first");
@@ -43,7 +42,7 @@ impl Names {
         Box::pin(async move {
             let replicas = self.replicas().await?;
             let directory = replicas.directory();
-            let id = match directory.cached_id(name) {
+            let id = match replicas.cached_id(name) {
                 Some(id) => id,
                 None => {
                     let created = self.in_time(directory, Box::pin(directory.get_or_create(name)));
@@ -57,12 +56,15 @@ impl Names {
     pub(super) fn destroy<'a>(&'a self, name: &'a str) -> Boxed<'a, Result<(), Problem>> {
         Box::pin(async move {
             let directory = self.replicas().await?.directory().clone();
-            let destroyed = async {
+            let current = async {
                 // This host may still know an earlier group by the name.
                 directory.refresh().await?;
-                directory.destroy(self.get(name).await?).await
+                self.get(name).await
             };
-            self.in_time(&directory, Box::pin(destroyed)).await
+            let id = self.in_time(&directory, Box::pin(current)).await?;
+
+            let destroyed = directory.destroy_within(id, self.timeout).await;
+            destroyed.inspect_err(note_failure)
         })
     }
 
@@ -76,18 +78,9 @@ impl Names {
     async fn in_time<T>(
         &self,
         directory: &Directory,
-        call: impl Future<Output = Result<T, Problem>>,
+        call: Boxed<'_, Result<T, Problem>>,
     ) -> Result<T, Problem> {
-        if let Ok(answer) = timeout(self.timeout, call).await {
-            return answer.inspect_err(note_failure);
-        }
-        let problem = directory.report().await.problem;
-        let remedy = problem
-            .as_deref()
-            .unwrap_or("try again, and see `raftctl status`");
-        Err(Problem::unavailable(&format!(
-            "the directory has not answered in time: {remedy}"
-        )))
-        .inspect_err(note_failure)
+        let answer = directory.in_time(self.timeout, call).await;
+        answer.inspect_err(note_failure)
     }
 }

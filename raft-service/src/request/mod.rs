@@ -1,4 +1,4 @@
-//! The HTTP request that the current task handles: its hash, and what its commands have done.
+//! The HTTP request that the current task handles: its hash, the groups that it has found by name, and what its commands have done.
 //!
 //! Handlers do not pass their request to a [`Group`](crate::Group), so the guard keeps this in a task-local variable. Outside of a
 //! handler's task, the functions here do nothing.
@@ -8,7 +8,7 @@ mod hash;
 mod name;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::Request;
 use axum::http::HeaderName;
@@ -28,6 +28,8 @@ pub(crate) struct RequestRecord {
     /// The hash of the site and the client's certificate. `None` if the request has neither.
     asker: Option<u64>,
     used_keys: BTreeSet<(GroupId, u128)>,
+    /// The group that each name had in this host's copy of the directory, which may lag.
+    lookups: BTreeMap<String, GroupId>,
     /// Whether a command was applied, or may have been.
     pub(crate) has_effect: bool,
     /// The last error of a call after such a command. It is true of that call, and not of the whole request.
@@ -71,6 +73,16 @@ pub(crate) fn name_for_key(group: GroupId, key: u128) -> Name {
         is_first.then(|| Name::of_request(key, hash.get(), record.asker))
     });
     of_request.flatten().unwrap_or(Name::new(key))
+}
+
+/// Records the group that the request has got for a name without asking a quorum.
+pub(crate) fn note_lookup(name: &str, group: GroupId) {
+    with_current(|record| record.lookups.insert(name.to_owned(), group));
+}
+
+/// Takes all that [`note_lookup`] has recorded.
+pub(crate) fn take_lookups() -> BTreeMap<String, GroupId> {
+    with_current(|record| std::mem::take(&mut record.lookups)).unwrap_or_default()
 }
 
 /// Records that a command was applied, or may have been.

@@ -182,7 +182,12 @@ impl Guard {
 
                 // Only the handler knows all groups that it uses, so `Replicas::get` checks the fence.
                 let answer = IS_WRITE.scope(is_write, Box::pin(host.run(request, next)));
-                Retry::scope(preferred, answer).await
+                let answer = Retry::scope(preferred, answer).await;
+                if answer.status() == StatusCode::NOT_FOUND {
+                    let checked = Box::pin(host.replicas.check_lookups()).await;
+                    checked.inspect_err(note_failure)?;
+                }
+                answer
             }
         };
         limit.check_answer(&answer).inspect_err(note_failure)?;

@@ -81,6 +81,47 @@ async fn a_group_is_created_used_and_destroyed_by_name_at_any_host() {
 }
 
 #[tokio::test]
+async fn a_request_that_has_got_the_former_group_of_a_name_does_not_deny_the_new_one() {
+    // The handler has its group before the change, as it has at a host whose copy of the directory lags.
+    let late = async |groups: State<Groups<Filed>>,
+                      Path((change, call)): Path<(String, String)>| {
+        let former = match call.as_str() {
+            "read" => groups.get(NAME).await?,
+            _ => groups.get_or_create(NAME).await?,
+        };
+
+        let other_client = tokio::spawn(async move {
+            groups.destroy(NAME).await.unwrap();
+            if change == "replace" {
+                groups.get_or_create(NAME).await.unwrap();
+            }
+        });
+        other_client.await.unwrap();
+
+        match call.as_str() {
+            "read" => former.read(|_| ()).await,
+            _ => former.execute(1).await.map(drop),
+        }
+    };
+
+    let cluster = Cluster::with_elections(1, "placement.replicas = 1");
+    let groups = handle();
+    let routes = Router::new().route("/{change}/{call}", get(late));
+    let routes = routes.with_state(groups.clone());
+    let service = Service::many_groups("test-counters", groups.clone(), routes);
+    let _application = cluster.embed(1, service).await;
+    let first = groups.get_or_create(NAME).await.unwrap();
+
+    for path in ["/replace/read", "/replace/execute"] {
+        let (status, text) = cluster.send(1, "GET", path).await;
+        assert_eq!(status, 503, "{path}: {text}");
+        assert!(text.contains("to a new group"), "{path}: {text}");
+    }
+    assert_eq!(first.execute(1).await.unwrap_err().status(), 404);
+    assert_eq!(cluster.send(1, "GET", "/destroy/read").await.0, 404);
+}
+
+#[tokio::test]
 async fn no_host_answers_from_a_diverged_replica() {
     let cluster = Cluster::with_elections(4, "");
     let hosts = [(); 4].map(|()| handle());
