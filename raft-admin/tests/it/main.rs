@@ -10,6 +10,9 @@
 mod alerts;
 mod any_node;
 mod backups;
+mod balancer;
+#[cfg(feature = "s3")]
+mod bucket;
 mod certificates;
 mod cluster_health;
 mod common;
@@ -25,6 +28,7 @@ mod host_services;
 mod host_space;
 mod http;
 mod in_a_browser;
+mod last_backups;
 mod metrics_facade;
 mod monitoring;
 mod old_data;
@@ -35,6 +39,7 @@ mod reexports;
 mod salvage;
 mod scheduled_backups;
 mod site;
+mod tls_versions;
 mod usage;
 mod verification;
 mod watching;

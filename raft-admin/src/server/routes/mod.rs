@@ -56,12 +56,12 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .route("/copies", get(copies::list))
         .route("/history", get(host::history))
         .route("/usage", get(host::usage))
+        .route("/metrics", get(prometheus::metrics_of_host))
         .route_layer(to_named())
         .merge(directory::read())
         .merge(restores::read())
         .route("/hosts", get(host::all))
-        .route("/search", get(search::search))
-        .route("/metrics", get(prometheus::metrics_of_host));
+        .route("/search", get(search::search));
 
     let operate = Router::new()
         .route("/drain", post(host::drain))
@@ -97,15 +97,15 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
 /// The routes of one group, for requests that are [`Addressed`] to a replica. `announced` answers an announcement.
 fn of_group(access: &Access, announced: MethodRouter) -> Router {
     let read = Router::new()
-        .route("/status", get(reports::status))
         .route("/cluster", get(reports::cluster))
         .route("/can-stop", get(reports::can_stop))
         .route("/node", get(reports::own))
-        .route("/events", get(reports::events))
-        .route("/metrics", get(prometheus::metrics));
+        .route("/events", get(reports::events));
 
     let to_named = || from_fn(forward::to_named);
     let read_any = Router::new()
+        .route("/status", get(reports::status))
+        .route("/metrics", get(prometheus::metrics))
         .route("/history", get(reports::history))
         .route("/settings", get(reports::settings))
         .route_layer(to_named());
@@ -115,6 +115,7 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route("/members", post(changes::members))
         .route("/transfer", post(changes::transfer))
         .route("/verify", post(verify::verify))
+        .route("/check-restore", post(backup::check_restore))
         .route_layer(to_leader())
         .route("/backup", get(backup::backup))
         .route_layer(from_fn(forward::retry));

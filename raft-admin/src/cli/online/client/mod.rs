@@ -399,7 +399,8 @@ impl Session<'_> {
             let (own, all) = join(own, self.look::<HostsReport>(url, "/hosts")).await;
             let own = own?;
             let mut all = all?;
-            // The caller may not reach the URLs that the hosts use among themselves.
+            // The caller may not reach the URLs that the hosts use among themselves. This one may lead to a different host next
+            // time, so requests need `for_node`.
             for view in all.hosts.iter_mut().filter(|view| view.id == own.id) {
                 view.url = Some(url.trim_end_matches('/').to_owned());
             }
@@ -722,6 +723,15 @@ impl Session<'_> {
             Miss::Unknown(Failure::new(format!("{lost}. {MAY_BE_DONE}")))
         })
     }
+}
+
+/// The path of a request that only this node or host may answer. A different one passes the request on, or rejects it.
+///
+/// A URL does not identify a node: behind a load balancer, each request may reach a different one. Every release honours the
+/// name, except in `/status` and `/metrics` up to 0.1.4. Those change nothing, and their responses tell their node.
+pub(super) fn for_node(node: u64, path: &str) -> String {
+    let separator = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{separator}node={node}")
 }
 
 const MAY_BE_DONE: &str = "The request may still be carried out: see `status`";

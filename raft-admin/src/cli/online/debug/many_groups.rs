@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cli::bulk::{Outcome, Summary, Tally};
 use crate::cli::failure::Failure;
-use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cli::online::hosts::each::for_each;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::health;
@@ -40,8 +40,8 @@ pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), F
             };
             replicas.push(json!({
                 "host": host,
-                "status": or_error(session.look(&url, "/status").await),
-                "settings": or_error(session.look(&url, "/settings").await),
+                "status": or_error(session.look(&url, &for_node(*host, "/status")).await),
+                "settings": or_error(session.look(&url, &for_node(*host, "/settings")).await),
             }));
         }
         if replicas.is_empty() {
@@ -70,8 +70,8 @@ pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), F
     });
     let groups = Vec::from_iter(groups);
 
-    let metrics = fleet.each(async |url| {
-        let text = session.look_at_text(url, "/metrics").await;
+    let metrics = fleet.each(async |host, url| {
+        let text = session.look_at_text(url, &for_node(host, "/metrics")).await;
         or_error(text.map(|text| text.lines().collect()))
     });
 

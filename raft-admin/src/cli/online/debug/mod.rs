@@ -10,7 +10,7 @@ use futures_util::future::{join_all, join3};
 use serde_json::{Value, json};
 
 use self::many_groups::or_error;
-use super::client::{AdminClient, Session, block_on};
+use super::client::{AdminClient, Session, block_on, for_node};
 use super::flags::ExtraFlags;
 use crate::api::{Extended, NodeReport, now};
 use crate::cli::failure::{Failure, OrFail as _};
@@ -101,9 +101,9 @@ async fn collect(session: &Session<'_>) -> Result<Value, Failure> {
 
 async fn of_node(session: &Session<'_>, id: u64, url: &str) -> Value {
     let (settings, history, metrics) = join3(
-        session.look(url, "/settings"),
-        session.look(url, "/history"),
-        session.look_at_text(url, "/metrics"),
+        session.look(url, &for_node(id, "/settings")),
+        session.look(url, &for_node(id, "/history")),
+        session.look_at_text(url, &for_node(id, "/metrics")),
     )
     .await;
     json!({

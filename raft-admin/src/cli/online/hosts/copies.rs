@@ -16,7 +16,7 @@ use crate::api::{CopyList, CopyReport, GroupReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
-use crate::cli::online::client::{AdminClient, Session};
+use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::terminal::{Table, complain};
 
 /// The options of `copies`.
@@ -73,7 +73,8 @@ impl ListCopies {
             warn(host.id, host.error.as_deref().unwrap_or_default());
         }
         let mut copies = Vec::new();
-        for (host, listed) in fleet.each(async |url| copies_at(&session, url).await).await {
+        let list = async |host, url: &str| copies_at(&session, host, url).await;
+        for (host, listed) in fleet.each(list).await {
             match listed {
                 Ok(listed) => copies.extend(listed),
                 Err(failure) if self.host.is_some() => return Err(failure),
@@ -152,7 +153,7 @@ impl NamedCopy {
 
         // The host lists its oldest copy first.
         let mut newest = BTreeMap::new();
-        for copy in copies_at(session, url).await? {
+        for copy in copies_at(session, self.host, url).await? {
             if inventory.groups.contains_key(&copy.group) && !has_leader(copy.group) {
                 newest.insert(copy.group, copy);
             }
@@ -181,7 +182,7 @@ impl NamedCopy {
 
         let fleet = Fleet::survey(session).await?;
         let (_, url) = fleet.host(*host)?;
-        let mut copies = copies_at(session, url).await?;
+        let mut copies = copies_at(session, *host, url).await?;
         retain_group(session, &mut copies, id).await;
         copies.retain(|it| self.copy.is_none_or(|number| number == it.copy));
         match copies.as_slice() {
@@ -211,7 +212,7 @@ impl DropCopy {
             "/groups/{}/drop-copy?copy={}&accept_loss={}",
             copy.group, copy.copy, self.accept_loss
         );
-        let done: Value = session.post(&url, &path, &()).await?;
+        let done: Value = session.post(&url, &for_node(copy.host, &path), &()).await?;
         session.tell(&done, &format_args!("erased {lost}"))
     }
 }
@@ -222,7 +223,7 @@ async fn bring_back_at(
     copy: &CopyReport,
 ) -> Result<GroupReport, Failure> {
     let path = format!("/groups/{}/bring-back?copy={}", copy.group, copy.copy);
-    let replica = session.post(url, &path, &()).await?;
+    let replica = session.post(url, &for_node(copy.host, &path), &()).await?;
 
     if let Some(problem) = &copy.problem {
         complain(format_args!(
@@ -257,11 +258,16 @@ fn described(copy: &CopyReport) -> String {
 }
 
 /// Reads all pages of one host.
-async fn copies_at(session: &Session<'_>, url: &str) -> Result<Vec<CopyReport>, Failure> {
+async fn copies_at(
+    session: &Session<'_>,
+    host: u64,
+    url: &str,
+) -> Result<Vec<CopyReport>, Failure> {
     let mut copies = Vec::new();
     let mut after = 0;
     loop {
-        let page: CopyList = session.look(url, &format!("/copies?after={after}")).await?;
+        let path = for_node(host, &format!("/copies?after={after}"));
+        let page: CopyList = session.look(url, &path).await?;
         copies.extend(page.copies);
         match page.next {
             Some(next) if next > after => after = next,

@@ -10,7 +10,7 @@ use crate::api::{GroupReport, NewGroup, NewMember};
 use crate::cli::bulk::some_of;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::GroupRef;
-use crate::cli::online::client::{AdminClient, Session};
+use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::terminal::complain;
 use crate::cluster::{GroupRecord, NewPlacedGroup};
 
@@ -88,7 +88,7 @@ impl CreateGroup {
         let mut found = replicas(session, &fleet, id).await?;
         let is_named = |host: u64| self.voters.iter().any(|voter| voter.id == host);
         found.sort_by_key(|(host, replica)| (!is_named(*host), replica.leader.is_none()));
-        let (_, url) = match found.first() {
+        let (creator, url) = match found.first() {
             Some((host, _)) if self.if_absent && is_named(*host) => fleet.host(*host)?,
             Some((_, replica)) if self.if_absent => return self.accept_moved(session, replica),
             Some((host, _)) => {
@@ -123,7 +123,8 @@ impl CreateGroup {
             }
         }
 
-        let created: GroupReport = match session.post(url, path, &new).await {
+        let created: GroupReport = match session.post(url, &for_node(creator.id, path), &new).await
+        {
             Ok(created) => created,
             Err(failure) => return Err(self.with_declines(session, failure).await),
         };

@@ -6,7 +6,7 @@ use futures_util::future::{join_all, try_join_all};
 
 use crate::api::{GroupList, HostReport, HostView};
 use crate::cli::failure::Failure;
-use crate::cli::online::client::Session;
+use crate::cli::online::client::{Session, for_node};
 use crate::cli::terminal::progress;
 use crate::health::Listed;
 
@@ -28,7 +28,7 @@ impl Fleet {
         self.0.iter().filter(|host| host.report.is_none())
     }
 
-    /// The report and the URL of a host. Fails if it does not answer.
+    /// The report and the URL of a host. Fails if it does not answer. A request for this very host needs [`for_node`].
     pub(crate) fn host(&self, id: u64) -> Result<(&HostReport, &str), Failure> {
         let found = self.answering().find(|(host, _)| host.id == id);
         found.ok_or_else(|| {
@@ -52,7 +52,7 @@ impl Fleet {
             let mut all = Vec::new();
             let mut path = format!("/groups?{query}");
             loop {
-                let page: GroupList = session.look(url, &path).await?;
+                let page: GroupList = session.look(url, &for_node(host.id, &path)).await?;
                 bar.inc(page.groups.len() as u64);
                 all.extend(page.groups);
                 match page.next {
@@ -66,9 +66,9 @@ impl Fleet {
         Ok(Listed::merge(lists?))
     }
 
-    /// Runs `work` for every host that answers, at the same time.
-    pub(crate) async fn each<T>(&self, work: impl AsyncFn(&str) -> T) -> Vec<(u64, T)> {
+    /// Runs `work` with the id and the URL of every host that answers, at the same time.
+    pub(crate) async fn each<T>(&self, work: impl AsyncFn(u64, &str) -> T) -> Vec<(u64, T)> {
         let each = self.answering();
-        join_all(each.map(async |(host, url)| (host.id, work(url).await))).await
+        join_all(each.map(async |(host, url)| (host.id, work(host.id, url).await))).await
     }
 }

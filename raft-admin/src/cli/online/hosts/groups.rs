@@ -15,7 +15,8 @@ use crate::api::{Deleted, Extended, GroupList, GroupReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
-use crate::cli::online::client::{AdminClient, Session};
+use crate::cli::online::client::{AdminClient, Session, for_node};
+use crate::cli::online::events::warn_of_unsaved;
 use crate::cli::terminal::{Table, complain};
 use crate::cluster::{GroupRecord, RecordState};
 use crate::health::Listed;
@@ -178,9 +179,8 @@ impl RestartGroup {
         let fleet = Fleet::survey(&session).await?;
         let (_, url) = fleet.host(self.host)?;
 
-        let replica: GroupReport = session
-            .post(url, &format!("/groups/{id}/restart"), &())
-            .await?;
+        let path = for_node(self.host, &format!("/groups/{id}/restart"));
+        let replica: GroupReport = session.post(url, &path, &()).await?;
         let group = Candidate::new(id, &replica.label).reference();
         session.tell(
             &replica,
@@ -241,13 +241,21 @@ impl DeleteGroup {
 
             let query = session.overrides().query();
             let path = format!("/groups/{}/discard{query}", listed.report.id);
-            session.post::<Deleted>(url, &path, &()).await?;
+            session
+                .post::<Deleted>(url, &for_node(host, &path), &())
+                .await?;
             Ok(Outcome::Done)
         };
         once_each(session, tally, chosen, discard).await
     }
 
     pub(super) async fn destroy(&self) -> Result<(), Failure> {
+        let session = self.client.open_hosts()?;
+        let destroy = Box::pin(self.destroy_selected());
+        warn_of_unsaved(&session, self.confirmation.yes, destroy).await
+    }
+
+    async fn destroy_selected(&self) -> Result<(), Failure> {
         let mut session = self.client.open_hosts()?;
         if session.overrides().selects_superseded {
             return self.destroy_superseded(&session).await;
@@ -349,7 +357,9 @@ impl DeleteGroup {
             target.group,
             session.overrides().query()
         );
-        session.post(&target.url, &path, &()).await
+        session
+            .post(&target.url, &for_node(target.host, &path), &())
+            .await
     }
 }
 
@@ -373,7 +383,7 @@ fn fate_of_data(session: &Session<'_>, done: &Deleted) -> String {
 async fn not_found(session: &Session<'_>, fleet: &Fleet, group: u64) -> Failure {
     let path = format!("/groups/{group}/status");
     let answers = fleet
-        .each(async |url| session.look::<Value>(url, &path).await)
+        .each(async |host, url| session.look::<Value>(url, &for_node(host, &path)).await)
         .await;
 
     let reasons: BTreeSet<&str> = answers
@@ -412,7 +422,7 @@ pub(super) async fn replicas(
     let path = format!("/groups?limit=1{}", after.unwrap_or_default());
     let mut found = Vec::new();
     for (host, page) in fleet
-        .each(async |url| session.look::<GroupList>(url, &path).await)
+        .each(async |host, url| session.look::<GroupList>(url, &for_node(host, &path)).await)
         .await
     {
         let own = page?.groups.into_iter().find(|it| it.id == group);

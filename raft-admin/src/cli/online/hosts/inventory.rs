@@ -8,7 +8,7 @@ use crate::api::NodeReport;
 use crate::cli::bulk::{Tally, some_of};
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
-use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cluster::{GroupRecord, RecordState};
 use crate::health::Listed;
 
@@ -160,9 +160,10 @@ impl Group {
 
         while let Some(host) = hosts.get(asked).copied() {
             asked += 1;
+            let path = for_node(host, "/status");
             let mut further = Vec::new();
             if let Ok(url) = self.url(fleet, host)
-                && let Ok(report) = session.look::<NodeReport>(&url, "/status").await
+                && let Ok(report) = session.look::<NodeReport>(&url, &path).await
             {
                 if report.role == "leader" && report.term >= self.term {
                     return Ok(Leader { report, url });

@@ -8,7 +8,7 @@ use super::can_stop::stop_verdict;
 use super::fleet::Fleet;
 use crate::api::{Drained, HostReport, Rebalanced};
 use crate::cli::failure::Failure;
-use crate::cli::online::client::{PAUSE, Session};
+use crate::cli::online::client::{PAUSE, Session, for_node};
 use crate::cli::terminal::{complain, progress, show_text};
 
 /// The new leaders need a moment to hear their members.
@@ -22,13 +22,17 @@ pub(crate) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     let show_progress = async {
         loop {
             sleep(PAUSE).await;
-            if let Ok(now) = session.look::<HostReport>(url, "/host").await {
+            if let Ok(now) = session
+                .look::<HostReport>(url, &for_node(id, "/host"))
+                .await
+            {
                 bar.set_position(host.groups.leader.saturating_sub(now.groups.leader) as u64);
             }
         }
     };
+    let path = for_node(id, "/drain");
     let drained = tokio::select! {
-        drained = session.post::<Drained>(url, "/drain", &()) => drained,
+        drained = session.post::<Drained>(url, &path, &()) => drained,
         never = show_progress => never,
     };
     bar.finish_and_clear();
@@ -56,7 +60,8 @@ pub(crate) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
 
 pub(super) async fn resume(session: &Session<'_>, id: u64) -> Result<(), Failure> {
     let fleet = Fleet::survey(session).await?;
-    let resumed: Drained = session.post(fleet.host(id)?.1, "/resume", &()).await?;
+    let (_, url) = fleet.host(id)?;
+    let resumed: Drained = session.post(url, &for_node(id, "/resume"), &()).await?;
     let text = format!("host {id} may lead again. To give it leaderships: rebalance");
     session.tell(&resumed, &text)
 }
@@ -66,7 +71,10 @@ pub(super) async fn rebalance(session: &Session<'_>) -> Result<(), Failure> {
     let bar = progress("", 0);
     show_text(&bar, "transferring leaderships".into());
     bar.enable_steady_tick(PAUSE);
-    let post = async |url: &str| session.post::<Rebalanced>(url, "/rebalance", &()).await;
+    let post = async |host, url: &str| {
+        let path = for_node(host, "/rebalance");
+        session.post::<Rebalanced>(url, &path, &()).await
+    };
     let answers = fleet.each(post).await;
     bar.finish_and_clear();
     let mut hosts = Vec::new();

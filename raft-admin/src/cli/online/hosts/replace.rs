@@ -20,7 +20,7 @@ use super::roster::RosterChange;
 use crate::api::{ChangeRequest, Changed, Extended, HostReport, NewMember, NodeReport};
 use crate::cli::bulk::{Outcome, Tally, some_of};
 use crate::cli::failure::Failure;
-use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cli::terminal::{complain, thousands};
 use crate::cluster::{DirectoryState, GroupRecord, NewHost, RecordState};
 
@@ -243,7 +243,7 @@ impl Replacement<'_> {
 
         let Some(change) = change else {
             if new.is_some() {
-                self.watch(fleet, job, &url)
+                self.watch(fleet, job, report.id, &url)
                     .await
                     .map_err(|reason| job.give_up(reason))?;
             }
@@ -258,7 +258,7 @@ impl Replacement<'_> {
         let stalled = async {
             let sent = Instant::now();
             loop {
-                if let Err(reason) = self.watch(fleet, job, &url).await {
+                if let Err(reason) = self.watch(fleet, job, report.id, &url).await {
                     return reason;
                 }
                 if self
@@ -313,13 +313,14 @@ impl Replacement<'_> {
         }
     }
 
-    /// Waits while the leader at `url` changes the membership. A large replica may need hours, so without `--within` this
+    /// Waits while the leader on `host` changes the membership. A large replica may need hours, so without `--within` this
     /// fails only if the new replica does not work.
-    async fn watch(&self, fleet: &Fleet, job: &Move, url: &str) -> Result<(), String> {
+    async fn watch(&self, fleet: &Fleet, job: &Move, host: u64, url: &str) -> Result<(), String> {
+        let path = for_node(host, "/status");
         let mut since = Instant::now();
         loop {
             sleep(LOOK_EVERY).await;
-            let leader = match self.session.look::<NodeReport>(url, "/status").await {
+            let leader = match self.session.look::<NodeReport>(url, &path).await {
                 Ok(report) if report.role == "leader" && is_changing(&report) => report,
                 Ok(_) | Err(_) => return Ok(()),
             };
@@ -346,7 +347,7 @@ impl Replacement<'_> {
         let NewMember { id, address } = &self.new;
         let look = async {
             self.session
-                .look::<HostReport>(fleet.host(*id)?.1, "/host")
+                .look::<HostReport>(fleet.host(*id)?.1, &for_node(*id, "/host"))
                 .await
         };
         let host = look.await.unwrap_or_default();

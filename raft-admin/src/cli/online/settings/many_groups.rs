@@ -7,11 +7,11 @@ use futures_util::future::try_join_all;
 use raft_core::Config;
 use serde_json::json;
 
-use super::{NewSetting, sort_for_change, text, values_of};
+use super::{NewSetting, shown, sort_for_change, text, values_of};
 use crate::api::{Extended, SettingValues, SettingsChanged, SettingsReport, with_values};
 use crate::cli::bulk::Outcome;
 use crate::cli::failure::Failure;
-use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
@@ -65,7 +65,7 @@ async fn show(inventory: &Inventory<'_>) -> Result<(), Failure> {
             } else {
                 summary.some_of(groups)
             };
-            table.row([name, value, &among]);
+            table.row([name, &shown(name, value.clone()), &among]);
         }
     }
 
@@ -90,8 +90,9 @@ async fn change(inventory: &Inventory<'_>, values: &SettingValues) -> Result<(),
         let mut replicas = reports(session, fleet, group, &leader).await?;
         sort_for_change(&mut replicas, Some(leader.report.id), values);
         let mut outcome = Outcome::Already;
-        for (url, _) in &replicas {
-            let answer: SettingsChanged = session.exchange(url, "/settings", values).await?;
+        for (url, report) in &replicas {
+            let path = for_node(report.node, "/settings");
+            let answer: SettingsChanged = session.exchange(url, &path, values).await?;
             if !answer.changed.is_empty() {
                 outcome = Outcome::Done;
             }
@@ -124,7 +125,8 @@ async fn reports(
 ) -> Result<Vec<(String, SettingsReport)>, Miss> {
     let asked = leader.report.members.iter().map(async |member| {
         let url = group.url(fleet, member.id)?;
-        let report = session.look(&url, "/settings").await?;
+        let path = for_node(member.id, "/settings");
+        let report = session.look(&url, &path).await?;
         Ok((url, report))
     });
     try_join_all(asked).await.map_err(Miss::Elsewhere)

@@ -4,11 +4,14 @@ pub(super) mod many_groups;
 
 use std::cmp::Reverse;
 
+use raft_core::Config;
 use raft_core::units::HumanDuration;
 use serde_json::Value;
 
-use super::client::Session;
-use crate::api::{NodeView, SettingReport, SettingValues, SettingsChanged, SettingsReport};
+use super::client::{Session, for_node};
+use crate::api::{
+    NodeView, SettingReport, SettingValues, SettingsChanged, SettingsReport, with_values,
+};
 use crate::cli::failure::Failure;
 use crate::cli::terminal::Table;
 
@@ -30,6 +33,7 @@ pub(super) enum Among {
 
 /// The setting that decides in which order nodes change.
 const HEARTBEAT: &str = "heartbeat_interval";
+const AUTO: &str = "auto";
 
 impl std::str::FromStr for NewSetting {
     type Err = String;
@@ -38,14 +42,9 @@ impl std::str::FromStr for NewSetting {
         let (name, value) = text
             .split_once('=')
             .ok_or("write NAME=VALUE, for example snapshot_entries=1000000")?;
-        let value = match value {
-            "off" => Value::Null,
-            // Numbers, `true` and `false`. In a configuration file, everything else is in quotes.
-            value => serde_json::from_str(value).unwrap_or_else(|_| value.into()),
-        };
         Ok(Self {
             name: name.to_owned(),
-            value,
+            value: parsed(value),
         })
     }
 }
@@ -64,7 +63,8 @@ pub(super) async fn show(session: &Session<'_>, among: Among) -> Result<(), Fail
         let values = reports
             .iter()
             .map(|(_, report)| value(report, &setting.name));
-        let values = values.map(|value| value.map_or("?".to_owned(), text));
+        let values =
+            values.map(|value| value.map_or("?".to_owned(), |it| shown(&setting.name, text(it))));
         let may_change = if setting.needs_restart {
             "fixed"
         } else {
@@ -93,7 +93,8 @@ pub(super) async fn change(
     let mut done = Vec::new();
     let mut refusals = Vec::new();
     for (url, SettingsReport { node, .. }) in &nodes {
-        let answer = session.post::<SettingsChanged>(url, "/settings", &settings);
+        let path = for_node(*node, "/settings");
+        let answer = session.post::<SettingsChanged>(url, &path, &settings);
         match answer.await {
             Ok(changed) => done.push(changed),
             Err(failure) => refusals.push(format!("node {node} keeps its settings: {failure}")),
@@ -150,8 +151,9 @@ async fn reports(
     among: Among,
 ) -> Result<Vec<(String, SettingsReport)>, Failure> {
     let given = session.nodes_of_newest_epoch().await?;
-    let given: Vec<String> = given.into_iter().map(str::to_owned).collect();
-    let urls = match among {
+    let at_any_node = |url: &str| (url.to_owned(), "/settings".to_owned());
+    let given = Vec::from_iter(given.into_iter().map(at_any_node));
+    let requests = match among {
         Among::One => given,
         Among::All => {
             let (cluster, _) = session.cluster().await?;
@@ -163,17 +165,19 @@ async fn reports(
                 let text = format!("node {} cannot be reached: {reason}", silent.id);
                 return Err(Failure::new(text));
             }
-            let urls = nodes.iter().map(|node| node.url.clone());
+            let told = nodes
+                .iter()
+                .map(|node| Some((node.url.clone()?, for_node(node.id, "/settings"))));
             // If the nodes have told no URLs, those on the command line are all.
-            let urls = urls.collect::<Option<Vec<String>>>();
-            urls.filter(|urls| !urls.is_empty()).unwrap_or(given)
+            let told = told.collect::<Option<Vec<_>>>();
+            told.filter(|told| !told.is_empty()).unwrap_or(given)
         }
     };
 
     let mut reports = Vec::new();
     let mut last = None;
-    for url in urls {
-        match session.look::<SettingsReport>(&url, "/settings").await {
+    for (url, path) in requests {
+        match session.look::<SettingsReport>(&url, &path).await {
             Ok(report) => reports.push((url, report)),
             Err(failure) if among == Among::All => return Err(failure),
             Err(failure) => last = Some(failure),
@@ -200,6 +204,28 @@ fn duration(value: &Value) -> Option<HumanDuration> {
     value.as_str()?.parse().ok()
 }
 
+fn parsed(text: &str) -> Value {
+    match text {
+        "off" => Value::Null,
+        // Numbers, `true` and `false`. In a configuration file, everything else is in quotes.
+        text => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+    }
+}
+
+/// The [`text`] of a value for a table. The API has a number for `auto`, which earlier releases can read.
+fn shown(name: &str, text: String) -> String {
+    let config_with = |text: &str| {
+        let values = SettingValues::from_iter([(name.to_owned(), parsed(text))]);
+        with_values(&Config::default(), values).ok()
+    };
+
+    if config_with(AUTO).is_some_and(|auto| Some(auto) == config_with(&text)) {
+        AUTO.to_owned()
+    } else {
+        text
+    }
+}
+
 /// As [`NewSetting`] reads it.
 fn text(value: &Value) -> String {
     match value {
@@ -212,6 +238,19 @@ fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_value_that_stands_for_auto_is_shown_so() {
+        for (name, value, expected) in [
+            ("snapshot_entries", "99999", "auto"),
+            ("snapshot_bytes", "255MiB", "auto"),
+            ("snapshot_entries", "100000", "100000"),
+            ("reads_max", "99999", "99999"),
+            ("of_a_later_release", "7", "7"),
+        ] {
+            assert_eq!(shown(name, value.to_owned()), expected, "{name}");
+        }
+    }
 
     #[test]
     fn a_printed_value_is_read_alike() {
