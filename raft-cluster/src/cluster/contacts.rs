@@ -19,6 +19,8 @@ pub(super) struct Contacts {
     pub(super) unanswered: Option<Vec<String>>,
     /// This host, and those that have answered at the URLs in its configuration.
     pub(super) listed: BTreeSet<u64>,
+    /// Whether this host and those that it hears all wait to join each other, which only an operator can end.
+    pub(super) awaits_operator: bool,
     pub(super) exclusion: Option<Exclusion>,
     /// `None` until the catalog was read.
     pub(super) disk: Option<DiskRecord>,

@@ -204,6 +204,7 @@ impl Local {
                  current host. If none is left, use `raftctl hosts rebuild`",
                 self.id
             ),
+            _ if contacts.awaits_operator => AWAITS_OPERATOR.to_owned(),
             _ if self.options.only_joins && hellos.clone().all(|it| it.ties.only_joins) => format!(
                 "host {} has found no cluster to join: check that `join` has the HTTP address of a running host of the \
                  cluster. The first hosts of a new cluster need `[peers]` instead",
@@ -410,6 +411,10 @@ impl Inbox {
 
 pub(super) const NO_QUORUM: &str = "the cluster's directory has no quorum, so no group is created or moved: start its voters, or use \
                                     `raftctl hosts rebuild` if they are lost";
+
+pub(super) const AWAITS_OPERATOR: &str = "the hosts have found no cluster to join, because they reach only each other, and none \
+    has been in one. If the cluster is new or has lost all its disks, start all its hosts, and use `raftctl hosts rebuild` once. \
+    Otherwise start the hosts that have its data, and check that `join` has the HTTP address of one";
 
 const LOST: &str = "no host that answers has the cluster's directory: start the other hosts, or use `raftctl hosts rebuild` if \
                     it is lost";

@@ -75,7 +75,7 @@ impl DirectoryOptions {
     /// cannot cause a split brain. Default `false`.
     ///
     /// If all hosts have it and none has had a directory, they form one only if three or more list exactly each other, or once
-    /// the host with the lowest id shares a group with others.
+    /// the host with the lowest id shares a group with others. Otherwise they wait for [`Directory::rebuild`](super::Directory::rebuild).
     #[must_use]
     pub fn only_joins(mut self, only_joins: bool) -> Self {
         self.only_joins = only_joins;

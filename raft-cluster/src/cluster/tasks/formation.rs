@@ -4,6 +4,7 @@
 //! no host leaves an established cluster for a different one, and a disk that has had a directory never bootstraps a second.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,9 @@ use crate::api::Problem;
 use crate::api::directory::{HostRecord, HostState};
 use crate::cluster::contacts::{DiskRecord, Exclusion};
 use crate::cluster::directory_id::{self, are_related};
-use crate::cluster::local::{ANSWER_WITHIN, Current, Inbox, Inboxes, Local, invalid, rejected};
+use crate::cluster::local::{
+    ANSWER_WITHIN, AWAITS_OPERATOR, Current, Inbox, Inboxes, Local, invalid, rejected,
+};
 use crate::cluster::messages::{Answer, Hello, Question};
 use crate::cluster::state::{Command, HostChange, lock};
 
@@ -54,6 +57,7 @@ impl Task for Formation {
             .filter(|it| it.is_led)
             .max_by_key(|it| it.rank());
         ask_foreign_cluster(local, &own).await;
+        advise_operator(local, &[hellos.as_slice(), from_ref(&own)].concat());
 
         match guide {
             Some(guide) if guide.rank() > own.rank() => follow(local, own, guide).await?,
@@ -187,7 +191,7 @@ fn may_bootstrap(local: &Local, own: &Hello, others: &[Hello]) -> bool {
     let are_new = all().all(|it| it.recorded_directory().is_none() && it.reaches_all);
 
     let mut first = all().filter(|it| !it.ties.only_joins).map(|it| it.id).min();
-    if first.is_none() && (list_each_other(own, others) || share_groups(local, others)) {
+    if first.is_none() && (list_each_other(own, all()) || share_groups(local, others)) {
         // These hosts have no cluster to wait for: they are the cluster.
         first = all().map(|it| it.id).min();
     }
@@ -196,10 +200,35 @@ fn may_bootstrap(local: &Local, own: &Hello, others: &[Hello]) -> bool {
 }
 
 /// Whether each host that this one is to join lists the same hosts, as the `[peers]` of a cluster's first hosts do.
-fn list_each_other(own: &Hello, others: &[Hello]) -> bool {
-    let listed = &own.ties.listed;
-    let agreeing = others.iter().filter(|it| it.ties.listed == *listed).count() + 1;
+fn list_each_other<'a>(host: &Hello, all: impl Iterator<Item = &'a Hello>) -> bool {
+    let listed = &host.ties.listed;
+    let agreeing = all.filter(|it| it.ties.listed == *listed).count();
     agreeing == listed.len() && agreeing >= MUTUAL_HOSTS_MIN
+}
+
+/// Whether several new hosts are to join, and every address in their files leads to one of them, as when all name the first.
+///
+/// That is no proof of a new cluster: its other hosts may be down, or a load balancer may have hidden them.
+fn join_only_each_other(all: &[Hello]) -> bool {
+    let ids = BTreeSet::from_iter(all.iter().map(|it| it.id));
+    let is_waiting = |host: &Hello| {
+        let is_new = host.ties.only_joins && host.recorded_directory().is_none();
+        is_new && host.reaches_all && host.ties.listed.is_subset(&ids)
+    };
+    ids.len() > 1 && all.iter().all(is_waiting)
+}
+
+/// Tells the remedy once, when the hosts turn out to wait for each other.
+fn advise_operator(local: &Local, all: &[Hello]) {
+    let will_bootstrap = all.iter().any(|host| list_each_other(host, all.iter()));
+    let awaits_operator = join_only_each_other(all) && !will_bootstrap;
+
+    let was_told = std::mem::replace(&mut lock(&local.contacts).awaits_operator, awaits_operator);
+    if awaits_operator && !was_told {
+        local
+            .environment
+            .tell("directory", AWAITS_OPERATOR.to_owned());
+    }
 }
 
 /// Whether a program has bootstrapped groups on this host and some of `others`, and on no further host.
@@ -358,10 +387,11 @@ pub(in crate::cluster) async fn rebuild(local: &Local) -> Result<(), Problem> {
     }
 
     // The census would not know which hosts to wait for, so this would bootstrap a second cluster.
-    if hellos.iter().all(Hello::is_outsider) {
+    if hellos.iter().all(Hello::is_outsider) && !join_only_each_other(&hellos) {
         return Err(rejected(&format!(
             "host {} was removed from its cluster or has never joined it, and reaches none of its hosts: rebuild the directory \
-             at one of those. For a new cluster, list the first hosts as `[peers]`, and give them empty data directories",
+             at one of those. For a new cluster, start all its hosts with empty data directories, so that every address in \
+             `join` answers. A single host needs no `join`",
             local.id
         )));
     }

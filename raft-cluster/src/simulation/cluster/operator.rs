@@ -66,7 +66,7 @@ pub(super) async fn command(world: &World) {
                     );
                 }
             }
-            7 => {
+            7 if !may_ask_for_new_cluster(world, &directory) => {
                 world.note("needless rebuilds", ());
                 drop(directory.rebuild().await);
             }
@@ -100,6 +100,16 @@ async fn remove(world: &World, directory: &Directory, host: u64, moves_pinned: b
         true => drop(directory.remove_host(host.into(), moves_pinned).await),
         false => drop(directory.remove_lost_host(host.into(), moves_pinned).await),
     }
+}
+
+/// At new hosts that join only each other, a rebuild is the operator's word that no cluster exists.
+fn may_ask_for_new_cluster(world: &World, directory: &Directory) -> bool {
+    let state = world.state();
+    let joining = state.servers.values().filter(|it| !it.join.is_empty());
+    let joining = joining.count();
+    drop(state);
+
+    joining > 1 && directory.hosts().is_empty()
 }
 
 /// The cluster must become calm with no more help than its reports ask for.

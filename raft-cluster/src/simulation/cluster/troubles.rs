@@ -21,7 +21,7 @@ use crate::autopilot::Mode;
 
 const HOSTS_MAX: usize = 8;
 
-/// Half of the clusters begin without a directory, and are upgraded one host at a time.
+/// Half of the clusters begin without a directory, and are upgraded one host at a time. In some others, all hosts join the first.
 pub(super) async fn set_up(world: &World) {
     let chance = &world.chance;
     world.state().zones = chance.pick([0, 2, 3, 3]).unwrap();
@@ -31,6 +31,9 @@ pub(super) async fn set_up(world: &World) {
     let is_old = chance.one_in(2);
     for _ in 0..3 + chance.below(4) {
         world.server(world.add_server(), |it| it.is_old = is_old);
+    }
+    if !is_old && chance.one_in(3) {
+        form_by_joining(world).await;
     }
     world.start_all();
     create_pinned(world, u64::MAX, &[1, 2, 3]).await;
@@ -47,6 +50,22 @@ pub(super) async fn set_up(world: &World) {
         world.note("upgrades", id);
         world.restart(id, |it| it.is_old = false);
     }
+}
+
+/// The hosts keep these files until the first repair.
+async fn form_by_joining(world: &World) {
+    let first = world.address(1);
+    for id in world.ids() {
+        world.restart(id, |it| it.join = vec![first.clone()]);
+    }
+    sleep(15 * SECOND).await;
+    assert!(
+        world.replicas().await.is_empty(),
+        "joining: the hosts have not waited for the operator"
+    );
+
+    world.note("clusters begun by the operator", ());
+    world.any_directory().unwrap().rebuild().await.unwrap();
 }
 
 pub(super) async fn cause(world: &World) {

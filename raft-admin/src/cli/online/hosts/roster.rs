@@ -46,7 +46,7 @@ pub enum RosterCommand {
     Plan(ShowPlan),
     /// Build a new cluster directory from the hosts that answer.
     ///
-    /// Use it after the old one has permanently lost its quorum. Deletes no group.
+    /// Use it after the old one has permanently lost its quorum, or to begin a cluster whose hosts all have `join`. Deletes no group.
     Rebuild(AdminClient),
 }
 
@@ -476,8 +476,8 @@ async fn rebuild(session: &Session<'_>) -> Result<(), Failure> {
     let fleet = Fleet::survey(session).await?;
     let (_, url) = fleet
         .answering()
-        // A retired host has no replicas.
-        .min_by_key(|(host, _)| host.groups.total() == 0)
+        // A host with a working directory knows that it needs no rebuild. A retired host has no replicas.
+        .min_by_key(|(host, _)| (host.directory.is_none(), host.groups.total() == 0))
         .ok_or_else(|| Failure::new("no host answers"))?;
     let done: Value = session.post(url, "/directory/rebuild", &json!({})).await?;
     session.tell(

@@ -112,9 +112,76 @@ fn hosts_that_join_themselves_or_each_other_bootstrap_nothing() {
         sleep(20 * SECOND).await;
         for host in world.ids() {
             assert_outside(world, host, "check that `join`").await;
+        }
+        assert_eq!(world.at(1).rebuild().await.unwrap_err().status(), 409);
+    });
+}
+
+#[test]
+fn hosts_that_all_join_the_first_form_a_cluster_after_one_rebuild_at_any_of_them() {
+    for (count, chosen) in [(2, 1), (3, 1), (3, 3), (5, 2)] {
+        simulate(0, async |world| {
+            start_joining(world, &vec![[1].as_slice(); count]);
+            sleep(20 * SECOND).await;
+            for host in world.ids() {
+                assert_outside(world, host, "raftctl hosts rebuild").await;
+            }
+            let told = world.network.state().told.clone();
+            let advised = told.iter().filter(|it| it.contains("hosts rebuild"));
+            assert_eq!(advised.count(), count, "{told:?}");
+
+            world.at(chosen).rebuild().await.unwrap();
+            world.tenants(1).await;
+            world.calm().await;
+        });
+    }
+}
+
+#[test]
+fn emptied_hosts_that_join_the_first_bootstrap_no_second_cluster() {
+    simulate(0, async |world| {
+        start_joining(world, &[[1].as_slice(); 5]);
+        sleep(10 * SECOND).await;
+        world.at(1).rebuild().await.unwrap();
+        world.calm().await;
+        let directory = world.at(1).report().await.group;
+
+        // Alone, neither the first host nor a later one takes the operator's word for it.
+        for host in [1, 2] {
+            world.isolate(&[host]);
+            world.wipe(host);
+            sleep(20 * SECOND).await;
+            assert_outside(world, host, "check that `join`").await;
             assert_eq!(world.at(host).rebuild().await.unwrap_err().status(), 409);
+            world.heal();
+            world.calm().await;
+            assert_eq!(world.at(host).report().await.group, directory);
+        }
+
+        world.isolate(&FIRST);
+        for host in FIRST {
+            world.wipe(host);
+        }
+        sleep(30 * SECOND).await;
+        for host in FIRST {
+            assert_outside(world, host, "start the hosts that have its data").await;
         }
     });
+}
+
+#[test]
+fn no_rebuild_begins_a_cluster_while_a_join_address_may_lead_to_one() {
+    let silent: &[&[u64]] = &[&[1, 9], &[1]];
+    let known_only_to_host_1: &[&[u64]] = &[&[3], &[1], &[3]];
+    for lists in [silent, known_only_to_host_1] {
+        simulate(0, async |world| {
+            start_joining(world, lists);
+            world.network.state().cuts.extend([(2, 3), (3, 2)]);
+            sleep(20 * SECOND).await;
+
+            assert_eq!(world.at(2).rebuild().await.unwrap_err().status(), 409);
+        });
+    }
 }
 
 #[test]
@@ -127,6 +194,7 @@ fn three_hosts_that_list_exactly_each_other_in_join_are_first_hosts() {
             assert_eq!(world.at(3).group(GroupId::new(8)).await, Ok(None));
             world.tenants(1).await;
             world.calm().await;
+            assert!(!world.was_told("hosts rebuild"));
         });
     }
 }
