@@ -6,6 +6,8 @@ use crate::common::{bash, mentions, on_free_ports, raftctl_program, succeeds};
 /// A page of `docs`, and the title of one of its sections.
 type Step = (&'static str, &'static str);
 
+const RARE_FAILURES: &str = "reference/rare-failures.md";
+
 const CONFIGURE: Step = ("operate/deploy.md", "Configure the nodes");
 const START_NODES: Step = ("operate/deploy.md", "Bootstrap a cluster");
 const START_HOSTS: Step = ("operate/deploy.md", "Bootstrap a cluster of hosts");
@@ -27,12 +29,29 @@ const ROUTINE: &[Step] = &[
     ("operate/certificates.md", "Create and renew certificates"),
 ];
 
-const RESTORE: &[Step] = &[
-    CONFIGURE,
-    START_NODES,
-    ("operate/back-up.md", "Back up one group"),
-    ("operate/back-up.md", "Verify a backup"),
-    ("operate/restore.md", "Restore one group"),
+const SCHEDULE: Step = ("operate/back-up.md", "Back up on a schedule");
+const BACK_UP_ONE: Step = ("operate/back-up.md", "Back up one group");
+const BACK_UP_HOSTS: Step = ("operate/back-up.md", "Back up a cluster of hosts");
+const RESTORE_ONE: Step = ("operate/restore.md", "Restore one group");
+const RESTORE_HOSTS: Step = ("operate/restore.md", "Restore a cluster of hosts");
+const UNDO_DELETION: Step = ("operate/restore.md", "Undo a deletion");
+const UNDO_RESTORE: Step = (RARE_FAILURES, "Undo a restore");
+const RESTORE_ELSEWHERE: Step = ("operate/drills.md", "Restore into a different cluster");
+const LOSE_ALL: Step = (
+    "operate/restore.md",
+    "Restore after the loss of every machine",
+);
+
+const BACKUPS_AND_RESTORES: &[Step] = &[
+    SCHEDULE,
+    BACK_UP_ONE,
+    BACK_UP_HOSTS,
+    RESTORE_ONE,
+    RESTORE_HOSTS,
+    UNDO_DELETION,
+    UNDO_RESTORE,
+    RESTORE_ELSEWHERE,
+    LOSE_ALL,
 ];
 
 const RECOVERY: &[Step] = &[
@@ -51,21 +70,19 @@ const ROUTINE_OF_HOSTS: &[Step] = &[
     ("operate/groups.md", "Where a group belongs"),
     ("operate/groups.md", "Work on many groups"),
     ("operate/groups.md", "Destroy a group"),
-    ("operate/repair.md", "Inspect and repair a host"),
+    ("operate/repair.md", "Repair a node"),
     ("operate/repair.md", "Discard a replica"),
-    ("operate/repair.md", "Replicas that are set aside"),
+    (RARE_FAILURES, "Replicas that are set aside"),
     ("operate/upgrade.md", "Rolling upgrade of hosts"),
     ("operate/resize.md", "Add a host"),
     ("operate/resize.md", "Remove a host"),
     ("operate/resize.md", "Replace a host"),
-    ("operate/resize.md", "Why a move waits"),
 ];
 
-const RESTORE_OF_HOSTS: &[Step] = &[
+const LOST_ZONE: &[Step] = &[
     CONFIGURE,
     START_HOSTS,
-    ("operate/back-up.md", "Back up a cluster of hosts"),
-    ("operate/restore.md", "Restore a cluster of hosts"),
+    ("operate/resize.md", "Replace a lost zone"),
 ];
 
 const RECOVERY_OF_HOSTS: &[Step] = &[
@@ -90,14 +107,28 @@ export TENANTS__PLACEMENT__MOVE_DELAY=1s
 set -x
 "#;
 
-/// Runs the shell blocks of these sections, and then `more`, in one shell and on free ports. Returns the output.
-fn run(steps: &[Step], more: &str) -> String {
-    raftctl_program(); // Fails with advice if it is not built.
+/// The shell blocks of these sections, including those that HTML comments hide from the reader.
+fn commands(steps: &[Step]) -> String {
     let text: String = steps
         .iter()
         .map(|(name, title)| section(&page(name), title).to_owned())
         .collect();
-    let script = on_free_ports(&format!("{PRELUDE}{}{more}", shell_blocks(&text)));
+    shell_blocks(&text)
+}
+
+/// The same for a reader whose backup is not in the schedule's destination, or who must add options to it.
+fn restoring_from(source: &str, step: Step) -> String {
+    commands(&[step]).replace("restore /mnt/backups", &format!("restore {source}"))
+}
+
+/// Runs the shell blocks of these sections, and then `more`, in one shell and on free ports. Returns the output.
+fn run(steps: &[Step], more: &str) -> String {
+    raftctl_program(); // Fails with advice if it is not built.
+    let script = on_free_ports(&format!("{PRELUDE}{}{more}", commands(steps)));
+    // The reader fills in the folder and the time. A hidden block of each section sets `before`.
+    let script = script
+        .replace("/mnt/backups", "backups")
+        .replace("--at 2026-03-01T14:15:00Z", "--at $before");
     // The default of 10 s is too short for a loaded machine.
     let script = script
         .replace("kv put ", "kv put --within 5m ")
@@ -107,6 +138,8 @@ fn run(steps: &[Step], more: &str) -> String {
     succeeds(&bash(place.path(), &script).output().unwrap())
 }
 
+const GET_COLOR: &str = "kv get color --config 1.toml\n";
+
 /// The results of `kv get color` in an output.
 fn colors(output: &str) -> Vec<&str> {
     output
@@ -115,26 +148,56 @@ fn colors(output: &str) -> Vec<&str> {
         .collect()
 }
 
+fn procedure_pages() -> Vec<String> {
+    [pages("operate"), vec![RARE_FAILURES.to_owned()]].concat()
+}
+
+#[test]
+fn no_step_that_stages_a_failure_is_visible() {
+    let staging = ["rm", "kill", "crash", "stop", "start", "configure", "api"];
+
+    for name in pages("operate") {
+        let mut visible = page(&name);
+        while let Some((before, rest)) = visible.split_once("<!--") {
+            visible = [before, rest.split_once("-->").unwrap().1].concat();
+        }
+
+        for word in shell_blocks(&visible).split_whitespace() {
+            assert!(!staging.contains(&word), "{name} shows `{word}`");
+        }
+    }
+}
+
 #[test]
 fn every_section_with_commands_is_run() {
     let tested = [
         ROUTINE,
-        RESTORE,
+        BACKUPS_AND_RESTORES,
         RECOVERY,
         ROUTINE_OF_HOSTS,
-        RESTORE_OF_HOSTS,
+        LOST_ZONE,
         RECOVERY_OF_HOSTS,
         TESTED_ELSEWHERE,
     ]
     .concat();
 
-    for name in pages("operate") {
+    for name in procedure_pages() {
         for (title, text) in sections(&page(&name)) {
             let has_commands = fenced_blocks(text).any(|(language, _)| language == "sh");
             let is_tested = tested.contains(&(name.as_str(), title));
             assert_eq!(is_tested, has_commands, "{name}: {title}");
         }
     }
+}
+
+#[test]
+fn the_configuration_file_of_the_deployment_is_valid() {
+    let page = page(CONFIGURE.0);
+    let mut blocks = fenced_blocks(section(&page, CONFIGURE.1));
+    let (_, file) = blocks.find(|(language, _)| *language == "toml").unwrap();
+
+    let check = format!("cat > node.toml <<END\n{file}\nEND\nkv check --config node.toml");
+    mentions(&run(&[CONFIGURE], &check), &["node.toml is valid"]);
 }
 
 #[test]
@@ -151,8 +214,36 @@ fn the_key_outlasts_the_routine_tasks() {
 }
 
 #[test]
-fn a_backup_brings_the_key_back_after_the_loss_of_every_disk() {
-    let output = run(RESTORE, "");
+fn a_manual_backup_brings_the_key_back_after_the_loss_of_every_machine_and_in_a_drill() {
+    let more = [
+        &restoring_from("orders.backup", LOSE_ALL),
+        GET_COLOR,
+        &commands(&[RESTORE_ELSEWHERE]),
+        GET_COLOR,
+    ];
+    let output = run(&[CONFIGURE, START_NODES, BACK_UP_ONE], &more.concat());
+
+    assert_eq!(colors(&output), ["green", "green"], "{output}");
+    mentions(&output, &["the nodes belong to a different cluster"]);
+}
+
+#[test]
+fn a_scheduled_backup_undoes_a_bad_write() {
+    let output = run(&[CONFIGURE, START_NODES, SCHEDULE, RESTORE_ONE], GET_COLOR);
+    assert_eq!(colors(&output), ["green"], "{output}");
+}
+
+#[test]
+fn a_scheduled_backup_brings_the_key_back_after_the_loss_of_every_machine() {
+    // The restore asks which cluster is meant as soon as the new one has saved its empty state.
+    let answer = r#"lost_cluster() {
+      until raftctl restore backups --dry-run 2>&1 | grep -E '^ +[0-9]+ \(a different cluster\)'; do sleep 1; done | awk '{ print $1 }'
+    }
+    "#;
+    let restore = restoring_from("backups --from $(lost_cluster)", LOSE_ALL);
+
+    let more = [answer, &restore, GET_COLOR].concat();
+    let output = run(&[CONFIGURE, START_NODES, SCHEDULE], &more);
     assert_eq!(colors(&output), ["green"], "{output}");
 }
 
@@ -168,6 +259,13 @@ mod on_sqlite {
 
     use super::*;
 
+    const GET_BALANCES: &str = "api /tenants/acme; api /tenants/globex\n";
+
+    const AWAIT_BACKUPS: &str = "for tenant in acme globex; do
+      until raftctl backups backups | grep -q ^$tenant; do sleep 1; done
+    done
+    ";
+
     /// The results of `api /tenants/NAME` in an output.
     fn balances(output: &str) -> Vec<&str> {
         output
@@ -178,19 +276,57 @@ mod on_sqlite {
 
     #[test]
     fn the_tenants_outlast_the_routine_tasks() {
-        let output = run(ROUTINE_OF_HOSTS, "api /tenants/acme; api /tenants/globex");
+        let output = run(ROUTINE_OF_HOSTS, GET_BALANCES);
         assert_eq!(balances(&output), ["4200", "4200"], "{output}");
     }
 
     #[test]
-    fn a_backup_brings_back_all_tenants_or_only_the_selected_one() {
-        let output = run(RESTORE_OF_HOSTS, "");
-        assert_eq!(balances(&output), ["4200", "4200", "4300"], "{output}");
+    fn a_manual_backup_brings_back_all_tenants_or_only_the_selected_one() {
+        let only_acme = r#"for tenant in acme globex; do
+          api /tenants/$tenant/payments -H 'Idempotency-Key: second' --json '{"account": "cash", "cents": 100}'
+        done
+        raftctl restore monday --groups acme --yes
+        "#;
+        let restore = restoring_from("monday", LOSE_ALL);
+
+        let more = [&restore, GET_BALANCES, only_acme, GET_BALANCES].concat();
+        let output = run(&[CONFIGURE, START_HOSTS, BACK_UP_HOSTS], &more);
+        let expected = ["4200", "4200", "4200", "4300"];
+        assert_eq!(balances(&output), expected, "{output}");
+    }
+
+    #[test]
+    fn scheduled_backups_bring_back_all_tenants_after_the_loss_of_every_machine() {
+        let more = [AWAIT_BACKUPS, &commands(&[LOSE_ALL]), GET_BALANCES].concat();
+        let output = run(&[CONFIGURE, START_HOSTS, SCHEDULE], &more);
+        assert_eq!(balances(&output), ["4200", "4200"], "{output}");
+    }
+
+    #[test]
+    fn a_bad_write_a_restore_and_a_deletion_of_one_tenant_are_undone() {
+        let mut more = AWAIT_BACKUPS.to_owned();
+        for step in [RESTORE_HOSTS, UNDO_RESTORE, UNDO_DELETION] {
+            more += &commands(&[step]);
+            more += GET_BALANCES;
+        }
+        let output = run(&[CONFIGURE, START_HOSTS, SCHEDULE], &more);
+
+        let expected = [["4200", "4300"], ["4300", "4300"], ["4400", "4300"]];
+        assert_eq!(balances(&output), expected.concat(), "{output}");
+    }
+
+    #[test]
+    fn the_tenants_can_lose_any_zone_again_after_one_is_replaced() {
+        let output = run(LOST_ZONE, GET_BALANCES);
+        assert_eq!(balances(&output), ["4200", "4200"], "{output}");
+
+        let verdict = output.lines().rfind(|line| line.starts_with("healthy"));
+        mentions(verdict.unwrap(), &["can lose 1 more host, or any zone"]);
     }
 
     #[test]
     fn a_recovery_keeps_the_tenants_after_the_loss_of_two_zones() {
-        let output = run(RECOVERY_OF_HOSTS, "api /tenants/globex");
+        let output = run(RECOVERY_OF_HOSTS, GET_BALANCES);
         assert_eq!(balances(&output), ["4200", "4200"], "{output}");
     }
 
