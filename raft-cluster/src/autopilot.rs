@@ -16,7 +16,12 @@
 //! So is any change that waits for a dead node, if the autopilot has a change of its own to make.
 //!
 //! A [host](raft_core::host) has one autopilot for all groups that it leads. It makes the same decisions, but only about
-//! members whose whole host is dead, and only if a different host confirms that.
+//! members whose whole host is dead, and only if a different host confirms that. The silence is counted again if any
+//! host hears the silent one, if the deciding host's disk is full or stalled, or if it reaches no majority of the hosts. A host
+//! counts as a spare, or for the tolerance, only if its admin API answers. A lone node in a group of hosts is never removed.
+//!
+//! For placed groups, the autopilot removes the dead host from the cluster instead, and placement replaces its replicas. It leaves
+//! that to an operator while the host's whole zone, or a third of the hosts, is silent.
 
 pub(crate) mod dead_hosts;
 pub(crate) mod hosted;

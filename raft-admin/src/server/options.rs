@@ -130,8 +130,8 @@ impl AdminOptions {
     }
 
     /// Lets a new node, which was given no initial membership, ask the [other nodes](Self::others) to add it. It joins
-    /// as a learner, and becomes a voter when it has caught up. If it restarts in between, an operator has to promote
-    /// it.
+    /// as a learner, and becomes a voter when it has caught up, also after a restart. The priority 97 marks such a
+    /// learner: it stays a learner if an operator gives it a different priority, or aborts its promotion.
     ///
     /// `address` is where the other nodes will reach it. A member never asks, and neither does a node that
     /// was removed, until its data is deleted.
