@@ -43,6 +43,7 @@ pub mod health {
     pub use crate::health::advice::{
         SNAPSHOT_UNLOADABLE, TLS_REJECTED, UNKNOWN_ENTRY, days_of_old_certificate,
     };
+    pub use crate::health::backups::{Backups, add_backup_troubles};
     pub use crate::health::conflicts::second_cluster;
     pub use crate::health::engines::compare_engines;
     pub use crate::health::foreign::mark_foreign_disks;
@@ -51,6 +52,7 @@ pub mod health {
     pub use crate::health::hosts::HostsReport;
     pub use crate::health::listed::Listed;
     pub use crate::health::migrations::{add_edited_migrations, add_migration_failures};
+    pub use crate::health::tasks::{TASK_PANICKED, add_task_panics};
     pub use crate::health::verdict::{
         Fault, SILENT_MILLIS, Verdict, can_lose, has_vote, readiness,
     };

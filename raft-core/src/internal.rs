@@ -8,6 +8,7 @@ pub mod sim;
 pub mod stamps;
 pub mod states;
 pub mod stores;
+pub mod tasks;
 
 use crate::entry::Entry;
 

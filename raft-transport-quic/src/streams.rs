@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quinn::Endpoint;
 use raft_core::Identity;
 use raft_core::id::NodeId;
+use raft_core::internal::tasks::keep_running;
 use raft_core::wire::Lane;
 use raft_transport_stream::tls::Credentials;
 use raft_transport_stream::{
@@ -111,7 +112,9 @@ impl QuicStreams {
             tasks: tasks.clone(),
             half_open: Arc::default(),
         });
-        tasks.spawn(accepting.run(endpoint.clone()));
+        let listening = endpoint.clone();
+        let accept = move || Arc::clone(&accepting).run(listening.clone());
+        tasks.spawn(keep_running("QUIC listener", accept, drop));
         Ok(Running {
             endpoint,
             drivers,

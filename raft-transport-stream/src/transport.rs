@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use raft_core::Identity;
 use raft_core::id::{GroupId, Incarnation, NodeId, RecoveryEpoch};
+use raft_core::internal::tasks::keep_running;
 use raft_core::membership::Peer;
 use raft_core::message::Message;
 use raft_core::transport::{
@@ -129,7 +130,8 @@ impl StreamTransport {
             spare_streams: SpareStreams::default(),
         });
         let callers = Arc::new(IncomingStreams::new(Arc::clone(&context)));
-        context.tasks.spawn(callers.run());
+        let accept = move || Arc::clone(&callers).run();
+        context.tasks.spawn(keep_running("listener", accept, drop));
 
         *state = State::Running(Running {
             context,
@@ -329,7 +331,8 @@ impl Running {
                 (config.queue_messages_max, config.queue_max.in_memory());
             let queue = Arc::new(Queue::new(&address, messages_max, bytes_max));
             let sender = Sender::new(Arc::clone(context), to.id, lane, Arc::clone(&queue));
-            context.tasks.spawn(sender.run());
+            let send = move || sender.clone().run();
+            context.tasks.spawn(keep_running("sender", send, drop));
             queue
         });
         Some(put(queue, &address))

@@ -8,21 +8,32 @@ use std::time::Duration;
 use axum::body::Bytes;
 use raft_core::config::SettingChange;
 use raft_core::consensus::Leadership;
-use raft_core::host::{Host, HostEvent};
+use raft_core::host::{GroupInfo, Host, HostEvent};
 use raft_core::id::{LogIndex, NodeId};
+use raft_core::internal::tasks::keep_running;
 use raft_core::node::{EventStream, Node, NodeEvent, StopReason};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::api::{EventReport, link_name, now};
+use crate::health::TASK_PANICKED;
 use crate::http::OpenStream;
 
 /// The last events of a node.
 #[derive(Debug, Default)]
 pub(super) struct RecentEvents {
-    events: Mutex<VecDeque<EventReport>>,
+    events: Mutex<VecDeque<Kept>>,
     /// The number of events that were ever added.
     added: watch::Sender<usize>,
+}
+
+#[derive(Debug)]
+struct Kept {
+    /// The number of events that were added before this one.
+    number: usize,
+    /// Unlike the time in the report, this does not follow a step of the wall clock.
+    at: Instant,
+    report: EventReport,
 }
 
 impl RecentEvents {
@@ -41,19 +52,30 @@ impl RecentEvents {
     /// Takes no handle, because that would keep the node running.
     fn collect<E: Clone + Send + 'static>(
         id: NodeId,
-        mut events: EventStream<E>,
-        mut tell: impl FnMut(&E) -> Option<(&'static str, String)> + Send + 'static,
+        events: EventStream<E>,
+        tell: impl FnMut(&E) -> Option<(&'static str, String)> + Send + 'static,
     ) -> Arc<Self> {
         let recent = Arc::new(Self::default());
-        let (keeper, mut added) = (Arc::downgrade(&recent), recent.added.subscribe());
-        tokio::spawn(async move {
-            let collects = async {
+        let keeper = Arc::downgrade(&recent);
+        let mut added = recent.added.subscribe();
+
+        // The stream outlasts a panic, because a new one would need a handle.
+        let source = Arc::new(tokio::sync::Mutex::new((events, tell)));
+        let start = move || {
+            let source = Arc::clone(&source);
+            let keeper = keeper.clone();
+            async move {
+                let (events, tell) = &mut *source.lock().await;
                 while let Some(event) = events.next().await {
                     if let (Some((kind, text)), Some(recent)) = (tell(&event), keeper.upgrade()) {
                         recent.add(id.get(), kind, text);
                     }
                 }
-            };
+            }
+        };
+
+        tokio::spawn(async move {
+            let collects = keep_running("events", start, drop);
             // An idle group has no further event that could end the task.
             let is_dropped = async { while added.changed().await.is_ok() {} };
             tokio::select! {
@@ -66,20 +88,33 @@ impl RecentEvents {
 
     /// All of them, the latest last.
     pub(super) fn all(&self) -> Vec<EventReport> {
-        self.events().iter().cloned().collect()
+        self.after(0).0
+    }
+
+    /// The text of the latest panic of a background task, unless that was long ago.
+    pub(super) fn task_panic(&self) -> Option<String> {
+        let events = self.events();
+        let last = events.iter().rfind(|it| it.report.kind == TASK_PANICKED)?;
+        (last.at.elapsed() < PANIC_COUNTS_FOR).then(|| last.report.text.clone())
     }
 
     /// Adds an event that happens now.
     pub(super) fn add(&self, node: u64, kind: &str, text: String) {
         let mut events = self.events();
         if events.len() == RECENT_EVENTS {
-            events.pop_front();
+            make_room(&mut events);
         }
-        events.push_back(EventReport {
-            at: now(),
-            node,
-            kind: kind.to_owned(),
-            text,
+
+        let number = *self.added.borrow();
+        events.push_back(Kept {
+            number,
+            at: Instant::now(),
+            report: EventReport {
+                at: now(),
+                node,
+                kind: kind.to_owned(),
+                text,
+            },
         });
         self.added.send_modify(|added| *added += 1);
     }
@@ -123,13 +158,27 @@ impl RecentEvents {
     fn after(&self, seen: usize) -> (Vec<EventReport>, usize) {
         let events = self.events();
         let added = *self.added.borrow();
-        let new = events.iter().rev().take(added - seen).rev();
-        (new.cloned().collect(), added)
+        let new = events.iter().filter(|it| it.number >= seen);
+        (new.map(|it| it.report.clone()).collect(), added)
     }
 
-    fn events(&self) -> MutexGuard<'_, VecDeque<EventReport>> {
+    fn events(&self) -> MutexGuard<'_, VecDeque<Kept>> {
         self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Drops the oldest event of the most frequent kind, so that routine events do not push an outage out.
+fn make_room(events: &mut VecDeque<Kept>) {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for event in &*events {
+        *counts.entry(&event.report.kind).or_default() += 1;
+    }
+
+    let most = counts.values().max();
+    let oldest = events
+        .iter()
+        .position(|event| counts.get(event.report.kind.as_str()) == most);
+    events.remove(oldest.unwrap_or_default());
 }
 
 /// A node reports every failed attempt to reach a peer. One event for each outage is enough.
@@ -238,6 +287,19 @@ fn told_of_host(event: &HostEvent) -> Option<(&'static str, String)> {
             reason: StopReason::Shutdown,
             ..
         } => None,
+        HostEvent::Erased {
+            group,
+            is_destroyed,
+            ..
+        } => {
+            let fate = if *is_destroyed {
+                "is destroyed"
+            } else {
+                "has lost its replica on this host, which was removed or discarded"
+            };
+            Some(("group_deleted", format!("{} {fate}", title(group))))
+        }
+        // Also for a deletion, because released programs may wait for this kind.
         HostEvent::Stopped { group, reason } => {
             Some(("group_stopped", format!("group {group}: {reason}")))
         }
@@ -247,6 +309,14 @@ fn told_of_host(event: &HostEvent) -> Option<(&'static str, String)> {
             Some(("link_changed", text))
         }
         _ => None,
+    }
+}
+
+/// A group in the text of an event. `raftctl events --group` looks for the id after the word.
+pub(super) fn title(group: &GroupInfo) -> String {
+    match &*group.label {
+        "" => format!("group {}", group.id),
+        label => format!("group {} ({label:?})", group.id),
     }
 }
 
@@ -282,12 +352,41 @@ fn room(free: u64, outcome: &str) -> String {
 
 const STOPPED: &str = "stopped";
 const RECENT_EVENTS: usize = 200;
+/// Much longer than the pause before a task's restart, so that the status is steady while the task keeps panicking.
+const PANIC_COUNTS_FOR: Duration = Duration::from_secs(60);
 /// Attempts to reach a peer have much shorter pauses.
 const SAME_OUTAGE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn routine_events_push_out_only_each_other() {
+        let recent = RecentEvents::default();
+        recent.add(1, "link_changed", "down".into());
+        for number in 1..=2 * RECENT_EVENTS {
+            recent.add(1, "backup_written", number.to_string());
+        }
+
+        let all = recent.all();
+        assert_eq!(all.len(), RECENT_EVENTS);
+        assert_eq!((&*all[0].text, &*all[1].text), ("down", "202"));
+
+        let (unseen, _) = recent.after(2);
+        assert_eq!(unseen, all[1..]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_is_a_problem_only_while_it_is_recent() {
+        let recent = RecentEvents::default();
+        recent.add(1, TASK_PANICKED, "oops".into());
+        recent.add(1, "link_changed", "down".into());
+        assert_eq!(recent.task_panic().as_deref(), Some("oops"));
+
+        tokio::time::advance(PANIC_COUNTS_FOR).await;
+        assert_eq!(recent.task_panic(), None);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_stays_away_is_one_event() {

@@ -40,17 +40,22 @@ impl HostAdmin {
     fn start(host: Host, options: AdminOptions) -> Self {
         let api = HostShared::new(host, &options);
         tasks::start(&api.admin, &options);
-        tokio::spawn(tasks::host::enter_service(Arc::downgrade(&api)));
-        tokio::spawn(tasks::host::watch_links(Arc::downgrade(&api)));
-        tokio::spawn(routes::expire_copies(Arc::downgrade(&api)));
-        tokio::spawn(tasks::host::watch_loss(Arc::downgrade(&api)));
+        api.spawn("readiness", &api, tasks::host::enter_service);
+        api.spawn("links", &api, tasks::host::watch_links);
+        api.spawn("expiry of copies", &api, routes::expire_copies);
+        api.spawn("lost groups", &api, tasks::host::watch_loss);
         if let Some(every) = options.rebalance_every {
-            tokio::spawn(tasks::host::rebalance(Arc::downgrade(&api), every));
+            api.spawn("rebalance", &api, move |api| {
+                tasks::host::rebalance(api, every)
+            });
         }
         #[cfg(feature = "metrics")]
         if let Some(every) = options.publish_every {
             use super::metrics::facade::{Measured, publish};
-            tokio::spawn(publish(api.id, Measured::Host(Arc::downgrade(&api)), every));
+            let id = api.id;
+            api.spawn("metrics", &api, move |api| {
+                publish(id, Measured::Host(api), every)
+            });
         }
         Self {
             api,

@@ -31,6 +31,7 @@
 //! names: `?node=3`. A request that needs a leader is [retried](crate::http::Retry) through an election.
 
 mod access;
+mod background;
 mod endpoint;
 mod environment;
 mod epochs;
@@ -39,6 +40,7 @@ mod fence;
 mod history;
 mod host_admin;
 mod host_state;
+mod last_backups;
 mod locate;
 mod metrics;
 mod options;
@@ -66,8 +68,6 @@ pub use raft_cluster::api::{
 };
 pub use raft_cluster::health::ClusterReport;
 pub use routes::OPENAPI;
-
-use std::sync::Arc;
 
 use axum::Router;
 use raft_core::host::Host;
@@ -108,12 +108,17 @@ fn start(node: Node, options: AdminOptions) -> Router {
     let admin = Admin::new(Replicas::Lone(node.clone()), &options);
     tasks::start(&admin, &options);
     if let Some(address) = options.joins_at {
-        tokio::spawn(tasks::join::run(Arc::downgrade(&admin), group, address));
+        admin.spawn("join", &admin, move |admin| {
+            tasks::join::run(admin, group, address.clone())
+        });
     }
     #[cfg(feature = "metrics")]
     if let Some(every) = options.publish_every {
-        let source = metrics::facade::Measured::Lone(Arc::downgrade(&admin), group);
-        tokio::spawn(metrics::facade::publish(admin.id, source, every));
+        use metrics::facade::{Measured, publish};
+        let id = admin.id;
+        admin.spawn("metrics", &admin, move |admin| {
+            publish(id, Measured::Lone(admin, group), every)
+        });
     }
     routes::of_node(Api::new(&admin, node), &options.access)
 }

@@ -3,7 +3,7 @@
 #![cfg(feature = "metrics")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use metrics::{
 use raft_admin::http::HttpClient;
 use raft_admin::server::{Access, AdminOptions, router};
 use raft_core::consensus::TransferTarget;
-use raft_test_support::cluster_test;
+use raft_test_support::{cluster_test, is_hosted};
 
-use crate::common::{fetch, serve, until};
+use crate::common::{Last, fetch, output_of, raftctl, said, serve, until};
 use crate::group::Group;
 
 /// The values by name and labels.
@@ -27,6 +27,7 @@ struct Memory {
     /// The bits of each value.
     values: Arc<Mutex<BTreeMap<String, Arc<AtomicU64>>>>,
     described: Arc<Mutex<BTreeSet<String>>>,
+    panics_once: Arc<AtomicBool>,
 }
 
 struct Count(Gauge);
@@ -34,6 +35,7 @@ struct Count(Gauge);
 impl Memory {
     fn describe(&self, key: &KeyName, text: &SharedString) {
         assert!(text.ends_with('.'), "{text}");
+        assert!(!self.panics_once.swap(false, Ordering::SeqCst), "injected");
         let mut described = self.described.lock().unwrap();
         described.insert(key.as_str().to_owned());
     }
@@ -150,4 +152,28 @@ async fn a_recorder_gets_the_metrics_of_a_host() {
     assert!(names.len() > 10, "{names:?}");
     let described = async || memory.described.lock().unwrap().clone();
     until(described, |described| described.is_superset(&names)).await;
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn a_task_that_panics_degrades_the_status_and_starts_again() {
+    let memory = Memory::default();
+    memory.panics_once.store(true, Ordering::SeqCst);
+    metrics::set_global_recorder(memory.clone()).unwrap();
+
+    let mut group = Group::unstarted(1);
+    group.start_replica(1, Last::default()).await;
+    if !is_hosted() {
+        group.node(1).found().await.unwrap();
+    }
+    let options = AdminOptions::new(Access::Loopback).publish_metrics(Duration::from_secs(1));
+    let url = serve(group.router(1, options)).await;
+
+    let ask = async |words| said(&output_of(raftctl(&format!("{words} --nodes {url}"))).await);
+    let panic = r#"the task "metrics" has panicked: injected"#;
+    let status = until(async || ask("status").await, |it| it.contains(panic)).await;
+    assert!(status.contains("has had to restart a background task"));
+    assert!(!status.starts_with("healthy"), "{status}");
+    assert!(ask("events").await.contains(panic));
+
+    until(async || memory.values(), |values| !values.is_empty()).await;
 }

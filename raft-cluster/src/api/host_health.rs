@@ -46,6 +46,9 @@ pub struct HostVerdict {
     /// The greatest possible age of the newest backup of a group that the host leads, in seconds. The backup of an unchanged
     /// group counts as new. `None` without a schedule, and until a round has succeeded.
     pub backup_age: Option<u64>,
+    /// The marks of hosts that this one has last seen in its backup destination. Hosts that share a destination have one in common.
+    /// Empty if it has written none.
+    pub destination_marks: Vec<String>,
     /// Whether the host's program takes part in a cluster directory. Always `false` before version 0.1.4.
     pub keeps_directory: bool,
     /// The reason why the host cannot use that directory, or lacks its vote there.
@@ -56,6 +59,9 @@ pub struct HostVerdict {
     pub has_groups_max: bool,
     /// The reason why the host rejects its changed TLS files. `None` if it uses them.
     pub tls_rejection: Option<String>,
+    /// The latest panic of a background task, if there was one in the last minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task_panic: Option<String>,
     /// The number of replicas that the host has set aside.
     pub copies: usize,
     /// The size of those copies in bytes.

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use raft_core::host::Finding;
 
 use super::advice::{SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_files};
+use super::backups;
 use super::engines::of_engines;
+use super::tasks;
 use crate::api::{HostReport, HostVerdict, name};
 
 /// The remedy for all groups that have permanently lost their quorum.
@@ -331,6 +333,9 @@ pub(super) fn of_machine(host: &HostReport) -> Vec<String> {
     if let Some(reason) = &verdict.tls_rejection {
         troubles.push(format!("host {id} {}", rejected_tls_files(reason)));
     }
+    if let Some(panic) = &verdict.task_panic {
+        troubles.push(tasks::trouble("host", id, panic));
+    }
 
     troubles
 }
@@ -340,15 +345,13 @@ fn of_backups(host: &HostReport, all: &[&HostReport]) -> Option<String> {
     let id = host.id;
     if let Some(count) = host.verdict.as_ref()?.without_backup {
         let groups = some(count, "group")?;
-        return Some(format!(
-            "host {id} leads {groups} without a recent backup: read the reason in the host's log"
-        ));
+        return Some(backups::lacking("host", id, &groups));
     }
     let groups = some(host.groups.leader, "group")?;
     let mut verdicts = all.iter().flat_map(|it| &it.verdict);
-    verdicts.any(|it| it.without_backup.is_some()).then(|| format!(
-        "host {id} leads {groups} without scheduled backups: give it the `[backup]` section that other hosts have"
-    ))
+    verdicts
+        .any(|it| it.without_backup.is_some())
+        .then(|| backups::unscheduled("host", id, &groups))
 }
 
 fn some(count: usize, noun: &str) -> Option<String> {

@@ -12,6 +12,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use raft_core::id::GroupId;
+use raft_core::internal::tasks::catch_panic;
 use raft_core::store::{create_directory, sync_directory};
 
 use super::cache::{Cache, Entry};
@@ -145,14 +146,19 @@ impl Running {
 impl Host {
     fn sweep_until(&self, stopped: &Receiver<Infallible>, interval: Duration) {
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            self.set
-                .sweep(|| stopped.try_recv() == Err(TryRecvError::Empty));
+            // A panic is logged, and the next round tries again.
+            let _ = catch_panic("idle databases", || self.sweep(stopped));
+        }
+    }
 
-            if let Some(cache) = &self.cache
-                && let Err(error) = lock(cache).compact(|group| self.has(group))
-            {
-                tracing::warn!(%error, "failed to compact sqlite.cache");
-            }
+    fn sweep(&self, stopped: &Receiver<Infallible>) {
+        self.set
+            .sweep(|| stopped.try_recv() == Err(TryRecvError::Empty));
+
+        if let Some(cache) = &self.cache
+            && let Err(error) = lock(cache).compact(|group| self.has(group))
+        {
+            tracing::warn!(%error, "failed to compact sqlite.cache");
         }
     }
 

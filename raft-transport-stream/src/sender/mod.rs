@@ -22,6 +22,7 @@ use crate::sender::silence::{Dial, Silence, Successor};
 use crate::streams::retry::jittered;
 
 /// A lane of messages to one peer.
+#[derive(Clone)]
 pub(crate) struct Sender {
     context: Arc<Context>,
     peer: NodeId,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::id::{GroupId, NodeId};
+use raft_core::internal::tasks::keep_running;
 use raft_core::membership::Peer;
 use raft_core::wire::Lane;
 
@@ -70,17 +71,27 @@ impl Routes {
         let messages_max = config.queue_messages_max.saturating_mul(MESSAGES_FACTOR);
         let bytes_max = config.queue_max.in_memory().saturating_mul(BYTES_FACTOR);
         let queue = Arc::new(Queue::new(address, messages_max, bytes_max));
-        let mut sender = Sender::new(Arc::clone(context), peer, lane, Arc::clone(&queue));
-        let (routes, address) = (self.clone(), address.to_owned());
-        context.tasks.spawn(async move {
-            loop {
-                sender.run_while_used().await;
-                if routes.close((peer, lane), &address) {
-                    return;
-                }
-            }
-        });
+        let sender = Sender::new(Arc::clone(context), peer, lane, Arc::clone(&queue));
+
+        let routes = self.clone();
+        let address = address.to_owned();
+        let send = move || {
+            routes
+                .clone()
+                .serve(sender.clone(), (peer, lane), address.clone())
+        };
+        context.tasks.spawn(keep_running("sender", send, drop));
         queue
+    }
+
+    /// Runs the sender of a queue until the queue is closed.
+    async fn serve(self, mut sender: Sender, key: (NodeId, Lane), address: String) {
+        loop {
+            sender.run_while_used().await;
+            if self.close(key, &address) {
+                return;
+            }
+        }
     }
 
     /// Removes a queue, unless a message has just arrived. Returns whether it did.

@@ -13,21 +13,28 @@ use std::sync::{Arc, Weak};
 
 use tokio::time::sleep;
 
-use super::history;
 use super::options::AdminOptions;
 use super::state::Admin;
+use super::{history, last_backups};
 use crate::autopilot::Mode;
 
 /// Starts the tasks that both a lone node and a host have.
 pub(super) fn start(admin: &Arc<Admin>, options: &AdminOptions) {
-    let weak = || Arc::downgrade(admin);
-    tokio::spawn(announce::run(weak()));
-    tokio::spawn(record_history(weak()));
+    admin.spawn("announcements", admin, announce::run);
+    admin.spawn("history", admin, record_history);
     if options.autopilot.mode != Mode::Off {
-        tokio::spawn(autopilot::run(weak(), options.autopilot.clone()));
+        let settings = options.autopilot.clone();
+        admin.spawn("autopilot", admin, move |admin| {
+            autopilot::run(admin, settings.clone())
+        });
     }
     if !options.backups.is_default() {
-        tokio::spawn(backup::run(weak(), options.backups.clone()));
+        last_backups::install(admin, options.backups.clone());
+
+        let config = options.backups.clone();
+        admin.spawn("backups", admin, move |admin| {
+            backup::run(admin, config.clone())
+        });
     }
 }
 

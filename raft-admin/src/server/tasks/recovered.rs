@@ -59,7 +59,7 @@ pub(super) async fn hear(api: &Arc<Admin>, node: u64, epochs: BTreeMap<u64, u64>
 pub(super) fn learn(api: &Arc<Admin>, node: u64, epoch: u64, own: NodeReport) -> bool {
     let learnt = api.recoveries.learn(node, epoch, &own);
     if learnt.is_new {
-        tokio::spawn(watch_recovery(Arc::downgrade(api), own));
+        api.spawn("fence", api, move |api| watch_recovery(api, own.clone()));
     }
     learnt.urls_count
 }

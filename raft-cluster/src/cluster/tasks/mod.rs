@@ -22,35 +22,75 @@ mod records;
 mod roster;
 mod snapshots;
 mod task;
+#[cfg(test)]
+mod tests;
 mod votes;
 mod watch;
 
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, select};
+use raft_core::internal::tasks::keep_running;
 use tokio::task::JoinSet;
 
 pub(super) use self::formation::rebuild;
-use self::task::run;
+use self::task::{Task, run};
 use super::local::Local;
+use super::state::Backlog;
 use crate::autopilot::Autopilot;
+use crate::health::tasks::TASK_PANICKED;
 
 pub(super) fn start(local: &Arc<Local>, autopilot: Autopilot) -> JoinSet<()> {
-    let tasks: [BoxFuture<'static, ()>; 9] = [
-        Box::pin(watch::run(Arc::clone(local))),
-        Box::pin(run(Arc::clone(local), formation::Formation::new())),
-        Box::pin(run(Arc::clone(local), records::Records::default())),
-        Box::pin(run(Arc::clone(local), moves::Moves::new())),
-        Box::pin(run(Arc::clone(local), orphans::Orphans::default())),
-        Box::pin(run(Arc::clone(local), votes::Votes::default())),
-        Box::pin(leaders::run(Arc::clone(local))),
-        Box::pin(run(Arc::clone(local), roster::Roster::new(autopilot))),
-        Box::pin(run(Arc::clone(local), snapshots::Snapshots::default())),
+    let roster = move || roster::Roster::new(autopilot.clone());
+    let tasks = [
+        supervised(local, "watch", watch::run),
+        in_rounds(local, "formation", formation::Formation::new),
+        in_rounds(local, "records", records::Records::default),
+        in_rounds(local, "moves", moves::Moves::new),
+        in_rounds(local, "orphans", orphans::Orphans::default),
+        in_rounds(local, "votes", votes::Votes::default),
+        supervised(local, "leaders", leaders::run),
+        in_rounds(local, "roster", roster),
+        in_rounds(local, "snapshots", snapshots::Snapshots::default),
     ];
+
     let mut running = JoinSet::new();
     for task in tasks {
         let host = local.host.clone();
         running.spawn(async move { drop(select(task, Box::pin(host.stopped())).await) });
     }
     running
+}
+
+fn in_rounds<T: Task>(
+    local: &Arc<Local>,
+    name: &'static str,
+    new: impl Fn() -> T + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    let mut has_run = false;
+    supervised(local, name, move |local| {
+        // The panic has taken the task's backlog along, and a calm cluster gives no further signal.
+        if has_run {
+            T::inbox(&local.inboxes).add(&Backlog {
+                has_all: true,
+                ..Backlog::default()
+            });
+        }
+        has_run = true;
+        run(local, new())
+    })
+}
+
+fn supervised<F: Future<Output = ()> + Send + 'static>(
+    local: &Arc<Local>,
+    name: &'static str,
+    mut start: impl FnMut(Arc<Local>) -> F + Send + 'static,
+) -> BoxFuture<'static, ()> {
+    let started = Arc::clone(local);
+    let told = Arc::clone(local);
+    Box::pin(keep_running(
+        name,
+        move || start(Arc::clone(&started)),
+        move |text| told.environment.tell(TASK_PANICKED, text),
+    ))
 }

@@ -4,6 +4,7 @@
 //! silent, no longer wanted or too old, or when the core aborts it for lack of progress.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -153,7 +154,13 @@ impl Moves {
             self.backlog.groups.extend(self.moves.keys());
         }
         self.hosts = hosts;
-        while let Some(Ok((group, failure))) = self.changes.try_join_next() {
+        while let Some(ended) = self.changes.try_join_next() {
+            let (group, failure) = match ended {
+                Ok(ended) => ended,
+                // Its group would count as changing permanently, so this task starts afresh.
+                Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+                Err(_) => continue, // The runtime is ending.
+            };
             self.changing.remove(&group);
             self.backlog.groups.insert(group);
             self.paused.extend(failure.map(|reason| (group, reason)));

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::chance::Chance;
 use crate::cluster::{Answer, Directory, Environment, Request};
 use crate::group_name::mix;
+use crate::health::tasks::TASK_PANICKED;
 
 pub(super) struct Network {
     pub(super) began: Instant,
@@ -279,7 +280,9 @@ impl Environment for Port {
         self.network.began.elapsed().as_secs()
     }
 
-    fn tell(&self, _: &'static str, text: String) {
+    fn tell(&self, kind: &'static str, text: String) {
+        // A restart of the task would hide the bug from the checks.
+        assert_ne!(kind, TASK_PANICKED, "{text}");
         let time = self.network.began.elapsed();
         self.network
             .state()

@@ -26,10 +26,13 @@ pub(crate) async fn watch_loss(api: Weak<HostShared>) {
 
         let host = api.host.clone();
         let look = spawn_blocking(move || host.unnamed_loss());
-        let Some(Ok(record)) = api.while_running(look).await else {
+        let Some(looked) = api.while_running(look).await else {
             return;
         };
-        api.unnamed_loss.send_replace(record);
+        // After a panic of the store, the next round looks again.
+        if let Ok(record) = looked {
+            api.unnamed_loss.send_replace(record);
+        }
 
         drop(api);
         sleep(LOOK_EVERY).await;
