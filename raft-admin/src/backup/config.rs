@@ -179,6 +179,29 @@ impl BackupConfig {
     }
 }
 
+#[cfg(feature = "client")]
+impl S3Role {
+    /// The role for a bucket that a command line names. `None` if the variables have an access key, or name no role: the
+    /// instance metadata service is never asked on a guess.
+    pub(super) fn in_environment(variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        let is_set = |name| variable(name).is_some_and(|value| !value.trim().is_empty());
+        if is_set("AWS_ACCESS_KEY_ID") {
+            return None;
+        }
+
+        // In the order of Amazon's own tools.
+        let signs = [
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", Self::WebIdentity),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", Self::Container),
+            ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", Self::Container),
+            ("AWS_EC2_METADATA_SERVICE_ENDPOINT", Self::Instance),
+        ];
+        signs
+            .into_iter()
+            .find_map(|(name, role)| is_set(name).then_some(role))
+    }
+}
+
 #[cfg(feature = "s3")]
 impl S3Config {
     /// The S3 client panics on text that a URL or a header cannot carry, so every value is checked here.
@@ -548,5 +571,26 @@ mod tests {
         config.endpoint = Some("http://127.0.0.1:3".into());
         config.region = Some("own".into());
         assert_eq!(found(&config, &variables), ["http://127.0.0.1:3", "own"]);
+    }
+
+    #[cfg(feature = "client")]
+    #[test]
+    fn a_command_line_uses_only_a_role_that_its_variables_name() {
+        let role_with = |names: &str| {
+            S3Role::in_environment(|name| names.contains(name).then(|| "set".to_owned()))
+        };
+
+        assert_eq!(role_with("AWS_REGION"), None);
+        assert_eq!(
+            role_with("AWS_ACCESS_KEY_ID AWS_WEB_IDENTITY_TOKEN_FILE"),
+            None
+        );
+        for (name, role) in [
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", S3Role::WebIdentity),
+            ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", S3Role::Container),
+            ("AWS_EC2_METADATA_SERVICE_ENDPOINT", S3Role::Instance),
+        ] {
+            assert_eq!(role_with(name), Some(role));
+        }
     }
 }

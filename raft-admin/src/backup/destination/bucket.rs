@@ -5,9 +5,10 @@ use std::iter::successors;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fmt, io};
+use std::{fmt, fs, io};
 
 use async_trait::async_trait;
+use axum::http::HeaderValue;
 use futures_util::stream::try_unfold;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http_body_util::{BodyExt as _, StreamBody};
@@ -30,6 +31,7 @@ use object_store::{
 };
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 
@@ -70,9 +72,13 @@ pub(super) struct Bucket {
 #[derive(Clone, Debug)]
 struct Http(Client<HttpsConnector<connect::HttpConnector>, HttpRequestBody>);
 
-/// Rejects credentials from a role's service that a header cannot carry, because `object_store` would panic.
+/// Rejects a role's token or credentials that a header cannot carry, because `object_store` would panic.
 #[derive(Debug)]
-struct CheckedCredentials(AwsCredentialProvider);
+struct CheckedCredentials {
+    issuer: AwsCredentialProvider,
+    /// The file of a container's role. `object_store` sends its whole content as a header.
+    token_file: Option<String>,
+}
 
 impl Bucket {
     pub(super) fn open(access: BucketAccess) -> io::Result<Self> {
@@ -94,8 +100,11 @@ impl Bucket {
         builder = builder.with_http_connector(http);
 
         // Both stores share one cache of temporary credentials.
-        let credentials = Arc::clone(builder.clone().build()?.credentials());
-        builder = builder.with_credentials(Arc::new(CheckedCredentials(credentials)));
+        let credentials = CheckedCredentials {
+            issuer: Arc::clone(builder.clone().build()?.credentials()),
+            token_file: builder.get_config_value(&Key::ContainerAuthorizationTokenFile),
+        };
+        builder = builder.with_credentials(Arc::new(credentials));
 
         Ok(Self {
             store: builder.clone().build()?,
@@ -113,7 +122,7 @@ impl Bucket {
             store_with_checksums: self.store_with_checksums.clone(),
             sends_checksums: Arc::clone(&self.sends_checksums),
             name: self.name.clone(),
-            prefix: self.path(name),
+            prefix: name.split('/').fold(self.prefix.clone(), Path::join),
         }
     }
 
@@ -225,15 +234,40 @@ impl CredentialProvider for CheckedCredentials {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let credential = self.0.get_credential().await?;
+        if let Some(file) = &self.token_file {
+            check_token_file(file).await?;
+        }
+
+        let credential = self.issuer.get_credential().await?;
         if fits_header(&credential.key_id) && credential.token.as_deref().is_none_or(fits_header) {
             return Ok(credential);
         }
 
-        Err(object_store::Error::Generic {
-            store: "S3",
-            source: "the role's credentials contain an invalid character: check the service that issues them".into(),
-        })
+        Err(invalid_credentials(
+            "the role's credentials contain an invalid character: check the service that issues them",
+        ))
+    }
+}
+
+/// The platform replaces the file at any time, so a check at the start is not enough.
+async fn check_token_file(file: &str) -> object_store::Result<()> {
+    let path = file.to_owned();
+    // `object_store` itself reports a file that it cannot read, when it needs it.
+    let Ok(Ok(token)) = spawn_blocking(move || fs::read(path)).await else {
+        return Ok(());
+    };
+
+    HeaderValue::from_bytes(&token).map(drop).map_err(|_| {
+        invalid_credentials(&format!(
+            "the token in {file} contains an invalid character, such as a line break at its end: remove it"
+        ))
+    })
+}
+
+fn invalid_credentials(text: &str) -> object_store::Error {
+    object_store::Error::Generic {
+        store: "S3",
+        source: text.into(),
     }
 }
 
@@ -302,6 +336,7 @@ impl Http {
         )]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let tls = ClientConfig::builder_with_provider(provider);
+        // The feature `s3` adds TLS 1.2 to these.
         let tls = (tls.with_safe_default_protocol_versions()).map_err(io::Error::other)?;
         let tls = match is_plain {
             true => tls.with_root_certificates(RootCertStore::empty()),
@@ -465,7 +500,7 @@ mod tests {
     #[tokio::test]
     async fn s3_requests_are_signed_with_valid_credentials_of_the_configured_role() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, "identity").unwrap();
+        fs::write(&file, "identity").unwrap();
 
         for role in [S3Role::Instance, S3Role::WebIdentity, S3Role::Container] {
             let (server, requests) = recording();
@@ -488,6 +523,24 @@ mod tests {
             assert!(signature.contains(&format!("Credential={role:?}/")));
             assert_eq!(headers["x-amz-security-token"], "temporary");
         }
+    }
+
+    #[tokio::test]
+    async fn s3_requests_fail_while_the_token_file_has_a_line_break() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let config = S3Config {
+            role: Some(S3Role::Container),
+            ..S3Config::default()
+        };
+        let server = recording().0.merge(issuers("temporary"));
+        let bucket = configured(server, config, file.path().to_str().unwrap()).await;
+
+        fs::write(&file, "identity\n").unwrap();
+        let error = write(&bucket, 5).await.unwrap_err();
+        assert!(error.to_string().contains("a line break"), "{error}");
+
+        fs::write(&file, "identity").unwrap();
+        write(&bucket, 5).await.unwrap();
     }
 
     #[tokio::test]
