@@ -1,9 +1,11 @@
 //! The health of a group: whether it works, what to fix, and which nodes are safe to stop.
 
 pub(crate) mod advice;
+pub(crate) mod backups;
 mod cluster;
 pub(crate) mod conflicts;
 mod connectivity;
+mod destinations;
 pub(crate) mod engines;
 pub(crate) mod foreign;
 mod host_advice;
@@ -14,7 +16,7 @@ pub(crate) mod listed;
 pub(crate) mod migrations;
 mod placement;
 mod restores;
-mod spelling;
+pub(crate) mod tasks;
 pub(crate) mod verdict;
 pub(crate) mod zones;
 

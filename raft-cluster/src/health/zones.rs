@@ -1,10 +1,11 @@
 //! Finds the hosts whose zone is unclear. Placement takes each spelling, and the lack of a zone, for a zone of its own. So a
 //! group may have its quorum in one real zone.
+//!
+//! Placement cannot merge the spellings, because hosts of all releases must compute the same places.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::host_advice::named_hosts;
-use super::spelling::Spelling;
 use crate::api::directory::{HostRecord, HostState};
 
 type HostsByZone<'a> = BTreeMap<&'a str, Vec<u64>>;
@@ -30,12 +31,13 @@ pub(super) fn ambiguities(hosts: &[HostRecord]) -> Vec<Ambiguity> {
         .filter(|host| matches!(host.state, HostState::Active | HostState::Leaving));
 
     let mut without_zone = Vec::new();
-    let mut zones = HostsByZone::new();
+    let mut zones = BTreeMap::<String, HostsByZone<'_>>::new();
     for host in holders.clone() {
         if host.zone.trim().is_empty() {
             without_zone.push(host.id);
         } else {
-            zones.entry(&host.zone).or_default().push(host.id);
+            let spellings = zones.entry(normalized(&host.zone)).or_default();
+            spellings.entry(&host.zone).or_default().push(host.id);
         }
     }
 
@@ -47,10 +49,7 @@ pub(super) fn ambiguities(hosts: &[HostRecord]) -> Vec<Ambiguity> {
         });
     }
 
-    for spellings in by_resemblance(zones)
-        .iter()
-        .filter(|spellings| spellings.len() > 1)
-    {
+    for spellings in zones.values().filter(|spellings| spellings.len() > 1) {
         let each: Vec<_> = spellings
             .iter()
             .map(|(zone, hosts)| format!("{zone:?} on {}", named_hosts(hosts)))
@@ -67,21 +66,20 @@ pub(super) fn ambiguities(hosts: &[HostRecord]) -> Vec<Ambiguity> {
     found
 }
 
-/// Puts the zones together that may be one.
-fn by_resemblance(zones: HostsByZone<'_>) -> Vec<HostsByZone<'_>> {
-    let mut sets = Vec::<(Spelling, HostsByZone<'_>)>::new();
-    for (zone, hosts) in zones {
-        let spelling = Spelling::of(zone);
-        if let Some((_, set)) = sets
-            .iter_mut()
-            .find(|(first, _)| first.resembles(&spelling))
-        {
-            set.insert(zone, hosts);
-        } else {
-            sets.push((spelling, HostsByZone::from([(zone, hosts)])));
+/// A name without its case, spaces and punctuation. Numbers stay apart, so `r1-12` is not `r11-2`.
+fn normalized(zone: &str) -> String {
+    let mut name = String::new();
+    for word in zone.to_lowercase().split(|it: char| !it.is_alphanumeric()) {
+        if name.ends_with(char::is_numeric) && word.starts_with(char::is_numeric) {
+            name.push('-');
         }
+        name.push_str(word);
     }
-    sets.into_iter().map(|(_, set)| set).collect()
+
+    if name.is_empty() {
+        return zone.trim().to_owned();
+    }
+    name
 }
 
 const REMEDY: &str =
@@ -112,39 +110,15 @@ mod tests {
     }
 
     #[test]
-    fn a_typo_does_not_make_a_different_zone() {
-        for typo in [
-            "eu-wset-1a",
-            "eu-wst-1a",
-            "eu-westt-1a",
-            "eu-wast-1a",
-            "EU_wesr_1a",
-            "eu-west-1",
+    fn names_that_differ_in_a_letter_or_a_digit_are_different_zones() {
+        for zones in [
+            ["dc1", "dc1b"],
+            ["eu-west-1", "eu-west-1a"],
+            ["hall", "halle"],
+            ["rack1", "rack11"],
+            ["\u{4e00}\u{533a}", "\u{4e8c}\u{533a}"],
         ] {
-            assert!(are_unclear(["eu-west-1a", typo]), "{typo}");
-        }
-        assert!(are_unclear(["frankfurt", "frankfort"]));
-    }
-
-    #[test]
-    fn zones_that_follow_a_naming_scheme_are_clear() {
-        for scheme in [
-            "a b c aa ab ba",
-            "1a 1b 1c 2a",
-            "east west north south northeast northwest southeast",
-            "eu-west-1a eu-west-1b eu-west-2a eu-east-1a us-west-1a",
-            "eastus eastus2 westus",
-            "use1-az1 usw1-az1 apne1-az1 apse1-az1",
-            "zoneA zoneB aRack bRack",
-            "rack1 rack11 rack1012 rack1021 rack1112",
-            "fra gra alpha beta zeta",
-            "\u{534e}\u{4e1c}\u{4e00}\u{533a} \u{534e}\u{4e1c}\u{4e8c}\u{533a}",
-        ] {
-            let hosts: Vec<_> = scheme
-                .split(' ')
-                .map(|zone| HostRecord::active(1, zone, 100))
-                .collect();
-            assert!(!has_unclear_zones(&hosts), "{:?}", ambiguities(&hosts));
+            assert!(!are_unclear(zones), "{zones:?}");
         }
     }
 
