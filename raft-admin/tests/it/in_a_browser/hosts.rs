@@ -41,7 +41,11 @@ pub(super) fn groups_are_searched_and_opened(browser: &Browser) {
     browser.sees("#hosts tbody tr:nth-child(2)", "drained");
     Handle::current().block_on(site.stop(&[3]));
     browser.sees("#hosts tr.down", "does not answer");
-    browser.click("button[data-state=behind][data-host='1']");
+    browser.sees("#hosts tr.down", "behind in 3 groups");
+    browser.sees("#hosts:not(:has(tr.up .problems))", "");
+    browser.sees("#events .fault", "the link with host 3 is down");
+    browser.click("#hosts tr.down button[data-state=behind]");
+    browser.sees("#groups td[data-head=Behind]", "host 3");
     browser.sees("#groups tbody tr:last-child", "shard 3");
     let link = browser.run(
         "return document.querySelector('#groups a').href",

@@ -27,6 +27,7 @@ fn an_operator_watches_a_group_and_changes_it() {
     let browser = &Browser::start();
     a_single_node_is_bootstrapped(browser);
     events_have_the_time_of_their_first_report(browser);
+    routine_events_do_not_bury_an_outage(browser);
     charts_have_axes_and_gaps(browser);
     hosts::groups_are_searched_and_opened(browser);
 
@@ -90,6 +91,27 @@ fn events_have_the_time_of_their_first_report(browser: &Browser) {
         "1970-01-02 00:00:00 node 1, 2 voters",
     ]);
     assert_eq!(browser.run(script, &json!(events)), lines);
+}
+
+fn routine_events_do_not_bury_an_outage(browser: &Browser) {
+    let event = |at: u64, kind, text| json!({ "node": 1, "at": at, "kind": kind, "text": text });
+    let events = json!([
+        event(0, "peer_silent", "node 2 is silent"),
+        event(10_000, "backup_written", "older"),
+        event(20_000, "backup_written", "newer"),
+    ]);
+    let script = "
+        const { showEvents } = await import('./ui/events.js');
+        return ['backup', ''].map((filter) => {
+            document.querySelector(`#filter [value='${filter}']`).checked = true;
+            showEvents([{ events: [...arguments] }]);
+            return [...events.querySelectorAll('.text')].map((line) => line.textContent);
+        })";
+    let lists = json!([
+        ["backup written: newer", "backup written: older"],
+        ["backup written: newer", "node 2 is silent"],
+    ]);
+    assert_eq!(browser.run(script, &events), lists);
 }
 
 fn charts_have_axes_and_gaps(browser: &Browser) {

@@ -88,6 +88,12 @@ export function bytes(size) {
 export const counted = (count, noun) => `${count.toLocaleString()} ${noun}${count === 1 ? "" : "s"}`;
 
 /**
+ * For example "host 4", because a bare id in a table looks like a count. Empty without hosts.
+ * @param {number[]} ids
+ */
+export const namedHosts = (ids) => (ids.length ? `host${ids.length === 1 ? "" : "s"} ${ids.join(", ")}` : "");
+
+/**
  * An age, rounded up.
  * @param {number} seconds
  */

@@ -4,11 +4,19 @@
 import { $, fill, make, timeOfDay } from "./dom.js";
 import { message } from "./message.js";
 
-/** @type {Record<string, RegExp | undefined>} */
-const KINDS = {
-  leader: /^leader/,
-  member: /^(member|removed|rebuil)/,
-  fault: /(full|lost|loss|superseded|failed|unreadable|unreachable|silent|obstructed|stopped|leaderless|not_sent|invalid|duplicate)/,
+const FAULTS = /(full|lost|loss|superseded|failed|panicked|unreadable|unreachable|silent|obstructed|stopped|leaderless|not_sent|invalid|duplicate)/;
+/** These events repeat while all is well. Without a filter, only the latest of each kind is listed. */
+const ROUTINE = ["backup_written", "snapshot_taken"];
+
+/** @param {NodeEvent} event */
+const isFault = ({ kind, text }) => FAULTS.test(kind) || (kind === "link_changed" && text.endsWith(" is down"));
+
+/** @type {Record<string, ((event: NodeEvent) => boolean) | undefined>} */
+const FILTERS = {
+  leader: ({ kind }) => /^leader/.test(kind),
+  member: ({ kind }) => /^(member|removed|rebuil)/.test(kind),
+  backup: ({ kind }) => /^(backup|snapshot)/.test(kind),
+  fault: isFault,
 };
 /** Reports that are closer than this many milliseconds are about the same event. */
 const SAME_WITHIN = 5000;
@@ -35,6 +43,15 @@ function merged(events) {
 }
 
 /**
+ * Keeps the first line of each routine kind, so that those do not bury an outage.
+ * @param {ReturnType<typeof merged>} lines
+ */
+function withoutRepeats(lines) {
+  const latest = ROUTINE.map((kind) => lines.find((line) => line.kind === kind));
+  return lines.filter((line) => !ROUTINE.includes(line.kind) || latest.includes(line));
+}
+
+/**
  * The date and the time in the browser's time zone. The tooltip has UTC.
  * @param {number} at
  */
@@ -51,14 +68,14 @@ $("zone").textContent = `Times in ${new Intl.DateTimeFormat().resolvedOptions().
  * @param {string} noun
  */
 export function showEvents(nodes, noun = "node") {
-  const wanted = KINDS[/** @type {HTMLInputElement} */ ($("filter").querySelector(":checked")).value];
+  const wanted = FILTERS[/** @type {HTMLInputElement} */ ($("filter").querySelector(":checked")).value];
   // With one clock for all, a cause comes before its effect, and reports of one event share a line.
   const all = nodes.flatMap(({ events, clock_ahead = 0 }) => events.map((event) => ({ ...event, at: event.at - clock_ahead })));
-  const lines = merged(all.filter((event) => !wanted || wanted.test(event.kind)));
+  const lines = wanted ? merged(all.filter(wanted)) : withoutRepeats(merged(all));
   const items = lines.slice(0, LINES_MAX).map((line) =>
     make(
       "li",
-      { className: KINDS.fault?.test(line.kind) ? "fault" : "" },
+      { className: isFault(line) ? "fault" : "" },
       time(line.at),
       make("span", { className: "node" }, `${noun} ${[...line.nodes].sort((a, b) => a - b).join(", ")}`),
       make("span", { className: "text" }, ...message(NEEDS_KIND.test(line.kind) ? `${line.kind.replaceAll("_", " ")}: ${line.text}` : line.text)),

@@ -2,7 +2,7 @@
 
 /** @import { Group, GroupId, GroupList, HostView } from "./types.js" */
 import { messageOf, pollExactly } from "./api.js";
-import { $, actionButton, fill, fillTable, linkToNode, make } from "./dom.js";
+import { $, actionButton, fill, fillTable, linkToNode, make, namedHosts } from "./dom.js";
 import { condition } from "./message.js";
 
 const COLUMNS = ["Name", "State", "Leader", "Voters", "Learners", "Behind", "Term", "Committed", "ID"];
@@ -131,7 +131,7 @@ function describe(group) {
   const name = group.label || String(group.id);
   const link = String(group.host) === own ? make("a", { href: `${path}/page` }, name) : linkToNode(url ? `${url}/${path}` : null, name);
   /** @param {boolean} votes */
-  const members = (votes) => group.members.flatMap(({ id, voter }) => (voter === votes ? id : [])).join(", ");
+  const members = (votes) => namedHosts(group.members.flatMap(({ id, voter }) => (voter === votes ? id : [])));
   const findings = group.verdict?.findings ?? [];
   const note = group.problem ?? (group.changing_to ? `changing to ${group.changing_to}` : findings.join(", ").replaceAll("_", " "));
   const lacksReplicas = group.state === "under_replicated";
@@ -146,10 +146,10 @@ function describe(group) {
       // A label must not change the direction of its neighbors.
       make("bdi", {}, link),
       group.is_restoring ? condition("restoring", group.problem ?? "answers 503 until its backup is loaded") : condition(shownState, note),
-      isLed ? String(group.leader) : "",
+      isLed ? `host ${group.leader}` : "",
       members(true),
       members(false),
-      group.behind.join(", "),
+      namedHosts(group.behind),
       group.host === null ? "" : String(group.term),
       group.host === null ? "" : group.committed.toLocaleString(),
       exists ? String(group.id) : "",

@@ -4,7 +4,7 @@
 import { askForToken } from "./actions.js";
 import { Problem, call, messageOf, poll, sleep, token } from "./api.js";
 import { ask, tell } from "./dialog.js";
-import { $, actionButton, bar, bytes, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
+import { $, actionButton, bar, bytes, counted, fill, fillTable, linkToNode, make, offerOthers, timeOfDay } from "./dom.js";
 import { showEvents } from "./events.js";
 import { offerHosts, refreshGroups, select } from "./groups.js";
 import { condition, message } from "./message.js";
@@ -15,6 +15,8 @@ import { refreshUsage, storedBytes } from "./usage.js";
 const POLL_EVERY = 2000;
 const USAGE_EVERY = 5000;
 const COLUMNS = ["Host", "Zone", "State", "Can lose", "Replicas", "Leaders", "Problems", "Stored", "Disk free", "Version", ""];
+/** The faults of a member that lacks entries. */
+const LAGS = ["silent", "probing", "behind"];
 
 /** @type {HostView[]} */
 let hosts = [];
@@ -59,6 +61,19 @@ function showFailure(failure) {
 }
 
 /**
+ * Links to the groups in which a host is behind, if there are any. Their leaders count them, so a host that is down has them too.
+ * @param {number} id
+ */
+function lag(id) {
+  const faults = hosts.flatMap(({ report }) => report?.verdict?.faults ?? []);
+  const count = faults.filter(({ member, fault }) => member === id && LAGS.includes(fault)).reduce((sum, { groups }) => sum + groups, 0);
+  return count ? [make("div", {}, actionButton(`behind in ${counted(count, "group")}`, { action: "list", state: "behind" }, "link"))] : [];
+}
+
+/** @param {Node[]} problems */
+const cellOf = (problems) => (problems.length ? make("div", { className: "problems" }, ...problems) : "");
+
+/**
  * @param {HostView} view
  * @param {number} most The largest number of leaders on a host.
  * @param {Directory | null} directory
@@ -72,15 +87,15 @@ function describe({ id, url, report }, most, directory) {
   const target = share && share.target !== share.replicas ? ` → ${share.target.toLocaleString()}` : "";
   if (!report) {
     const replicas = share ? share.replicas.toLocaleString() + target : "";
-    return { className: "down", cells: [linkToNode(url, host), zone, condition("does not answer", stage), "", replicas] };
+    return { className: "down", cells: [linkToNode(url, host), zone, condition("does not answer", stage), "", replicas, "", cellOf(lag(id))] };
   }
-  const { starting, leader, follower, leaderless, stopped, deleting, behind } = report.groups;
+  const { starting, leader, follower, leaderless, stopped, deleting } = report.groups;
   const { verdict } = report;
   /** @type {(text: string, state: string) => Node} */
   const listed = (text, state) => actionButton(text, { action: "list", host, state }, "link");
   /** @type {(count: number, word: string, state: string) => Node[]} */
   const problem = (count, word, state) => (count ? [make("div", {}, listed(`${count.toLocaleString()} ${word}`, state))] : []);
-  const problems = [...problem(leaderless, "leaderless", "state=leaderless"), ...problem(behind, "behind", "behind"), ...problem(stopped, "stopped", "state=stopped")];
+  const problems = [...problem(leaderless, "leaderless", "state=leaderless"), ...lag(id), ...problem(stopped, "stopped", "state=stopped")];
   const down = report.peers.filter((peer) => peer.link === "down").map((peer) => peer.id);
   const notes = [stage, verdict?.unready, down.length && `no link to host ${down.join(", ")}`];
   const stored = storedBytes.get(id);
@@ -93,7 +108,7 @@ function describe({ id, url, report }, most, directory) {
       verdict?.tolerance === 0 ? listed("0", "finding=no_tolerance") : String(verdict?.tolerance ?? ""),
       (starting + leader + follower + leaderless + stopped + deleting).toLocaleString() + target,
       bar(leader, most, leader.toLocaleString()),
-      problems.length ? make("div", { className: "problems" }, ...problems) : "",
+      cellOf(problems),
       stored ? bytes(stored) : "",
       report.disk_free === null ? "" : make("span", { className: report.disk_is_full ? "unavailable" : "" }, bytes(report.disk_free)),
       report.version,

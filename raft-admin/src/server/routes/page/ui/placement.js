@@ -2,7 +2,7 @@
 
 /** @import { Directory, HostReport, Hosts, MoveList, Zone } from "./types.js" */
 import { messageOf, pollExactly } from "./api.js";
-import { $, age, counted, fill, fillTable, make } from "./dom.js";
+import { $, age, counted, fill, fillTable, make, namedHosts } from "./dom.js";
 import { searchButton } from "./groups.js";
 import { condition } from "./message.js";
 
@@ -97,7 +97,7 @@ function describeZone(zone, { health, hosts, directory }) {
     className: answering ? state : "down",
     cells: [
       make("bdi", {}, zone.name || "(none)"),
-      zone.hosts.join(", "),
+      namedHosts(zone.hosts),
       `${answering} of ${zone.hosts.length}`,
       shares.reduce((sum, { replicas }) => sum + replicas, 0).toLocaleString(),
       answering ? condition(isNeeded ? harm : harmless, zone.holds_directory ? "creations and moves wait" : "") : condition("it is already down"),
@@ -115,9 +115,9 @@ export async function refreshMoves(count) {
     fill($("moves-left"), count > MOVES_SHOWN ? `The first ${moves.length} of ${count.toLocaleString()}` : `${moves.length} left`);
     const rows = moves.map(({ group, label, from, to, waits }) => ({
       className: waits ? "faulty" : "up",
-      cells: [searchButton(group, label), from.join(", "), to.join(", "), condition(waits ? "waits" : "under way", waits ?? "")],
+      cells: [searchButton(group, label), namedHosts(from), namedHosts(to), condition(waits ? "waits" : "under way", waits ?? "")],
     }));
-    fillTable($("moves"), ["Group", "From hosts", "To hosts", "State"], rows);
+    fillTable($("moves"), ["Group", "From", "To", "State"], rows);
   } catch (failure) {
     fill($("moves-left"), messageOf(failure));
   }

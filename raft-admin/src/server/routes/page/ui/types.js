@@ -87,6 +87,7 @@
  * @property {string | null} unready
  * @property {number | null} tolerance
  * @property {Record<string, number | undefined>} findings
+ * @property {{member: number, fault: string, groups: number}[]} faults
  * @property {number | null} without_backup
  * @property {number | null} backup_age
  */
