@@ -159,7 +159,8 @@ async fn every_route_that_changes_something_rejects_a_body_that_it_would_ignore(
 
     let (_, document) = site.get(1, "/openapi.json").await;
     for (path, item) in document["paths"].as_object().unwrap() {
-        let Some(operation) = item.get("post") else {
+        let post = item.get("post");
+        let Some(operation) = post.filter(|it| it.get("x-served-by").is_none()) else {
             continue;
         };
         let path = path.replace("{group}", "7").replace("{host}", "1");

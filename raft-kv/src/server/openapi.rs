@@ -8,6 +8,8 @@ pub(super) async fn document() -> Json<Value> {
     let mut document: Value = parsed(raft_admin::server::OPENAPI);
     if let Some(Value::Object(paths)) = document.get_mut("paths") {
         let mounted = |(path, item): (String, _)| (format!("/raft{path}"), item);
+        // This server has neither typed commands nor a `Replicated` state.
+        paths.retain(|path, _| !["/shape", "/dropped-fields"].contains(&path.as_str()));
         *paths = std::mem::take(paths).into_iter().map(mounted).collect();
     }
     merge(&mut document, parsed(include_str!("openapi.json")));

@@ -10,6 +10,7 @@ mod forwarding;
 mod like_a_lone_service;
 mod new_build;
 mod one_handle;
+mod openapi;
 mod requests;
 mod rollouts;
 mod round_trips;

@@ -16,9 +16,8 @@ use raft_kv::kv::KvMachine;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
-use super::openapi::{assert_references_resolve, check};
-use super::routes::{documented, served};
-use super::text::{code, page, section};
+use super::openapi::{Operation, assert_is_well_formed, check, operations};
+use super::routes::served;
 use crate::common::PATIENCE;
 
 /// Two hosts, and the URL of the first. Both are members of group 7.
@@ -69,31 +68,23 @@ async fn ask(url: &str, (method, path): (&str, &str), body: &str) -> Value {
     serde_json::from_slice(&body).unwrap()
 }
 
-/// The method, the path below `/raft`, and the description of each operation.
-fn operations(document: &Value) -> Vec<(String, String, &Value)> {
-    let paths = document["paths"].as_object().unwrap().iter();
-    let each = paths.flat_map(|(path, item)| {
-        let path = format!("/raft{path}");
-        let methods = item.as_object().unwrap().iter();
-        methods.map(move |(method, it)| (method.to_uppercase(), path.clone(), it))
-    });
-    each.collect()
-}
-
 #[tokio::test]
 async fn the_document_has_the_routes_and_permissions_of_a_host() {
     let (_hosts, url) = start().await;
     let document = ask(&url, ("GET", "/openapi.json"), "").await;
-    assert_references_resolve(&document, &document);
-    let operations = operations(&document);
-    let ids = operations.iter().map(|(.., it)| it["operationId"].as_str());
+    assert_is_well_formed(&document, &document);
+
+    let mut operations = operations(&document, "/raft");
+    let ids = operations.iter().map(|it| it.facts["operationId"].as_str());
     assert_eq!(BTreeSet::from_iter(ids).len(), operations.len());
-    let described = operations.iter().map(|(method, path, it)| {
-        let names_group = it["parameters"].to_string().contains("parameters/group");
+    for Operation { path, facts, .. } in &operations {
+        let names_group = facts["parameters"].to_string().contains("parameters/group");
         assert_eq!(names_group, path.contains("{group}"), "{path}");
-        (&**method, &**path, it["x-permission"].as_str().unwrap())
-    });
-    let mut described = BTreeSet::from_iter(described);
+    }
+
+    // A test of `raft-service` asks for the routes that it adds.
+    operations.retain(|it| it.facts.get("x-served-by").is_none());
+    let mut described = BTreeSet::from_iter(operations.iter().map(Operation::route));
     // No path of the document can name the mount point.
     described.insert(("GET", "/raft", "none"));
 
@@ -109,21 +100,6 @@ async fn the_document_has_the_routes_and_permissions_of_a_host() {
         differences.is_empty(),
         "only served, or only described: {differences:?}"
     );
-
-    let page = page("reference/admin-api.md");
-    let documented = documented(section(&page, "The API of a host"));
-    assert!(documented.len() > 10 && documented.is_subset(&described));
-    let code = code("raft-admin");
-    for route in code.split(".route(").skip(1) {
-        let path = route.split('"').nth(1).unwrap().trim_end_matches('/');
-        let places = [
-            format!("/raft{path}"),
-            format!("/raft/groups/{{group}}{path}"),
-        ];
-        let is_described =
-            (described.iter()).any(|(_, it, _)| places.iter().any(|place| place == it));
-        assert!(is_described, "{path} is missing from openapi-host.json");
-    }
 }
 
 #[tokio::test]

@@ -1,14 +1,13 @@
-//! The pages on the HTTP APIs have every route and no other, with its methods and its permission.
+//! The OpenAPI documents and the pages on the examples' APIs have every path and no other.
 
 use std::collections::BTreeSet;
 
 use axum::body::Body;
 use axum::extract::Request;
 use raft_admin::http::HttpClient;
+use serde_json::Value;
 
-use super::text::{code, page, quoted, rows, section};
-use crate::cluster::Cluster;
-use crate::common::unhurried;
+use super::text::{code, page, quoted, rows};
 
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "PATCH"];
 /// In ascending order. Each but the first is also the token that grants it.
@@ -24,51 +23,39 @@ pub(super) fn documented(page: &str) -> BTreeSet<(&str, &str, &str)> {
     requests.collect()
 }
 
-/// The text on the routes that `kv` serves: its own, and the admin API of a node.
-pub(super) fn pages_of_kv() -> String {
-    page("../raft-kv/http-api.md") + section(&page("reference/admin-api.md"), "The API of a node")
-}
-
-/// An axum router cannot list its routes, so they are read from the sources.
-#[test]
-fn the_paths_match() {
-    let page = [
-        "reference/admin-api.md",
-        "../raft-kv/http-api.md",
-        "../examples/http-apis.md",
-    ]
-    .map(page)
-    .concat();
-    let code = code(".");
+/// An axum router cannot list its routes, so they are read from the sources of these crates.
+fn paths_in(crates: &[&str]) -> BTreeSet<String> {
+    let code: String = crates.iter().map(|name| code(name)).collect();
     let routes = code.split(".route(").skip(1);
-    let paths = routes.filter_map(|route| route.trim_start().strip_prefix('"')?.split_once('"'));
-    let paths: BTreeSet<String> = paths.map(|(path, _)| path.replace('*', "")).collect();
-    let below_mount = |path: &str| match path {
-        "/raft" => "/".to_owned(),
-        _ => path.trim_start_matches("/raft").to_owned(),
-    };
-    let documented = documented(&page).into_iter();
-    let documented = documented.map(|(_, path, _)| below_mount(path));
-    assert_eq!(documented.collect::<BTreeSet<_>>(), paths);
+    let constants = code.split("const PATH: &str = ").skip(1);
+    routes
+        .chain(constants)
+        .filter_map(|rest| rest.trim_start().strip_prefix('"')?.split_once('"'))
+        .map(|(path, _)| path.replace('*', ""))
+        .collect()
 }
 
-#[tokio::test]
-async fn the_methods_and_permissions_of_kv_match() {
-    let mut cluster = Cluster::running(1, |config| {
-        unhurried(config);
-        config.https = true;
-        config.access.read_token = "read".into();
-        config.access.write_token = "write".into();
-        config.access.operate_token = "operate".into();
-    })
-    .await;
-    let config = cluster.config(1);
-    let client = HttpClient::trusting(&config.raft.tls.unwrap().authorities, None).unwrap();
-    let page = pages_of_kv();
-    let documented = documented(&page);
-    let url = |path: &str| cluster.url(1) + &path.replace(['{', '}'], "");
-    assert_eq!(documented, served(&client, url, &documented).await);
-    cluster.stop_all().await.unwrap();
+#[test]
+fn the_openapi_documents_have_the_paths_of_the_admin_api() {
+    let mut described = BTreeSet::new();
+    for name in ["openapi.json", "openapi-host.json"] {
+        let text = page(&format!("../raft-admin/src/server/routes/{name}"));
+        let document: Value = serde_json::from_str(&text).unwrap();
+        described.extend(document["paths"].as_object().unwrap().keys().cloned());
+    }
+    // A document can name the root of a group's routes, but not its own mount point.
+    assert!(described.remove("/groups/{group}"));
+    described.insert("/".to_owned());
+
+    assert_eq!(described, paths_in(&["raft-admin", "raft-service"]));
+}
+
+#[test]
+fn the_pages_of_the_examples_have_their_paths() {
+    let pages = ["../raft-kv/http-api.md", "../examples/http-apis.md"].map(page);
+    let documented = pages.iter().flat_map(|page| documented(page));
+    let documented = BTreeSet::from_iter(documented.map(|(_, path, _)| path.to_owned()));
+    assert_eq!(documented, paths_in(&["raft-kv", "examples", "benches"]));
 }
 
 /// The methods and permissions with which a server answers the paths of `routes`. Its tokens are the [`PERMISSIONS`].

@@ -20,6 +20,8 @@ const OF_BOTH: [&str; 7] = [
     "/nodes",
     "/openapi.json",
 ];
+/// The paths that `raft-service` adds, for the whole process.
+const OF_SERVICE: [&str; 2] = ["/shape", "/dropped-fields"];
 
 /// The routes of a host, and those of a node below `/groups/{group}`.
 pub(super) async fn of_host() -> Json<Value> {
@@ -27,6 +29,11 @@ pub(super) async fn of_host() -> Json<Value> {
     let (mut document, host): (Value, Value) = (parsed(OPENAPI), parsed(OF_HOST));
     if let Some(Value::Object(paths)) = document.get_mut("paths") {
         for (path, item) in std::mem::take(paths) {
+            if OF_SERVICE.contains(&path.as_str()) {
+                paths.insert(path, item);
+                continue;
+            }
+
             let below = format!("/groups/{{group}}{path}");
             paths.insert(below, for_group(item.clone()));
             if OF_BOTH.contains(&path.as_str()) {
