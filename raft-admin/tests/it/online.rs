@@ -114,7 +114,7 @@ async fn settings_of_running_nodes_are_shown_and_changed() {
     let shown = group.done("settings", "node 1").await;
     let shown = Vec::from_iter(shown.split(' ').filter(|word| !word.is_empty())).join(" ");
     for line in [
-        "\nsnapshot_entries 99999 may change\n",
+        "\nsnapshot_entries auto may change\n",
         "\nlease_reads false fixed\n",
     ] {
         assert!(shown.contains(line), "{shown}");
