@@ -254,6 +254,14 @@ pub enum HostEvent {
     },
     /// A replica's data is removed.
     Deleted(GroupId),
+    /// Describes a deletion, just before its event [`Deleted`](Self::Deleted).
+    #[non_exhaustive]
+    Erased {
+        /// The group, with its label.
+        group: GroupInfo,
+        /// Whether the whole group was destroyed. Otherwise only this replica is deleted.
+        is_destroyed: bool,
+    },
     /// The link with a different host has changed.
     LinkChanged {
         /// The other host.
@@ -273,6 +281,7 @@ impl HostEvent {
             | Self::Stopped { group, .. }
             | Self::Failed { group, .. }
             | Self::Deleted(group) => Some(*group),
+            Self::Erased { group, .. } => Some(group.id),
             Self::LinkChanged { .. } => None,
         }
     }

@@ -208,6 +208,8 @@ impl Driver for Io {
             | HostEvent::LeadershipChanged { group, .. }
             | HostEvent::Stopped { group, .. }
             | HostEvent::Failed { group, .. } => *group,
+            // It only describes the next event.
+            HostEvent::Erased { .. } => return,
             _ => self.cluster.group.id,
         };
         self.defer(group, Task::Publish(Box::new(event)));

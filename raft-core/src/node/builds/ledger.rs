@@ -191,6 +191,11 @@ impl BuildLedger {
         }
     }
 
+    /// The group's replica is deleted.
+    pub(crate) fn forget(&self, group: GroupId) {
+        self.set_record(group, Record::default());
+    }
+
     pub(super) fn queue_verification(&self, group: GroupId) {
         self.lock().to_verify.insert(group);
         self.verification_queued.notify_one();

@@ -178,11 +178,8 @@ impl BuildTracker {
     }
 
     /// The replica has stopped.
-    pub(crate) fn close(&self, reason: &StopReason) {
+    pub(crate) fn close(&self) {
         self.ledger.set_needs_snapshot(self.group, false);
-        if matches!(reason, StopReason::Deleted) {
-            self.ledger.set_record(self.group, Record::default());
-        }
     }
 }
 

@@ -414,7 +414,7 @@ impl Replica {
         // Its callers get the reason from their handles.
         self.verifying = None;
         if let Some(tracker) = self.builds.take() {
-            tracker.close(reason);
+            tracker.close();
         }
     }
 

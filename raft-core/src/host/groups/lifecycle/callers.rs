@@ -109,6 +109,7 @@ impl<H> HostCallers<H> {
             }
             HostEvent::LeadershipChanged { .. }
             | HostEvent::Stopped { .. }
+            | HostEvent::Erased { .. }
             | HostEvent::LinkChanged { .. } => {}
         }
     }

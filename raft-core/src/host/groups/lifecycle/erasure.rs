@@ -228,7 +228,12 @@ impl<D: Driver> Groups<D> {
             (Stage::Completing(stored), Some(tombstone)) if **stored == tombstone => {
                 tracing::debug!(%group, "deleted a replica");
                 self.counters.groups_deleted += u64::from(!slot.info.is_internal());
+                self.driver.publish(HostEvent::Erased {
+                    group: slot.info.clone(),
+                    is_destroyed: tombstone.is_destruction(),
+                });
                 self.slots.remove(key);
+                self.forget(group, &tombstone);
                 self.tombstones.insert(group, tombstone);
                 self.note_change(Some(group));
                 let erasure = self.copies.erasures.remove(&group);
@@ -241,6 +246,17 @@ impl<D: Driver> Groups<D> {
             // The group was destroyed meanwhile.
             (Stage::Completing(_), _) => self.on_machine_deleted(key, Ok(())),
             _ => {}
+        }
+    }
+
+    /// Drops the records of a deleted replica that its slot does not have.
+    fn forget(&mut self, group: GroupId, tombstone: &Tombstone) {
+        if let Some(ledger) = &self.settings.ledger {
+            ledger.forget(group);
+        }
+        // A repair deletes the replica too, and the number of repairs must outlast that.
+        if tombstone.cause != Cause::Discarded {
+            self.agenda.corrupt.remove(&group);
         }
     }
 
