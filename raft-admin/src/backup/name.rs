@@ -2,6 +2,9 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+/// The folder for the states that restores have replaced, and the last word of their prefix.
+pub(crate) const REPLACED: &str = "replaced";
+
 /// The last second of the year 9999. Later times have no RFC 3339 form.
 const TIME_MAX: u64 = 253_402_300_799;
 
@@ -45,9 +48,30 @@ impl Name {
     /// As [`Name::parse`], with any prefix.
     #[cfg(feature = "client")]
     pub(super) fn of_any_group(text: &str) -> Option<Self> {
-        const PARTS: usize = 4;
-        Self::parse(text, text.rsplitn(PARTS + 1, '_').last()?)
+        Self::parse(text, prefix_of(text))
     }
+}
+
+/// The part of a backup's name that has its cluster and its group.
+#[cfg(feature = "client")]
+pub(super) fn prefix_of(file: &str) -> &str {
+    const PARTS: usize = 4;
+    file.rsplitn(PARTS + 1, '_').last().unwrap_or(file)
+}
+
+/// The group in the name of a scheduled backup. `None` for any other file.
+#[cfg(feature = "client")]
+pub(super) fn group_of(file: &str) -> Option<u64> {
+    Name::of_any_group(file)?;
+    let (_, rest) = prefix_of(file).rsplit_once("_g")?;
+    rest.split('_').next()?.parse().ok()
+}
+
+/// Whether this file has a state that a restore has replaced. Any other prefix ends with the group's id.
+#[cfg(feature = "client")]
+pub(super) fn is_of_replaced_state(file: &str) -> bool {
+    const PARTS: usize = 4;
+    file.rsplit('_').nth(PARTS) == Some(REPLACED)
 }
 
 /// Formats a time in seconds since 1970.
@@ -76,6 +100,16 @@ pub(crate) fn time_span(times: impl Iterator<Item = u64> + Clone) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(feature = "client")]
+    fn a_name_tells_its_group() {
+        let group = |prefix| group_of(&format!("{prefix}_2026-03-01T02-00-00Z_n1_e0_i9.backup"));
+        assert_eq!(group("a_g1_g7"), Some(7));
+        assert_eq!(group("a_g7_replaced"), Some(7));
+        assert_eq!(group("a"), None);
+        assert_eq!(group_of("g7.backup"), None);
+    }
 
     #[test]
     fn only_the_exact_form_is_a_name() {

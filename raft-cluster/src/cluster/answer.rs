@@ -4,6 +4,7 @@ use raft_core::internal::cluster::Holding;
 
 use super::creation::{bootstrap, has_room};
 use super::destruction::destroy_here;
+use super::last_backup::back_up_here;
 use super::local::{Local, SLICE};
 use super::messages::{Answer, Claim, Hello, Question, Request};
 use super::permits::Room;
@@ -31,6 +32,7 @@ pub(super) async fn answer(local: &Local, request: Request) -> Answer {
         Question::Rejoin(profile) => admit_if_listed(local, request.from, profile).await,
         Question::Bootstrap(group) => Ok(bootstrap(local, group).await),
         Question::Destroy(group) => destroy_here(local, group).await,
+        Question::BackUp(group) => Ok(back_up_here(local, group).await),
         Question::Find(name) => Ok(Answer::Found(local.find_in_copies(&name))),
         Question::Room => Ok(has_room(local).await),
         Question::Permits { running, wanted } => {

@@ -94,7 +94,7 @@ pub(super) async fn destroy_here(local: &Local, id: u64) -> Result<Answer, Probl
         commit_destruction(local, group).await?;
     } else if local.host.destroyed(group).await?.is_none() {
         // No caller has got this group, and it may never have a log to commit to.
-        local.host.destroy(group).await?;
+        local.layer.destroy_unsaved(group).await?;
     }
 
     let holdings = local.holdings(&[id]).await?;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use futures_util::future::{BoxFuture, join_all};
 use raft_core::host::{Host, HostStatus};
-use raft_core::id::{GroupId, NodeId};
+use raft_core::id::{FoundingId, GroupId, NodeId};
 use raft_core::internal::cluster::Holding;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::answer::answer;
 use super::creation::{Creation, check_label};
@@ -20,6 +20,7 @@ use super::eligibility::{
     check_sole_cluster, expects_directory, must_not_serve, outsider_reason, recorded_bootstrap,
 };
 use super::host_changes::HostChanges;
+use super::last_backup::{back_up, back_up_here};
 use super::local::{
     ANSWER_WITHIN, Current, Local, SLICE, UPGRADE_NEEDED, invalid, no_group, rejected,
 };
@@ -271,14 +272,58 @@ impl Directory {
 
     /// **Deletes a group with all its data, permanently.** Returns when the group has committed that, and its name is free.
     ///
+    /// If the hosts have a backup schedule, one of them first tries to back the group up.
+    ///
     /// # Errors
     /// Status 404 for an unknown id, and 409 if a different group with the same id would take over the name. Status 503 if the
     /// group has no quorum: it is then either intact, or its destruction completes by itself.
     pub async fn destroy(&self, id: GroupId) -> Result<(), Problem> {
-        await_formation(&self.local).await;
-        self.refreshed().await?.check_complete()?;
+        self.destroy_within(id, Duration::MAX).await
+    }
+
+    /// As [`Self::destroy`], with a time limit for the steps before the backup, and again for those after it.
+    #[doc(hidden)]
+    pub async fn destroy_within(&self, id: GroupId, within: Duration) -> Result<(), Problem> {
+        let is_ready = async {
+            await_formation(&self.local).await;
+            self.refreshed().await?.check_complete()
+        };
+        self.in_time(within, Box::pin(is_ready)).await?;
         let bootstrap = recorded_bootstrap(&self.local, id);
 
+        if let Some(group) = self.cached(id) {
+            let backup: BoxFuture<'_, _> = Box::pin(back_up(&self.local, &group));
+            backup.await;
+        }
+        self.in_time(within, Box::pin(self.destroy_unsaved(id, bootstrap)))
+            .await
+    }
+
+    /// Limits the time of a call. The error then has the directory's own problem, if it has one.
+    #[doc(hidden)]
+    pub async fn in_time<T>(
+        &self,
+        within: Duration,
+        call: BoxFuture<'_, Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        if let Ok(answer) = timeout(within, call).await {
+            return answer;
+        }
+
+        let problem = self.report().await.problem;
+        let remedy = problem
+            .as_deref()
+            .unwrap_or("try again, and see `raftctl status`");
+        Err(Problem::unavailable(&format!(
+            "the directory has not answered in time: {remedy}"
+        )))
+    }
+
+    async fn destroy_unsaved(
+        &self,
+        id: GroupId,
+        bootstrap: Option<FoundingId>,
+    ) -> Result<(), Problem> {
         let mut retries = Retries::within(2 * self.local.quorum_within());
         loop {
             let attempt: BoxFuture<'_, _> = Box::pin(destroy(&self.local, id.get(), bootstrap));
@@ -295,6 +340,7 @@ impl Directory {
         if self.ready_id().is_some() {
             self.destroy(id).await
         } else {
+            back_up_here(&self.local, id.get()).await;
             commit_destruction(&self.local, id).await
         }
     }
@@ -460,7 +506,8 @@ impl Directory {
     /// follow, and fill it from their catalogs and copies. It is ready when every host has done so, or was [removed as lost](Self::remove_lost_host).
     ///
     /// # Errors
-    /// Status 409 if any host that answers knows a leader of the directory, or if each is retired or still waits to join.
+    /// Status 409 if any host that answers knows a leader of the directory, or if each is retired or still waits to join. Several
+    /// new hosts that join only each other begin a new cluster.
     pub async fn rebuild(&self) -> Result<(), Problem> {
         tasks::rebuild(&self.local).await
     }

@@ -65,6 +65,8 @@ pub(super) enum Question {
     Bootstrap(u64),
     /// Let the group commit its destruction. A host of 0.1.3 acts alone if the group cannot.
     Destroy(u64),
+    /// Back this group up, because it is about to be destroyed. The answer is `Done` after an attempt. New in 0.1.5.
+    BackUp(u64),
     /// Look for this name in the local copies.
     Find(String),
     /// Does the host take new replicas?

@@ -12,6 +12,7 @@ mod directory_id;
 mod eligibility;
 mod handle;
 mod host_changes;
+mod last_backup;
 mod local;
 mod messages;
 mod options;

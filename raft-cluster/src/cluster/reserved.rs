@@ -25,6 +25,17 @@ pub(super) fn check_group(local: &Local, id: u64) -> Result<(), Problem> {
     Ok(())
 }
 
+/// Whether a restore has created the group, and has not finished it. No client has had such a group.
+pub(super) fn awaits_first_state(local: &Local, id: u64) -> Option<bool> {
+    let copy = local.copy()?;
+    let state = copy.read();
+    let subject = Subject::of(id, &state.groups.get(&id)?.label);
+
+    let group = state.holder(&subject)?.lineage;
+    let reservation = state.restores.reservations.get(&subject)?;
+    Some(group.id == id && reservation.former != Some(group))
+}
+
 /// A reserved group is created only by its restore, and a restore creates only groups that it has reserved.
 pub(super) fn check_creation(
     state: &State,

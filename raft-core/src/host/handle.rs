@@ -17,6 +17,7 @@ use super::status::{GroupPage, GroupQuery, GroupSummary, HostEvent, HostStatus};
 use crate::config::Config;
 use crate::id::{GroupId, NodeId};
 use crate::node::program::HookSlot;
+use crate::node::requests::loss_hook::{LOSS_HOOK_WITHIN, LossHookSlot, StateLoss};
 use crate::node::requests::request::Requests;
 use crate::node::{EventStream, Node, StopReason};
 use crate::store::StoreError;
@@ -92,6 +93,10 @@ impl Host {
         &self.common.settings.hooks
     }
 
+    pub(crate) fn loss_hook(&self) -> &LossHookSlot {
+        &self.common.surroundings.loss_hook
+    }
+
     pub(super) fn any_node(&self, group: GroupId) -> Option<Node> {
         let shared = self.common.replica(group)?;
         let requests = self.requests.clone();
@@ -159,11 +164,20 @@ impl Host {
     /// this host, and they set their data aside. So a host that was removed without knowing it deletes only its own replica.
     /// So does a host without a vote whose replica has not started.
     ///
+    /// If the host's admin API has a backup schedule, that first tries to back the group up. The `call_timeout` begins afterwards.
+    ///
     /// To delete only one replica, remove its host from the group.
     ///
     /// # Errors
     /// [`GroupError`]. A deletion that has begun goes on after a crash, and if the future is dropped.
     pub async fn destroy(&self, group: GroupId) -> Result<(), GroupError> {
+        self.loss_hook()
+            .before(group, StateLoss::Destruction, LOSS_HOOK_WITHIN)
+            .await;
+        self.destroy_unsaved(group).await
+    }
+
+    pub(super) async fn destroy_unsaved(&self, group: GroupId) -> Result<(), GroupError> {
         (self.change(group, Awaited::Deleted, move |groups| groups.destroy(group))).await
     }
 

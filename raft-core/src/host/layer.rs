@@ -12,6 +12,7 @@ use super::handle::Host;
 use super::machines::{GroupInfo, INTERNAL_LABEL};
 use crate::id::{FoundingId, GroupId};
 use crate::membership::{Membership, Peer};
+use crate::node::requests::loss_hook::LossHook;
 use crate::node::{Node, StopReason};
 
 /// A host, with the calls that only the layer above it may make.
@@ -56,6 +57,21 @@ impl HostLayer {
         self.0
             .ask(move |groups| groups.propose_destruction(group))
             .await
+    }
+
+    /// As [`Host::destroy`], without the [`LossHook`].
+    pub async fn destroy_unsaved(&self, group: GroupId) -> Result<(), GroupError> {
+        self.0.destroy_unsaved(group).await
+    }
+
+    /// The hook that a caller of [`Self::propose_destruction`] must run first.
+    pub fn loss_hook(&self) -> Option<Arc<dyn LossHook>> {
+        self.0.loss_hook().get()
+    }
+
+    /// Sets the hook of all replicas of the host.
+    pub fn set_loss_hook(&self, hook: Arc<dyn LossHook>) {
+        self.0.loss_hook().set(hook);
     }
 
     /// The state of the host. `signal` is notified when a further survey would differ.

@@ -13,6 +13,7 @@ use crate::node::handle::{Shared, Surroundings};
 use crate::node::program::HookSlot;
 use crate::node::replica::Replica;
 use crate::node::replica::dispatch::ForDriver;
+use crate::node::requests::loss_hook::LossHookSlot;
 use crate::node::requests::reply_queue::ReplyQueues;
 use crate::node::requests::request::{ProposalLimit, ReplicaKey, Request};
 use crate::node::workers::loan::Loan;
@@ -35,6 +36,7 @@ impl ManualNode {
             transport: None,
             replies: ReplyQueues::without_runtime(),
             hooks: HookSlot::default(),
+            loss_hook: LossHookSlot::default(),
             links_heard: Mutex::default(),
         });
         let shared = Arc::new(shared_of(key, replica, parts, host, Clock::start()));

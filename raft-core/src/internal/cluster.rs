@@ -1,5 +1,7 @@
 //! Health, repair and the hooks of a host, for the crates that run and administer a cluster.
 
+use std::sync::Arc;
+
 use crate::id::LogId;
 use crate::node::{Node, Verification};
 
@@ -15,12 +17,18 @@ pub use crate::host::lone::node_with_ledger;
 pub use crate::host::machines::INTERNAL_LABEL;
 pub use crate::machine_error::corrupt_paths;
 pub use crate::node::builds::ledger::{BuildLedger, UnreadableLedger};
+pub use crate::node::requests::loss_hook::{LOSS_HOOK_WITHIN, LossHook, StateLoss};
 pub use crate::node::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
 pub use crate::remedy::UNTIL_FOUND;
 
 /// Whether a log that ends with `last` is at least as up-to-date as one that ends with `other`, as a voter judges it.
 pub fn is_as_recent(last: LogId, other: LogId) -> bool {
     last.covers(other)
+}
+
+/// Sets the hook of a lone node, or of the host that has this replica.
+pub fn set_loss_hook(node: &Node, hook: Arc<dyn LossHook>) {
+    node.shared.host.loss_hook.set(hook);
 }
 
 /// Runs the verification that [`BuildLedger::next_to_verify`] has named. `None` if it has failed or is needless. The replica

@@ -18,6 +18,7 @@ use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
 use super::program::HookSlot;
 use super::replica::published::{DELEGATED, Published};
 use super::requests::check_config::SetConfigError;
+use super::requests::loss_hook::LossHookSlot;
 use super::requests::pending_snapshots::SNAPSHOT_TIMEOUT;
 use super::requests::reply_queue::ReplyQueues;
 use super::requests::request::{ProposalLimit, ReplicaKey, Request, Requests};
@@ -58,6 +59,7 @@ pub(crate) struct Surroundings {
     pub(crate) transport: Option<Weak<dyn Transport>>,
     pub(crate) replies: ReplyQueues,
     pub(crate) hooks: HookSlot,
+    pub(crate) loss_hook: LossHookSlot,
     /// The time at which the link with each host has last worked.
     pub(crate) links_heard: Mutex<BTreeMap<NodeId, Timestamp>>,
 }
@@ -183,6 +185,20 @@ impl Node {
     /// While the node is idle, the condition is checked at intervals that double from one heartbeat interval up to ten
     /// election timeouts. So it may also depend on the time.
     ///
+    /// ```
+    /// use raft_core::{Node, StopReason};
+    ///
+    /// /// Waits until this node is a voter, and has applied all commits that it has heard of.
+    /// async fn ready(node: &Node) -> Result<(), StopReason> {
+    ///     node.wait_for(|status| {
+    ///         let raft = &status.raft;
+    ///         raft.membership.is_voter(node.id()) && raft.applied >= raft.heard_commit
+    ///     })
+    ///     .await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
     /// # Errors
     /// The reason why the node stopped, if the node stops before.
     #[doc(alias = "wait")]
@@ -297,6 +313,20 @@ impl Node {
     /// ([`NodeBuilder::initial_state`](super::NodeBuilder::initial_state)), or replace the state of a running one
     /// ([`Node::restore_backup`]). Call [`Node::read_barrier`] before, if the backup must contain every write that
     /// was acknowledged so far.
+    ///
+    /// ```
+    /// use std::io::{Cursor, Read};
+    ///
+    /// async fn undo_a_mistake(leader: &raft_core::Node) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let (description, mut reader) = leader.create_backup().await?;
+    ///     let mut backup = Vec::new();
+    ///     reader.read_to_end(&mut backup)?; // In production: a file or an object store.
+    ///
+    ///     leader.propose("a mistake").await?;
+    ///     leader.restore_backup(description, Cursor::new(backup)).await?;
+    ///     Ok(())
+    /// }
+    /// ```
     ///
     /// # Errors
     /// As [`Node::snapshot`], with a deadline of a day. [`SnapshotError::Failed`] also if it cannot be opened.

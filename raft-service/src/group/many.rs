@@ -30,7 +30,12 @@ use crate::replicated::Replicated;
 /// start of the service.
 ///
 /// A name has 1 to 256 bytes, and no control characters. It is also the group's [label](GroupInfo::label). A host looks names up in its
-/// own copy of the directory, so for a moment it may return a group that a different host has destroyed.
+/// own copy of the directory, so for a moment it may return a group that a different host has destroyed. If the name has a new
+/// group by then, a request to the service's routes ends with the status 503 instead of 404.
+///
+/// A host without a replica sends each command to a member through `POST /raft/commands`, which needs the operate permission. Such a
+/// command counts as one with an idempotency key, also for the size of its response after a retry. Reads and subscriptions need a
+/// local replica. They wait for it on a voter of the group, and fail with the status 503 elsewhere.
 pub struct Groups<S> {
     names: Names,
     state: PhantomData<fn() -> S>,
@@ -101,6 +106,9 @@ impl<S> Groups<S> {
 
     /// **Deletes a group with all its data, on every host, permanently.** The name can then be used for a new group, which
     /// the handles of the former one do not reach.
+    ///
+    /// If the hosts have a backup schedule, one of them first tries to back the group up. The handle's time limit applies to the
+    /// steps before and after that.
     ///
     /// # Errors
     /// As [`Groups::get`]. After the status 503 the group may still be destroyed.

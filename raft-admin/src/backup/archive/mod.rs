@@ -7,6 +7,7 @@
 //! no other file keeps a backup from being written.
 
 mod author;
+mod last;
 mod retention;
 #[cfg(test)]
 mod tests;

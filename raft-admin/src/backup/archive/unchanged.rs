@@ -3,6 +3,8 @@
 use std::io;
 
 use super::{Archive, Source};
+use crate::backup::file::Header;
+use crate::backup::name::Name;
 
 impl Archive {
     /// As [`Archive::back_up`], but writes nothing if a backup has the group's current state. `committed` is the
@@ -24,14 +26,22 @@ impl Archive {
             return Ok(None);
         }
         let source = source.await?;
-        for name in names {
-            if let Ok(Some(stored)) = self.own_header(name).await
-                && stored.backup.snapshot == source.header.backup.snapshot
-                && self.is_intact(name).await
-            {
-                return Ok(None);
-            }
+        if self.find_state(names, &source.header).await.is_some() {
+            return Ok(None);
         }
         self.back_up(now, async { Ok(source) }).await
+    }
+
+    /// The first of these backups that is intact, and has the state that `wanted` describes.
+    pub(super) async fn find_state(&mut self, names: Vec<Name>, wanted: &Header) -> Option<Name> {
+        for name in names {
+            if let Ok(Some(stored)) = self.own_header(name).await
+                && stored.backup.snapshot == wanted.backup.snapshot
+                && self.is_intact(name).await
+            {
+                return Some(name);
+            }
+        }
+        None
     }
 }

@@ -22,7 +22,7 @@ pub(crate) fn open(config: &BackupConfig) -> io::Result<Box<dyn Destination>> {
     })
 }
 
-/// Returns the folder of this name in a destination.
+/// Returns the folder of this name in a destination. A slash in the name leads to a subfolder.
 pub(crate) type Folders = Box<dyn Fn(&str) -> Box<dyn Destination> + Send + Sync>;
 
 /// As [`open`], for a destination that is divided into folders.

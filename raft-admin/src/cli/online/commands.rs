@@ -214,7 +214,7 @@ pub enum OnlineCommand {
     #[command(args = ExtraFlags::of_restore(), args = ExtraFlags::of_many())]
     #[command(args = ExtraFlags::of_cluster_restore(), arg = dry_run::instead_of_yes())]
     Restore {
-        /// The file, or - for standard input. For a cluster: a folder, `s3://BUCKET/PREFIX`, or a host's configuration file.
+        /// The file, or - for standard input. For a cluster or a schedule: a folder, `s3://BUCKET/PREFIX`, or a configuration file.
         #[arg(required = false, required_unless_present = CANCEL, conflicts_with = CANCEL)]
         #[arg(default_value_if(CANCEL, "true", "-"))]
         file: PathBuf,
@@ -277,7 +277,10 @@ impl OnlineCommand {
             }
             Self::Snapshot { .. } => actions::snapshot(session).await,
             Self::Backup { file, .. } => backup::backup(session, file).await,
-            Self::Restore { file, yes, .. } => restore::restore(session, file, *yes).await,
+            Self::Restore { file, yes, .. } => {
+                let restore = Box::pin(restore::restore(session, file, *yes));
+                hosts::warn_of_unsaved(session, *yes, restore).await
+            }
             Self::Events { follow, .. } if session.group.is_some() => {
                 events::of_hosts(session, *follow).await
             }
@@ -308,7 +311,8 @@ impl OnlineCommand {
             Self::Restore { file, yes, .. }
                 if !session.overrides().is_raw && !is_standard_stream(file) =>
             {
-                restore::many_groups::restore(session, file, *yes).await
+                let restore = Box::pin(restore::many_groups::restore(session, file, *yes));
+                hosts::warn_of_unsaved(session, *yes, restore).await
             }
             Self::Settings { changes, .. } => {
                 settings::many_groups::settings(session, changes).await

@@ -3,8 +3,6 @@
 #![cfg(all(feature = "redb", feature = "wal"))]
 
 mod backups;
-#[cfg(feature = "s3")]
-mod bucket;
 mod dry_runs;
 mod full_disks;
 mod losses;
@@ -12,7 +10,9 @@ mod names;
 mod offline;
 mod one_cluster;
 mod panics;
+mod plans;
 mod restores;
 mod roster;
 mod tenants;
+mod undo;
 mod without_directory;

@@ -72,6 +72,11 @@ impl<'a> Restores<'a> {
         reserved::check_group(self.local, group.get())
     }
 
+    /// Whether this host's copy shows that a restore has created the group, and that no client has had it yet.
+    pub fn awaits_first_state(self, group: GroupId) -> bool {
+        reserved::awaits_first_state(self.local, group.get()) == Some(true)
+    }
+
     /// The log index of a group's last restore, in this host's copy.
     pub fn restored_at(self, group: GroupId) -> Option<u64> {
         let copy = self.local.copy()?;

@@ -44,6 +44,7 @@ use crate::node::events::Signals;
 use crate::node::handle::Surroundings;
 use crate::node::program::HookSlot;
 use crate::node::requests::check_config::inbox_bytes_max;
+use crate::node::requests::loss_hook::LossHookSlot;
 use crate::node::requests::reply_queue::ReplyQueues;
 use crate::node::requests::request::Requests;
 use crate::node::startup::stores::Recovered;
@@ -428,6 +429,7 @@ fn common(launch: &Launch) -> Arc<Common> {
             transport: Some(Arc::downgrade(transport)),
             replies: ReplyQueues::new(),
             hooks,
+            loss_hook: LossHookSlot::default(),
             links_heard: Mutex::default(),
         }),
         directory,

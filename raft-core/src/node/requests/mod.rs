@@ -4,6 +4,7 @@
 
 pub(crate) mod check_config;
 mod forwarding;
+pub(crate) mod loss_hook;
 mod owed_responses;
 pub(crate) mod pending_changes;
 pub(crate) mod pending_proposals;

@@ -16,9 +16,11 @@ mod placement;
 mod replace;
 mod roster;
 mod status;
+mod unsaved;
 
 pub(super) use can_stop::can_stop;
 pub use commands::HostCommand;
 pub(super) use leaders::drain;
 pub(super) use replace::replace;
 pub(super) use status::{health, show as show_status, watch as watch_status};
+pub(super) use unsaved::warn_of_unsaved;

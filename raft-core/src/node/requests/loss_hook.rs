@@ -1,0 +1,53 @@
+//! Lets the layer above a host save a group's state before a caller destroys or replaces it.
+
+use std::pin::Pin;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use crate::id::GroupId;
+
+/// The way in which a group is about to lose its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum StateLoss {
+    /// The group is deleted on all members.
+    Destruction,
+    /// A backup becomes its state.
+    Restore,
+}
+
+/// Saves the state of a group. It cannot prevent the loss, so it reports its own failures.
+pub trait LossHook: Send + Sync {
+    /// The future must end within the given time, on any executor.
+    fn before(
+        self: Arc<Self>,
+        group: GroupId,
+        loss: StateLoss,
+        within: Duration,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+}
+
+/// The longest time for which a [`LossHook`] may delay its caller.
+pub const LOSS_HOOK_WITHIN: Duration = Duration::from_secs(3_600);
+
+/// The hook of a lone node or a host. A later one replaces it, because an admin API may be started again.
+#[derive(Default)]
+pub(crate) struct LossHookSlot(RwLock<Option<Arc<dyn LossHook>>>);
+
+impl LossHookSlot {
+    pub(crate) fn set(&self, hook: Arc<dyn LossHook>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(hook);
+    }
+
+    pub(crate) fn get(&self) -> Option<Arc<dyn LossHook>> {
+        let hook = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        hook.clone()
+    }
+
+    /// Runs the hook, if there is one.
+    pub(crate) async fn before(&self, group: GroupId, loss: StateLoss, within: Duration) {
+        if let Some(hook) = self.get() {
+            hook.before(group, loss, within.min(LOSS_HOOK_WITHIN)).await;
+        }
+    }
+}
