@@ -1,5 +1,6 @@
 //! The example `tenants`: its demo, its page of the manual, and a cluster of it that grows, shrinks and is lost.
 
+mod churn;
 #[path = "../../../examples/src/bin/tenants/demo/clients.rs"]
 pub(crate) mod clients;
 mod disasters;

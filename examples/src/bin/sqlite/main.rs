@@ -27,7 +27,8 @@ use self::machine::Transaction;
 
 type Database = State<Group<Sqlite<Transaction>>>;
 
-#[cfg(feature = "mimalloc")]
+// The tests include this file, and have their own allocator.
+#[cfg(all(feature = "mimalloc", not(test)))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
