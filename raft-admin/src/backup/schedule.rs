@@ -41,6 +41,8 @@ pub(crate) struct Schedule {
     pub(crate) is_given_up: Box<dyn Fn(GroupId) -> bool + Send + Sync>,
     /// Knows the groups that are being restored, or have been.
     pub(crate) directory: Option<Directory>,
+    /// The log index of the last restore of a lone node, which has no cluster directory.
+    pub(crate) restored_at: u64,
 }
 
 struct Led {
@@ -58,7 +60,7 @@ pub(crate) struct Round {
     /// The time of the newest known backup of any group, in seconds since 1970.
     pub(crate) newest: Option<u64>,
     pub(crate) failed: usize,
-    /// The first failure. On a host it names its group.
+    /// The first failure, with its group.
     pub(crate) failure: Option<String>,
     /// The first failure to delete old backups. Its group has a current one, and does not count as failed.
     pub(crate) retention_failure: Option<String>,
@@ -82,6 +84,7 @@ impl Schedule {
             after: None,
             is_given_up: Box::new(|_| false),
             directory: None,
+            restored_at: 0,
         })
     }
 
@@ -116,7 +119,7 @@ impl Schedule {
             let results: Vec<_> = iter(jobs).buffer_unordered(BACKUPS_MAX).collect().await;
             for (group, led, result) in results {
                 round.newest = round.newest.max(led.archive.newest());
-                round.count(replicas.host().map(|_| group), result);
+                round.count(group, result);
                 self.led.insert(group, led);
             }
 
@@ -154,7 +157,7 @@ impl Schedule {
 
         let restores = self.directory.as_ref().map(Directory::restores);
         let restored_at = restores.and_then(|it| it.restored_at(identity.group));
-        let restored_at = restored_at.unwrap_or(0);
+        let restored_at = restored_at.unwrap_or(self.restored_at);
         let was_restored =
             std::mem::replace(&mut led.archive.restored_at, restored_at) != restored_at;
         let is_reserved = restores.is_some_and(|it| it.check(identity.group).is_err());
@@ -207,14 +210,9 @@ impl Schedule {
         now: u64,
     ) -> io::Result<Done> {
         if (self.is_given_up)(node.identity().group) {
-            return Err(io::Error::other(match replicas {
-                Replicas::Lone(_) => {
-                    "a recovery has given this node up, so its state is not the group's: stop the node"
-                }
-                Replicas::Hosted(_) => {
-                    "a recovery has given this replica up, so its state is not the group's: discard the replica"
-                }
-            }));
+            return Err(io::Error::other(
+                "a recovery has given this replica up, so its state is not the group's: `raftctl status` has the remedy",
+            ));
         }
 
         // A new leader's own commit index may lack writes that were acknowledged.
@@ -241,11 +239,8 @@ impl Schedule {
 }
 
 impl Round {
-    fn count(&mut self, group: Option<GroupId>, result: io::Result<Done>) {
-        let describe = |error: io::Error| match group {
-            Some(group) => format!("group {group}: {error}"),
-            None => error.to_string(),
-        };
+    fn count(&mut self, group: GroupId, result: io::Result<Done>) {
+        let describe = |error: io::Error| format!("group {group}: {error}");
         match result {
             Ok(done) => {
                 self.written += usize::from(done.written.is_some());
@@ -274,7 +269,7 @@ mod tests {
             written: Some("a file".into()),
             retention_error: Some(io::Error::other("locked")),
         };
-        round.count(Some(GroupId::new(7)), Ok(done));
+        round.count(GroupId::new(7), Ok(done));
         assert_eq!([round.written, round.failed], [1, 0]);
         assert_eq!(round.retention_failure.unwrap(), "group 7: locked");
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_cluster::internal::health::Backups;
 use raft_core::id::GroupId;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -44,7 +45,7 @@ pub(super) struct Surveys {
 }
 
 /// The state of the backup schedule, for the verdict and the metrics.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub(super) struct BackupMeter {
     /// The interval between backups. `None` if there is no schedule.
     pub(super) every: Option<Duration>,
@@ -52,10 +53,14 @@ pub(super) struct BackupMeter {
     pub(super) newest: Option<u64>,
     /// The number of rounds that have failed.
     pub(super) failures: u64,
-    /// The end of the last round, or the start of the API before the first one.
+    /// The end of the last round, or the start of the schedule before the first one. `None` while a lone node does not lead.
     pub(super) round_ended: Option<Instant>,
     /// The number of groups whose backup has failed in that round.
     pub(super) groups_failed: usize,
+    /// The log index of the last restore that a lone node has led. Hosts record theirs in the cluster directory.
+    pub(super) restored_at: u64,
+    /// The marks that a host has last seen in its destination.
+    pub(super) marks: Vec<String>,
 }
 
 impl Admin {
@@ -151,6 +156,15 @@ impl BackupMeter {
             true => led,
             false => self.groups_failed.min(led),
         })
+    }
+
+    /// As [`Self::without_backup`], for a lone node.
+    pub(super) fn of_one_group(&self) -> Backups {
+        match (self.every, self.without_backup(1)) {
+            (None, _) => Backups::Unscheduled,
+            (Some(_), Some(1..)) => Backups::Lacking,
+            (Some(_), Some(0) | None) => Backups::Current,
+        }
     }
 }
 
