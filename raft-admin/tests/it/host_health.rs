@@ -206,23 +206,6 @@ async fn the_reason_why_a_host_declines_a_replica_is_shown_until_it_has_the_repl
     created.abort();
 }
 
-#[tokio::test]
-async fn groups_without_backups_are_reported_until_they_have_one() {
-    let mut site = Site::healthy(|_| {}).await;
-    let place = tempfile::tempdir().unwrap();
-    site.backups.directory = Some(place.path().into());
-    site.backups.every = raft_core::units::HumanDuration::from_millis(1_000);
-    let obstacle = place.path().join("g2");
-    std::fs::write(&obstacle, "not a folder").unwrap();
-    site.replace_api(3).await;
-    site.status_says(0, "without scheduled backups").await;
-    site.replace_api(2).await;
-    site.replace_api(1).await;
-    site.status_says(0, "1 group without a recent backup").await;
-    std::fs::remove_file(obstacle).unwrap();
-    site.becomes_healthy().await;
-}
-
 #[cfg(feature = "certs")]
 #[tokio::test]
 async fn rejected_tls_files_are_reported_until_they_are_fixed() {

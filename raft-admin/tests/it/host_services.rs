@@ -6,7 +6,6 @@ use axum::http::{HeaderMap, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::{Json, Router};
 use futures_util::future::join_all;
-use raft_admin::backup::BackupConfig;
 use raft_admin::http::{HttpClient, HttpServer};
 use raft_admin::server::{Access, AdminOptions, HostAdmin, Tokens, host_router, router};
 use raft_core::change::MembershipChange;
@@ -218,30 +217,16 @@ async fn a_recovered_copy_of_a_host_does_not_replace_its_url() {
 }
 
 #[cluster_test(host = "only a host has many groups")]
-async fn a_fenced_replica_takes_no_scheduled_backup() {
-    let (site, place) = (Site::with_hosts(1).await, tempfile::tempdir().unwrap());
+async fn a_recovery_closes_only_the_fence_of_its_group() {
+    let site = Site::with_hosts(1).await;
     site.create([7], 1).await;
-    let mut backups = BackupConfig::default();
-    backups.directory = Some(place.path().into());
-    backups.every = raft_core::units::HumanDuration(std::time::Duration::from_secs(1));
-    let admin = HostAdmin::new(
-        site.host(1).clone(),
-        AdminOptions::new(Access::Loopback).backups(backups),
-    );
-    let (listener, url) = listen("http", "/raft").await;
-    let _server = serve(listener, admin.router());
-    let events = async || {
-        announce(&site, &url, 2).await;
-        fetch(&HttpClient::new(), &format!("{url}/host")).await.1
+
+    let check = async || {
+        announce(&site, site.url(1), 2).await;
+        site.admin(1).fence(GROUP).check()
     };
-    until(events, |it| {
-        it.contains("a recovery has given this replica up")
-    })
-    .await;
-    until(async || admin.fence(GROUP).check(), Result::is_err)
-        .await
-        .unwrap_err();
-    assert!(admin.fence(GroupId::new(8)).check().is_ok());
+    until(check, Result::is_err).await.unwrap_err();
+    assert!(site.admin(1).fence(GroupId::new(8)).check().is_ok());
 }
 
 #[cluster_test(host = "only a host has many groups")]

@@ -10,7 +10,7 @@ use axum::routing::get;
 use crate::common::listen;
 
 /// Returns the endpoint.
-pub(super) async fn serve(root: PathBuf) -> String {
+pub(crate) async fn serve(root: PathBuf) -> String {
     let answer = async move |uri: Uri| {
         let body = match uri.query() {
             Some(query) => list(&root, query).into_bytes(),
