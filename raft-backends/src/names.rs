@@ -30,6 +30,13 @@ pub struct TransportName(&'static str);
 /// no such section, and in the offline commands, which read no configuration. Data directories record the name, so it must
 /// never change. Registering the same type again replaces the provider.
 ///
+/// Environment variables override the keys of the section like any others, and its paths reach the provider as they are written. Take
+/// a secret that the store always needs from the environment, because the offline commands have no section.
+///
+/// The record is the empty file `raft-store-NAME`, or `raft-store-NAME.host`; a built-in store is known by its main file, such as
+/// `raft.wal`. A store that a service opens without a name is recorded as `raft-store-unnamed`. To name it, register it, and set
+/// `store` in place of the call that opens it. [`StoreProvider::owns`] recognises the existing files, so they need no migration.
+///
 /// ```
 /// use std::path::Path;
 ///

@@ -24,6 +24,23 @@
 //! A test that fails shows the expected and the actual result, the sentences of the contract that it tests, and the
 //! usual cause. A test that cannot run prints the reason to the standard error, and passes.
 //!
+//! | skipped | to run it |
+//! |---|---|
+//! | failing disks and power loss, which alone find a missing fsync | Use 64-bit Linux, with a C compiler. |
+//! | torn sectors | Call [`RegisteredStore::survives_torn_sectors`], if the store never rewrites a 4 KiB sector with acknowledged data. |
+//! | a simulated medium | Call `crash_conformance!` and `fault_conformance!`, if you can replace the engine's files. |
+//! | message order, fallback addresses, the snapshot rate | Call [`RegisteredTransport::on_streams`]. |
+//! | a cut or disturbed network, dropped messages, stated addresses | Implement [`transport::TransportBackend`], and pass that to the same macro. |
+//! | silent clients | The transport must listen at a TCP port or a Unix socket. |
+//! | hosts, or the removal of a snapshot | Implement `Transport::start_host`, or `SnapshotStore::remove_snapshot`. |
+//!
+//! Register a store with small files and buffers, so that the tests fill and replace them. The longest log has the sizes that a node
+//! with default settings reaches: 110,000 entries, 320 MiB, and 65,536 entries or 64 MiB in one commit.
+//!
+//! The suites keep their files below `TMPDIR`, which needs 2 GiB. Without that variable they use `/dev/shm` if 2 GiB are free there,
+//! and otherwise the system's temporary directory. A failure that the machine causes, such as a missing C compiler, says so. The suites
+//! do not check speed, authentication, or that a purge frees disk space.
+//!
 //! # Single suites
 //!
 //! For a store that is not registered, implement [`Backend`] and call a macro for each suite. Some suites need more

@@ -52,6 +52,21 @@ impl StateMachineError {
     /// host then keeps the log and the vote, renames `paths` in this order once it has a replacement, and opens the machine
     /// again. So name the files or directories without which the machine opens empty, and none that contains the node's log.
     /// They need not all exist.
+    ///
+    /// | found by | how to report it | the state is given up |
+    /// |---|---|---|
+    /// | `apply`, or opening the machine | Return the error. | at once |
+    /// | a check before a snapshot or backup is stored | Return it from the view, or from [`SnapshotView::checked`](crate::SnapshotView::checked). | when the leader has passed that check |
+    /// | a [checkpoint](crate::checkpoint) with an immutable file that has changed | The library reports it. | likewise |
+    /// | a query | [`Node::report_corruption`](crate::node::Node::report_corruption) | likewise; at once without a leader or other members |
+    /// | a digest | Return it from the `DigestView`. | if a majority agrees without it |
+    ///
+    /// Until then the member serves clients, but gives no backups or snapshots, and hands the leadership over. It has the fault
+    /// `corrupt`. If the check fails on every member, that is all that happens. Fix the cause, for example by rebuilding an index, and
+    /// run `raftctl verify`: agreement ends the fault, and so does a restore or a restart.
+    ///
+    /// Without `self_repair`, or on a bare `Node`, stop the node and move the database or its whole `StateDirectory` aside. The node then
+    /// rebuilds the state from its snapshot and log. With placeholders or checkpoints, it needs the leader or a backup for that.
     pub fn corrupt(
         cause: impl Into<Box<dyn Error + Send + Sync>>,
         paths: impl IntoIterator<Item = impl Into<PathBuf>>,

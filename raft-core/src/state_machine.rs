@@ -92,6 +92,7 @@ pub trait StateMachine: Send + 'static {
     ///
     /// **Equal states must have equal digests.** Leave out whatever depends on one member's history: page layout,
     /// caches, and the [last applied entry](StateMachine::last_applied).
+    /// [`Sessions`](crate::sessions::Sessions) adds its table, without the stored responses.
     ///
     /// # Errors
     /// An error, from here or from the view, is reported in place of the digest, and the node continues. If it is
@@ -205,6 +206,57 @@ pub trait StateMachine: Send + 'static {
     /// Whether [`StateMachine::apply`] may block or compute for long. If it returns false, as for a map in
     /// memory, the node applies commands on its event loop. This saves two hops between threads for each
     /// write.
+    ///
+    /// # Async databases
+    ///
+    /// While this returns true, which is the default, `apply`, `snapshot` and `restore` run outside of any async runtime. So they can
+    /// wait for the futures of an async client with `Handle::block_on`:
+    ///
+    /// ```
+    /// use std::io::Read;
+    /// use std::time::Duration;
+    ///
+    /// use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
+    /// # use raft_core::{Membership, MemoryStores, Network, TypedAdapter, TypedNode};
+    /// use tokio::runtime::Handle;
+    ///
+    /// struct Remote(Handle);
+    ///
+    /// impl TypedStateMachine for Remote {
+    ///     type Command = u64;
+    ///     type Response = u64;
+    ///
+    ///     fn apply(&mut self, _: EntryMeta, number: u64) -> u64 {
+    ///         self.0.block_on(async {
+    ///             tokio::time::sleep(Duration::from_millis(1)).await; // A call of the database.
+    ///             number
+    ///         })
+    ///     }
+    ///
+    ///     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+    ///         Ok(SnapshotView::of_bytes(self.0.block_on(async { "" })))
+    ///     }
+    ///
+    ///     fn restore(&mut self, _: &mut dyn Read) -> Result<(), StateMachineError> {
+    ///         self.0.block_on(async { Ok(()) })
+    ///     }
+    /// }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// #     let machine = TypedAdapter(Remote(Handle::current()));
+    /// #     let node = TypedNode::builder(1, MemoryStores::new().open(), Network::new().transport(1), machine)
+    /// #         .initial_membership(Membership::of_voters([(1, "here")])?)
+    /// #         .start()
+    /// #         .await?;
+    /// #     node.found().await?;
+    /// #     assert_eq!(node.propose(&7).await?.1, 7);
+    /// #     Ok(node.shutdown().await?)
+    /// # }
+    /// ```
+    ///
+    /// Use a multi-thread runtime, and shut the node down before the runtime. Never wait for the node itself, as with `propose` or
+    /// `read_barrier`, because the node waits for the machine. A lone node opens its database and reads its records within an async
+    /// task, so wrap `block_on` in `tokio::task::block_in_place` there.
     fn may_block(&self) -> bool {
         true
     }
@@ -240,6 +292,8 @@ type Check = dyn Fn(&SnapshotMeta, &mut dyn Read) -> Result<(), StateMachineErro
 /// group needs that version: an older program stops and names the entry ([`StopReason::ProgramTooOld`]).
 ///
 /// `docs/operate/upgrade.md` describes the rolling upgrade to a new version.
+/// `PeerStatus::command_version` shows the version of each member. Without a service, a leader knows it only for the members
+/// that it has heard.
 ///
 /// [`ProposeError::TooNew`]: crate::node::ProposeError::TooNew
 /// [`StopReason::ProgramTooOld`]: crate::node::StopReason::ProgramTooOld

@@ -1,4 +1,20 @@
 //! The contract of a transport, and the inbox through which it reaches the node.
+//!
+//! If your network carries byte streams, implement `Streams` of the crate `raft-transport-stream`, which does all of the following.
+//! If it carries messages, implement [`Transport`]:
+//!
+//! - Keep the lanes apart. With a single queue, every snapshot causes a leader election.
+//! - Bound the data that is queued for each peer, in bytes.
+//! - Encode with [`wire`](crate::wire), which verifies each frame and limits its size before it allocates. Its handshake rejects nodes
+//!   of a different cluster or group, and unexpected node ids.
+//! - Let `stop` return promptly, even if a peer does not answer.
+//! - Return `AddressForm::HostPort` from `address_form` if the addresses are `HOST:PORT`. Before you report a member's new address,
+//!   check that no different process answers at the address from `set_members`.
+//! - If you keep messages in order, say so in `TransportBackend::delivery` of `raft-conformance`, and the suite tests it.
+//!
+//! A transport serves only lone nodes until it implements [`Transport::start_host`] and [`Transport::send_envelope`]. A host sends
+//! thousands of small messages at once, so the queues must hold them. Host messages do not replace each other. An unknown group or a
+//! different recovery epoch breaks no connection. Snapshots, and everything from a lone node, go to [`Inbox::of_group`].
 
 mod host;
 mod inbox;

@@ -30,6 +30,15 @@ use crate::untyped::Open;
 /// A node starts again within its process when it repairs itself or joins a recovered cluster. So a service takes
 /// functions, and calls them at each start. A [`Group`] follows the restart. A background task must drop any other handle
 /// when the node has [stopped](raft_core::Node::stopped), or it keeps the data directory in use.
+///
+/// # Errors of your handlers
+///
+/// A response with its own content type, such as JSON or HTML, reaches the client unchanged. So does a [`Problem`](crate::Problem)
+/// that you make yourself, for example to report that your state machine has rejected a command.
+///
+/// An error that is only a status or a string becomes a `Problem`, as do the rejections of axum's extractors. Its code is `refused`,
+/// which tells the client that nothing has changed. If the handler has executed a command, or the status is 500 or above, the code is
+/// `unknown` instead. The same holds if a handler executes a command, and then returns the error of a later call.
 #[must_use = "a service does nothing until it runs"]
 pub struct Service<A = NoSettings> {
     pub(crate) open: Open<'static, A>,

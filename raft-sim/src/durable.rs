@@ -25,6 +25,22 @@ use crate::{Replay, told};
 /// [checkpoints](raft_core::checkpoint), with the library's own code and with crashes at each step. Open a
 /// `StateDirectory` within the given directory. See also [`Workload::fsyncs`] and [`Workload::restores_backups`].
 ///
+/// | event | the directory that the node opens next |
+/// |---|---|
+/// | a kill | a copy from after the last transaction, taken before the state machine is closed |
+/// | a power failure | the same, with the database from after an earlier transaction, or an empty one |
+/// | a kill within `restore` | a copy from while it reads the snapshot, from before `NewState::commit`, or from after it has returned |
+/// | a lost or replaced disk | an empty one |
+/// | a repair of the log | as after a kill or a power failure, so the state machine is ahead of the log |
+///
+/// To reach placeholders, set a small `snapshot_entries` in [`Plan::config`], and [`Plan::mixes_configs`] to false. Each backup is
+/// restored into a new instance with its sessions, and compared with the state at its index. `Report::counts` tells how often each
+/// situation occurred. `raft-sim/tests/it/large_state.rs` is a complete example.
+///
+/// The simulator does not interrupt a transaction, which `state_machine_conformance!` of `raft-conformance` does, and it does not
+/// support declined snapshots. In a `StateDirectory`, a power failure affects only the current database, and never takes it back to
+/// before its restore. So neither the library's own fsyncs there are checked, nor that `restore` fsyncs the position before `commit`.
+///
 /// # Errors
 /// The first [`Violation`].
 ///

@@ -85,6 +85,9 @@ use workload::sessions::{self, SessionClients};
 /// machine that applies the committed log. The workload can check more. Operations are linearizable, and
 /// each is answered unless its node is down. See `docs/build/testing.md` in the repository.
 ///
+/// States are compared after every batch by their digests, or by their snapshots if the machine has no digest: see
+/// [`Workload::state`]. After the last fault, every request must be answered and every replica must catch up.
+///
 /// # Errors
 /// The first [`Violation`], with the violated property, the observation, and the call that repeats the run.
 pub fn run<M, F, W>(seed: u64, machine: F, workload: W) -> Result<Report, Box<Violation>>
@@ -139,6 +142,18 @@ where
 /// Like [`run_plan`], on [hosts](raft_core::host) with many groups, which are created, changed and destroyed during the
 /// faults. Each group has state machines, clients and a clone of the workload of its own. [`Plan::for_hosts`] and
 /// [`Hosting::from_seed`] give suitable arguments.
+///
+/// ```
+/// use raft_core::StateMachine;
+/// use raft_sim::{Hosting, Layout, Plan, Workload};
+///
+/// fn simulate<M: StateMachine>(seed: u64, machine: fn() -> M, workload: impl Workload<M>) {
+///     let mut hosting = Hosting::from_seed(seed);
+///     hosting.layout = Layout::Hosted;
+///     hosting.groups = 5;
+///     raft_sim::run_groups(&Plan::for_hosts(seed), &hosting, machine, workload).unwrap();
+/// }
+/// ```
 ///
 /// # Errors
 /// The first [`Violation`].

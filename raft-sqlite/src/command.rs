@@ -8,6 +8,47 @@ use serde::de::DeserializeOwned;
 use crate::error::Error;
 
 /// A change of the database, which every member applies. [`Migrations`](crate::Migrations) create the schema.
+///
+/// # Determinism
+///
+/// Every member runs the SQL itself. The node that proposes a command adds a stamp of about 60 bytes, with its date, a random seed, and
+/// 6 more bytes for each function that [`Options::on_connect`](crate::Options::on_connect) registers. These work in statements, defaults
+/// and triggers:
+///
+/// | SQL | result in a command |
+/// |---|---|
+/// | `CURRENT_TIMESTAMP`, `'now'` and the date functions | The proposer's clock, in UTC, constant within the command. Clocks differ, so a later command can have an earlier date. |
+/// | `random()`, `randomblob()` up to 16 MiB | ChaCha20 with the seed, which is fit for tokens. They can be computed from the log. |
+/// | `last_insert_rowid()`, `changes()` | They begin each command at 0, also as methods of `Connection`. |
+/// | `sqrt()`, `ln()` and the other maths functions | They do not use the system's C library, so the last digit may differ from that of `sqlite3`. |
+/// | FTS5, `AUTOINCREMENT`, `ALTER TABLE` | As in SQLite. |
+/// | `DEFERRABLE INITIALLY DEFERRED` | The foreign key is checked at the end of the command. |
+///
+/// A read uses the clock and the random numbers of its own node. A command with the following SQL is rejected, and
+/// [`Options::forbid`](crate::Options::forbid) adds rules of your own. A [migration](crate::Migrations) may do more.
+///
+/// | SQL | reason |
+/// |---|---|
+/// | the modifiers `'localtime'` and `'utc'`, `total_changes()`, `sqlite_version()` and the like | They depend on the node. Reads may use them. |
+/// | `ATTACH`, `VACUUM`, `ANALYZE`, temporary objects, virtual tables other than `fts5` and `fts5vocab` | They use local files, the page layout or the state of a connection. |
+/// | pragmas other than `user_version`, `application_id`, `table_info`, `table_xinfo`, `index_list`, `index_info`, `index_xinfo`, `foreign_key_list` and `foreign_key_check` | They concern one node. |
+/// | `BEGIN`, `COMMIT`, the table and the savepoint `_raft`, a change of `_raft_migrations` | They would separate the state from the library's records. |
+/// | a `DROP TABLE` that changes other tables through `ON DELETE`, or could change one `WITHOUT ROWID` | It would lose their rows silently. Rebuild a table in a migration. |
+/// | FTS5's hidden column, as in `SELECT search FROM search`, except before `MATCH` and in `bm25`, `highlight` and `snippet` | It counts the cursors of one connection. Write `search MATCH 'tea'` for `search = 'tea'`. Reads may use both. |
+/// | the rowid 2^63 - 1 | The next ones would be random. |
+///
+/// The crate cannot check your Rust code. Use `Connection::total_changes` only for the difference between two calls, because SQLite
+/// cannot reset that counter. FTS5 computes `rank` with the system's C library, so do not store its last digit if the members run on
+/// different platforms. The check of the hidden column catches mistakes, but SQL that is written to evade it can still read the column,
+/// for example after a read of `fts5vocab`.
+///
+/// # Repeated commands
+///
+/// SQLite rolls back the whole transaction after an interrupted write, `OR ROLLBACK` or `RAISE(ROLLBACK)`. That includes the earlier
+/// commands of the batch, so the crate runs them again.
+///
+/// Valid SQL can also fail like a fault of the node: an exhausted `AUTOINCREMENT` looks like a full disk, and some changes of a schema
+/// look like corruption. The crate rules out the node's fault and runs the command again. If the error returns, it is a rejection.
 pub trait Command: Serialize + DeserializeOwned + 'static {
     /// The result of a command that was not rejected.
     type Response: Serialize + DeserializeOwned;

@@ -36,6 +36,39 @@ const NO_NODE: &str = "no node proposes the migrations of this database: set `Op
 /// it to [`Durable::open`](raft_core::typed::Durable::open).
 ///
 /// The node purges its log behind [placeholders](SnapshotView::placeholder), so the files are the node's only copy of the state.
+///
+/// # Transactions and snapshots
+///
+/// Each batch of commands is one transaction, with a savepoint for each command. The applied index and the sessions go into the table
+/// `_raft` in the same transaction, so they always match the data. Each connection caches 64 statements for `prepare_cached`.
+///
+/// The database runs in WAL mode with `synchronous=NORMAL`. Its commits are atomic but not fsynced, because the Raft log has every
+/// command that a power failure loses. Before the node purges that log, one commit with `synchronous=FULL` fsyncs all earlier ones, with
+/// `F_FULLFSYNC` on macOS.
+///
+/// For a snapshot or a backup, a read transaction freezes the state. It must pass `PRAGMA integrity_check`, and is then streamed from the
+/// main file and the WAL, without a temporary file. A restore writes the new file once, checks it, adds the library's records, and
+/// renames it. Running reads finish on the old file.
+///
+/// The digest runs the integrity check, and hashes the schema and each row with its rowid. The page layout does not count. SQLite has
+/// no checksums, so the integrity check finds corrupt pages and indexes, but only the digest finds a changed value.
+///
+/// # Deleted rows
+///
+/// Each commit overwrites deleted rows with zeros, and removes the free pages from the database. So later backups do not contain them,
+/// and the file shrinks at its next checkpoint. The Raft log has the commands until it is purged. An FTS5 index keeps deleted words
+/// until it merges, unless you set its option `secure-delete`.
+///
+/// # Imports
+///
+/// A restore imports a file with any page size, text encoding, journal mode and `auto_vacuum`, and drops the statistics of `ANALYZE`. The
+/// file is loaded beside the database first, and these are rejected with the reason, while the old state keeps serving:
+///
+/// - a file that is empty, compressed, encrypted, truncated, or fails the integrity check;
+/// - a virtual table other than FTS5, an object named `_raft`, or the rowid 2^63 - 1;
+/// - a table to which commands could not write, because it, its index or its trigger needs a missing table, a function that commands
+///   may not call, or a function or a collation that [`Options::on_connect`] does not register;
+/// - a file that does not fit the [baseline](crate::Migrations::baseline), or on which a later migration fails.
 pub struct Database<C> {
     slot: Owner,
     reader: Reader,

@@ -21,6 +21,22 @@ use crate::options::Options;
 use crate::reader::Reader;
 
 /// The state machines of a host: a [`Database`] for each group. Give one clone to the host, and read through the others.
+///
+/// # Idle databases
+///
+/// A host opens a database when a command, a read, a verification, a backup or a move needs it. The least recently used one is closed
+/// to stay within [`Options::open_files_max`]. A database that only a verification, a backup or a move has opened is closed right
+/// afterwards, and any other after [`Options::idle_timeout`] or when the host stops.
+///
+/// A closed database has no descriptor and no page cache, but keeps a WAL of up to 256 KiB, so `sqlite.db` alone is not the whole state.
+/// The host fsyncs that WAL once, and copies the applied index and the sessions to the file `sqlite.cache`.
+///
+/// A start does not open such a database. It only compares the inode, size and modification time of its files and its folder with those
+/// in the cache. It opens the database if they differ, as for a tenant that was active at a crash, or if the sessions take more than
+/// 64 KiB. So you may delete the cache while the host is stopped. The file `sqlite.lock` keeps a second host out.
+///
+/// A database that is opened again must be at the applied index at which it was closed. Otherwise its files were removed or replaced,
+/// and it reports corruption. Only a verification finds a file that was changed or swapped and has the same index.
 pub struct Databases<C> {
     shared: Arc<Shared>,
     commands: PhantomData<fn(C)>,

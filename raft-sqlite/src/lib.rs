@@ -56,8 +56,8 @@
 //! ```
 //!
 //! A service gets its handle from `group` or `groups`, and reads with `Query`; the default feature `service` has them. A bare
-//! host takes [`Databases`]. `docs/build/sqlite.md` describes the files, the state after a crash, imports and the
-//! limits.
+//! host takes [`Databases`]. `docs/build/sqlite.md` in the repository is the guide. [`Command`] has the exact rules for SQL, and
+//! [`Database`] describes how the state is stored.
 
 mod check;
 mod command;

@@ -35,6 +35,9 @@ pub struct Options {
     pub idle_timeout: Duration,
     /// Called for each new connection, to register deterministic functions, collations and modules. An entry runs with those
     /// that its proposer has, and a member that lacks one of them waits for an upgrade when it is needed.
+    ///
+    /// To keep every member serving, register a name in one release, and use it in the next. Keep it as long as a log may use it, and never
+    /// change its results. A name that the proposer does not know either, such as a typo, fails on every member alike.
     pub on_connect: fn(&Connection) -> rusqlite::Result<()>,
     /// Further rules for the SQL of commands and reads. Returns the reason if an action is forbidden.
     pub forbid: fn(&AuthContext<'_>) -> Option<&'static str>,

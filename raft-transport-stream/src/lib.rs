@@ -15,6 +15,7 @@
 //! **Hosts.** Two [hosts](raft_core::host::Host) use the same two streams for all their groups. Host messages are written
 //! before the waiting control messages. A stream between a host and a lone node belongs to that node's group, and so does
 //! the stream of a snapshot. A host keeps its streams by node and address, and forgets those that it no longer uses.
+//! Between hosts, a snapshot of up to 64 KiB reuses the stream of the previous one.
 //!
 //! **Authentication.** TCP and QUIC use mutual TLS (mTLS) in the same way: see `tls` (the feature of that name).
 //! Certificates can be replaced while a node runs. Streams that were made with the old ones are then

@@ -19,6 +19,18 @@ use super::{read_only, rebuild};
 ///
 /// A store keeps all its data in the directory that it is given, and a copy of its files must open elsewhere. Every call may
 /// block. Programs call these methods through a [`StoreConfig`](crate::StoreConfig), which first checks whose the directory is.
+///
+/// | task | default | to do better, implement |
+/// |---|---|---|
+/// | self-repair of a node | Moves the files that the store owns to `damaged-N`, and starts on an empty store that records the loss. | [`rebuild`](Self::rebuild) |
+/// | self-repair of a host | Keeps the intact groups. If a database for all groups does not open, all are repaired from their other members. | [`open_or_rebuild_host`](Self::open_or_rebuild_host) |
+/// | `inspect`, and the plan of `recover` | Opens a copy of the store's files, so the original never changes. | [`open_read_only`](Self::open_read_only), [`open_host_read_only`](Self::open_host_read_only) |
+/// | `recover` of a store that does not open | Scans the files of a node or a group for entries that are stored uncompressed and in one piece. A database for all groups is not scanned. | |
+/// | `migrate` | Copies and compares through the store's traits. | |
+///
+/// `raftctl` knows only the built-in stores, so `Service::run` gives your program those commands too. If you have your own command
+/// line, add `raft_admin::OfflineCommand` to it, or build a second program that registers the store and calls
+/// `raft_admin::Raftctl::main`.
 pub trait StoreProvider: CloneProvider + Send + Sync + 'static {
     /// Opens the stores of a lone node, and creates them and the directory if there are none.
     ///

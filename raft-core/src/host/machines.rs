@@ -30,7 +30,7 @@ pub trait StateMachines: Send + Sync + 'static {
     /// was dropped. A crash repeats the call, so it must be idempotent. Does nothing by default.
     ///
     /// # Errors
-    /// Any error. The replica stays stopped until it is [deleted again](super::Host::discard), or the host restarts.
+    /// Any error. The replica stays stopped, and the host repeats the call after pauses that double from a second to an hour.
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {
         let _ = group;
         Ok(())

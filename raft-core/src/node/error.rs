@@ -184,6 +184,10 @@ pub enum ProposeError {
         appended: LogId,
     },
     /// The command was forwarded to the leader, which did not answer.
+    ///
+    /// A follower gives the command up as soon as it knows a new leader, if its connection to the old one has broken or that has been
+    /// silent for an election timeout. Without a new leader it waits for two election timeouts. Its waiting reads go to a new
+    /// leader at once.
     #[error("the command was sent to the leader, and no answer came: it may or may not be applied")]
     ForwardLost,
     /// The command may have been applied, but its response is not available here: a snapshot contained it,
@@ -338,6 +342,14 @@ pub enum ReadError {
 }
 
 /// The reason why a [subscription](super::Node::subscribe) has ended. It has returned every command before that point.
+///
+/// After `Stopped`, subscribe again from `next_index`. After `Purged`, `TooSlow` or `Unreadable`, a different member may still have
+/// the commands. Otherwise, and after `Restored`, resynchronize: read the state in the mode `Local` on the member that has reported
+/// the error. Copy the state together with the index of its last command, and subscribe after that index or the `ReadPoint`'s,
+/// whichever is greater. Only a member that still has the entries of a restore reports it, so `Purged` may hide one.
+///
+/// Also resynchronize after a [recovery](crate::recover). It may drop committed entries and reuse their indexes, and no error reports
+/// that. [`Node::identity`](super::Node::identity) has a new epoch then.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubscriptionError {

@@ -28,6 +28,8 @@ pub type ReadResult = Result<ReadPoint, ReadError>;
 ///
 /// A lease, bounded, at-least or local read that need not wait is answered on the caller's thread. It takes no lock and
 /// writes no shared memory, so such reads scale with the number of cores.
+/// A leader withdraws its lease before it sends a message that gives the lease up, and each reader checks the clock itself, so a
+/// stalled event loop does not extend a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadMode {

@@ -58,6 +58,7 @@ impl DigestView {
 
     /// Sets the version of the records' encoding, which is zero by default. Raise it when a new program makes different
     /// records of the same state. Digests of different versions are not compared.
+    /// Neither are those of programs with different command versions.
     #[must_use]
     pub fn version(self, version: u32) -> Self {
         Self { version, ..self }

@@ -79,6 +79,17 @@ impl SnapshotView {
     /// That entry must be the one that [`advance_to`](super::StateMachine::advance_to) has just named. Otherwise the
     /// node takes a whole snapshot. If the machine later starts with an earlier state than the log can continue, the
     /// node reports corruption.
+    ///
+    /// The node calls `snapshot` only for a member that needs purged entries, for a backup, and for `Node::snapshot`. So **the database
+    /// is the node's only copy of the state**, which has these consequences:
+    ///
+    /// - If the database is lost, a service with `self_repair` keeps its log and its vote, and gets the leader's state. Otherwise
+    ///   repair it like a node with a corrupt log. A sole voter needs a backup.
+    /// - No member can be sent a snapshot during a restore, so a restore begins only when every voter has caught up.
+    /// - `raftctl recover --from` uses only the node's own placeholders and checkpoints. Recover on a node whose database is intact.
+    /// - `raftctl migrate` copies the machine's files if they are inside the data directory, so the new one needs room for them.
+    ///
+    /// `docs/internals/snapshots.md` in the repository describes how such a state is sent and restored.
     pub fn placeholder() -> Self {
         Self::of(Body::Placeholder(None))
     }

@@ -32,6 +32,10 @@ use crate::state_machine::{
 /// A commit must be atomic, and need not be fsynced. If a crash loses the latest transactions, the node applies
 /// their commands again.
 ///
+/// A batch has one record for the position, and one for each session or named request that it changes or ends. A session's record
+/// holds the responses that its client has not acknowledged. The library reads all records once at each start. From then on it keeps
+/// the sessions in memory too, and adds them to snapshots.
+///
 /// [`StateMachine`] has the rules for determinism. One thread at a time calls the machine, and every call may
 /// block. [`Durable::open`] prepares the machine for a node. `examples/state-on-disk.md` has a complete service.
 ///

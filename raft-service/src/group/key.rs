@@ -20,6 +20,14 @@ use crate::request::{self, IDEMPOTENCY_KEY, Name};
 /// A call with a known key is a retry if it has the same command, or if it handles the same HTTP request: the same site, client
 /// certificate, method, path, query, body and headers, apart from those of connections, proxies and traces. So a handler may put
 /// a `HashMap`, the time or a random ID into its command. If customers share a group, put the customer into the command too.
+///
+/// The site is the name in `X-Forwarded-Host`, `Forwarded` or `Host`. An IP address, `localhost` and the name of a node in the
+/// configuration are not sites, so a client may retry at a different node's own address. Requests are compared by a short hash, so
+/// about one in a million different requests with a reused key gets the first response instead of the status 422.
+///
+/// A command takes one log entry, with a key or without. A retry with a different command takes two or more. A replica that has seen
+/// no write or election since its start or its last installed snapshot does not know the cluster time, so its first command takes two.
+/// After an election or a restart in an idle group, a key may be remembered for longer than its lifetime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IdempotencyKey(Key);
 

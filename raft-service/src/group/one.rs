@@ -35,6 +35,15 @@ use crate::submission::{Submission, of_both};
 /// waits for the start of the service, and is retried through elections and repairs until the
 /// [timeout](Group::with_timeout). Every error is a [`Problem`], so a handler can return it with `?`. The client of a handler
 /// can shorten the retries with the header `Prefer: wait=SECONDS`.
+///
+/// | status | meaning |
+/// |---|---|
+/// | 400 | The idempotency key is empty. |
+/// | 404 | The group does not exist. |
+/// | 410 | An earlier call with this idempotency key was applied, and its response was too large to be kept. |
+/// | 413 | The command is too large. |
+/// | 422 | The idempotency key belongs to a different request, which was applied. |
+/// | 503 | No quorum answered in time, the replica has moved away, or the group is being restored. The client may repeat the request with the same key at any node. |
 pub struct Group<S> {
     target: Target,
     state: PhantomData<fn() -> S>,
@@ -49,6 +58,7 @@ impl<S: Replicated> Group<S> {
 
     /// The group of a node that you have started yourself, without a service, as in a test. Its machine must be
     /// `Sessions::new(TypedAdapter(state.share()))`: reads of any other `state` would see no command.
+    /// Such a node has no admin API, scheduled backups or self-repair.
     pub fn of_node(node: Node, state: &InMemory<S>) -> Self {
         Self::of_replica(Replica::new(node), state)
     }
@@ -68,6 +78,62 @@ impl<M: TypedStateMachine, R: Send + Sync + 'static> Group<Machine<M, R>> {
     /// command, and the value through which [reads](Group::read) reach that state, such as an `Arc<RwLock<_>>` that the machine
     /// shares. The replica then restores its latest snapshot and applies its log. A machine whose state survives a restart
     /// needs [`Group::on_disk`] instead.
+    ///
+    /// This machine uses cluster time, a fencing token and a streamed snapshot:
+    ///
+    /// ```
+    /// use std::collections::BTreeMap;
+    /// use std::io::{BufReader, Read};
+    /// use std::sync::{Arc, RwLock};
+    /// use std::time::Duration;
+    ///
+    /// use raft_core::time::ClusterTime;
+    /// use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
+    /// use raft_service::Group;
+    ///
+    /// /// The end of the lease on each lock.
+    /// type Ends = BTreeMap<String, ClusterTime>;
+    ///
+    /// /// Reads share the outer `Arc`, and snapshots the inner one.
+    /// #[derive(Clone, Default)]
+    /// struct Leases(Arc<RwLock<Arc<Ends>>>);
+    ///
+    /// impl TypedStateMachine for Leases {
+    ///     /// The lock, and the duration of the lease.
+    ///     type Command = (String, Duration);
+    ///     /// The fencing token, or `None` if the lock is held.
+    ///     type Response = Option<u64>;
+    ///
+    ///     fn apply(&mut self, entry: EntryMeta, (lock, lease): Self::Command) -> Option<u64> {
+    ///         let mut ends = self.0.write().unwrap();
+    ///         if ends.get(&lock).is_some_and(|end| *end > entry.time) {
+    ///             return None;
+    ///         }
+    ///
+    ///         // Copies the map only if a snapshot is being written.
+    ///         Arc::make_mut(&mut ends).insert(lock, entry.time.plus(lease));
+    ///         Some(entry.id.index.get())
+    ///     }
+    ///
+    ///     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+    ///         let frozen = Arc::clone(&self.0.read().unwrap());
+    ///         Ok(SnapshotView::new(move |out| {
+    ///             serde_json::to_writer(out, &*frozen).map_err(StateMachineError::new)
+    ///         }))
+    ///     }
+    ///
+    ///     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
+    ///         let ends = serde_json::from_reader(BufReader::new(from)).map_err(StateMachineError::new)?;
+    ///         *self.0.write().unwrap() = Arc::new(ends);
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// let group = Group::of_machine(|_| {
+    ///     let leases = Leases::default();
+    ///     Ok((leases.clone(), leases))
+    /// });
+    /// ```
     pub fn of_machine(
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
@@ -93,6 +159,9 @@ impl<S: TypedState> Group<S> {
     /// This covers the retries of this call. If a client repeats its request, that is a new command: see
     /// [`Group::execute_keyed`]. [Idempotent](Replicated::IDEMPOTENT) commands are applied at least once, as are all while
     /// [a member may lack sessions](Replicated::SESSIONS_SINCE).
+    ///
+    /// The group answers a repeated command from a replicated table. It recognises an occasional command by a random name. From 16
+    /// commands within 10 seconds on, the node opens a [session](raft_core::sessions), and numbers its commands within that.
     ///
     /// # Errors
     /// A [`Problem`], whose [outcome](Problem::outcome) says whether the command may have been applied.
@@ -210,6 +279,30 @@ impl<S: TypedState> Group<S> {
     /// Subscribes to the commands that the local replica applies, from the index `from` on. The replica keeps up to
     /// `held_bytes_max` bytes for a slow subscriber: see [`Node::subscribe`]. The subscription ends when the replica stops.
     ///
+    /// The subscription has commands, not responses, so it includes a command that your `apply` has rejected. The node does not store a
+    /// subscriber's position. For exactly-once delivery, store the index in the same transaction as the command's effect:
+    ///
+    /// ```
+    /// use raft_service::{Group, LogIndex, TypedState};
+    ///
+    /// /// `delivered` is the index that the receiver has stored with the last command, or zero.
+    /// async fn export<S: TypedState>(
+    ///     group: &Group<S>,
+    ///     delivered: LogIndex,
+    ///     deliver: impl AsyncFn(LogIndex, S::Command),
+    /// ) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let held_bytes_max = 1 << 30;
+    ///     let mut subscription = group.subscribe(delivered.next(), held_bytes_max).await?;
+    ///     loop {
+    ///         let (entry, command) = subscription.next().await?;
+    ///         deliver(entry.id.index, command).await;
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// A subscription never skips a command. It ends with a [`SubscriptionError`](raft_core::node::SubscriptionError), which says how to
+    /// continue.
+    ///
     /// # Errors
     /// As [`Group::node`].
     pub async fn subscribe(
@@ -228,6 +321,26 @@ impl<S: TypedState> Group<S> {
     ///
     /// A leader that is paused or cut off learns late that it was replaced, so two tasks may overlap. The handle that a task
     /// gets is therefore fenced: its commands enter the log only in its own [term](Group::term).
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use raft_service::{Group, TypedState};
+    ///
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct Expire;
+    ///
+    /// fn expire_regularly(group: &Group<impl TypedState<Command = Expire>>) {
+    ///     tokio::spawn(group.while_leader(async |leader| {
+    ///         loop {
+    ///             tokio::time::sleep(Duration::from_secs(1)).await;
+    ///             if let Err(error) = leader.execute(Expire).await {
+    ///                 eprintln!("cannot expire the leases: {error}");
+    ///             }
+    ///         }
+    ///     }));
+    /// }
+    /// ```
     pub fn while_leader<T, F>(&self, task: T) -> impl Future<Output = ()> + Send + use<S, T, F>
     where
         T: Fn(Self) -> F + Send + Sync + 'static,

@@ -54,6 +54,16 @@ use self::state_type::Encoding;
 ///
 /// To write the snapshots yourself, use [`Group::of_machine`](crate::Group::of_machine). For a state in a database, use
 /// [`Group::on_disk`](crate::Group::on_disk).
+///
+/// # A snapshot that does not load
+///
+/// Serde can write values that it cannot read back. The replica then serves as before, but its backups fail and its log grows.
+///
+/// | usual cause | fix |
+/// |---|---|
+/// | `skip_serializing_if` without `default` | Add `#[serde(default)]`. |
+/// | an `IpAddr` or a 128-bit integer within `tag`, `untagged` or `flatten` | Store it as a `String`. |
+/// | `apply` makes a value that `try_from` or `deserialize_with` rejects | Accept the value there. |
 pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The commands. They are stored in the log: add variants to an enum at its end, and never change or remove one.
     /// [`ByName`](crate::ByName) allows the serde features that need names, and optional fields that you add later.
@@ -62,6 +72,46 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     type Response: Serialize + DeserializeOwned;
 
     /// The latest version of the commands. See [`TypedStateMachine::COMMAND_VERSION`].
+    ///
+    /// This counter declares its new command:
+    ///
+    /// ```
+    /// use raft_service::{EntryMeta, Replicated};
+    /// use serde::{Deserialize, Serialize};
+    ///
+    /// #[derive(Default, Serialize, Deserialize)]
+    /// struct Counter {
+    ///     value: u64,
+    /// }
+    ///
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Command {
+    ///     Add(u64),
+    ///     Reset, // New in version 1.
+    /// }
+    ///
+    /// impl Replicated for Counter {
+    ///     type Command = Command;
+    ///     type Response = u64;
+    ///
+    ///     const COMMAND_VERSION: u16 = 1;
+    ///
+    ///     fn version_of(command: &Command) -> u16 {
+    ///         match command {
+    ///             Command::Add(_) => 0,
+    ///             Command::Reset => 1,
+    ///         }
+    ///     }
+    ///
+    ///     fn apply(&mut self, _: EntryMeta, command: Command) -> u64 {
+    ///         self.value = match command {
+    ///             Command::Add(amount) => self.value.wrapping_add(amount),
+    ///             Command::Reset => 0,
+    ///         };
+    ///         self.value
+    ///     }
+    /// }
+    /// ```
     const COMMAND_VERSION: u16 = 0;
 
     /// The version from which a command may exceed 1 MiB. See [`TypedStateMachine::LARGE_COMMANDS_SINCE`].
@@ -83,6 +133,25 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///
     /// `"note"` stands for that field in every struct. To narrow it, put the keys that lead to it in front, with `*` for any one:
     /// `"details.note"`, `"orders.*.note"`. Keep an entry as long as a snapshot may have the field, which an idle group never rewrites.
+    ///
+    /// # Dropped values
+    ///
+    /// Serde skips a stored field that the program lacks. So a replica encodes each state that a different build has written again, and
+    /// compares: every stored field must have been read, unless it is null or empty. `false` and `0` are values. Order, aliases, wider
+    /// numbers, added fields, and values that `from` or `try_from` normalizes make no difference.
+    ///
+    /// | the field is dropped by | result |
+    /// |---|---|
+    /// | a program that has retired it | The state loads, with a warning in the log. |
+    /// | a rollback, to one of the 16 executables that ran on this data before the writer | The same. It is rejected if that struct also lacks a field of a similar type that the writer has not retired, as after a rename with `alias`. |
+    /// | a restore | The backup loads. Without `--yes`, `raftctl restore` lists the fields. |
+    /// | any other program, including an old version that was built again | The state is rejected. |
+    /// | any program, from a state of release 0.1.4 | The state loads, unless the struct has a new field of a similar type. |
+    /// | any program, from an older state or one in JSON | The state loads. |
+    ///
+    /// The comparison needs the memory for two encoded states beside the loaded one, and loads the state again for each changed field.
+    /// It covers 64 changed fields and 128 levels, and logs a warning beyond that. It tries a name once for all structs that have the
+    /// same set of fields. The build that wrote a snapshot skips it, and frees the encoded state while it decodes it.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
 
     /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
@@ -97,6 +166,14 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
 
     /// Whether the digest ignores the order in every `Vec`, `VecDeque` and slice, as it does in maps and sets. Set it if
     /// equal states can differ in that order, for instance because `#[serde(into)]` fills a `Vec` from a `HashMap`.
+    ///
+    /// The state is hashed through its `Serialize`. Equal sets can differ in their order, so by default the order counts only in what
+    /// the library can tell from a set:
+    ///
+    /// - a `Vec`, `VecDeque`, `LinkedList`, slice, `SmallVec` or `ArrayVec`, or a list of the crates `im`, `imbl` and `rpds`;
+    /// - any of these in a newtype, `Box`, `Arc`, `Cow`, `Mutex` or `RwLock`;
+    /// - a `Vec` or `VecDeque` in a `#[serde(transparent)]` wrapper, unless the wrapper is directly in a collection or behind a pointer.
+    ///   There, use a plain newtype, which has the same snapshots.
     const DIGEST_IGNORES_ORDER: bool = false;
 
     /// Applies one command. The result may depend only on the state and the arguments: use `at.time` instead of a
@@ -111,6 +188,33 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     ///
     /// The copy must serialize as the state does now. So it must not share anything that `apply` changes in place, such as
     /// an `Arc<Mutex<_>>`: its snapshot would contain later commands, and a restart would apply them twice.
+    ///
+    /// Adding or removing the method changes neither the snapshots nor the digest. The following copy takes time for each document, but
+    /// none for its text. A persistent map, such as that of the crate `immutable-chunkmap`, is copied in constant time.
+    ///
+    /// ```
+    /// use std::collections::BTreeMap;
+    /// use std::sync::Arc;
+    ///
+    /// use raft_service::{EntryMeta, Replicated};
+    /// use serde::{Deserialize, Serialize};
+    ///
+    /// #[derive(Clone, Default, Serialize, Deserialize)]
+    /// struct Documents(BTreeMap<u64, Arc<str>>);
+    ///
+    /// impl Replicated for Documents {
+    ///     type Command = (u64, String);
+    ///     type Response = ();
+    ///
+    ///     fn apply(&mut self, _: EntryMeta, (id, text): Self::Command) {
+    ///         self.0.insert(id, text.into());
+    ///     }
+    ///
+    ///     fn frozen_copy(&self) -> Option<Self> {
+    ///         Some(self.clone())
+    ///     }
+    /// }
+    /// ```
     fn frozen_copy(&self) -> Option<Self> {
         None
     }

@@ -46,6 +46,49 @@ impl<A: DeserializeOwned + Send + Sync + 'static> Service<A> {
     /// leaves the command line, the log, the signals and the HTTP port to you. Serve [`Embedded::router`] at the address `http`
     /// of the file, because the other nodes and `raftctl` call it there.
     ///
+    /// ```no_run
+    /// use std::error::Error;
+    ///
+    /// use axum::{Json, Router, extract::State, routing::get, routing::post};
+    /// use raft_service::{EntryMeta, Group, IdempotencyKey, Problem, Replicated, Service};
+    /// use tokio::net::TcpListener;
+    ///
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// struct Tickets(u64);
+    ///
+    /// impl Replicated for Tickets {
+    ///     type Command = ();
+    ///     type Response = u64;
+    ///
+    ///     fn apply(&mut self, _: EntryMeta, (): ()) -> u64 {
+    ///         self.0 += 1;
+    ///         self.0
+    ///     }
+    /// }
+    ///
+    /// async fn draw(tickets: State<Group<Tickets>>, key: IdempotencyKey) -> Result<Json<u64>, Problem> {
+    ///     Ok(Json(tickets.execute_keyed(key, ()).await?))
+    /// }
+    ///
+    /// #[tokio::main]
+    /// async fn main() -> Result<(), Box<dyn Error>> {
+    ///     let tickets = Group::in_memory(Tickets::default);
+    ///     let routes = Router::new().route("/tickets", post(draw)).with_state(tickets.clone());
+    ///     let raft = Service::one_group("tickets", tickets, routes).start("raft.toml").await?;
+    ///
+    ///     let app = Router::new().route("/", get("Welcome")).merge(raft.router());
+    ///     let listener = TcpListener::bind(raft.config().http.as_str()).await?;
+    ///     let stop = async {
+    ///         tokio::select! {
+    ///             _ = tokio::signal::ctrl_c() => {}
+    ///             _ = raft.stopped() => {}
+    ///         }
+    ///     };
+    ///     raft.http_server(listener).serve(app, stop).await;
+    ///     Ok(raft.shutdown().await?)
+    /// }
+    /// ```
+    ///
     /// # Errors
     /// [`Failure`] if the file is invalid, or the node cannot start.
     pub async fn start(self, path: impl Into<PathBuf>) -> Result<Embedded, Failure> {
@@ -105,6 +148,7 @@ impl Embedded {
 
     /// The routes of the service with their permissions and forwarding, and the admin API below `/raft`. Merge them into your
     /// own router, at its root; they are its fallback. They respond with 503 while the node restarts, and after its stop.
+    /// Your other routes get no permission checks and no forwarding. Put a fallback of your own into the routes of the service.
     ///
     /// The permissions need the address or the certificate of each client. [`Embedded::http_server`] gives both, and
     /// `axum::serve` gives the address with `into_make_service_with_connect_info::<SocketAddr>()`.

@@ -82,6 +82,7 @@ impl<A: DeserializeOwned> Service<A> {
     /// It also fails if this program would misread the data in the data directory: see [`Shape`](crate::Shape). With
     /// [`Service::one_group`] or [`Service::many_groups`], it loads the newest snapshot of each [`Replicated`](crate::Replicated) state
     /// too, which takes the time and the memory of that state.
+    /// That needs a built-in store. A small state may have no snapshot yet: take one with `raftctl snapshot`.
     ///
     /// # Errors
     /// [`Failure`] says what to correct.

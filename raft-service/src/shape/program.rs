@@ -25,6 +25,98 @@ use xxhash_rust::xxh3::xxh3_64;
 /// # type Response = ();
 /// raft_service::Shape::of::<Command, Response>().check_file("tests/commands.shape").unwrap();
 /// ```
+///
+/// `docs/build/changing-commands.md` in the repository lists the usual edits with their results.
+///
+/// | application | compared at the start | compared by `check` |
+/// |---|---|---|
+/// | `Service::one_group` or `Service::many_groups`, with any kind of state | yes | yes |
+/// | `Service::open` with a typed machine, or `Service::open_host` with `HostApp::of` | yes | with [`Service::shape`](crate::Service::shape) |
+/// | `HostApp::new`, whose groups may have different types | with `Service::shape` | with `Service::shape` |
+/// | commands that are bytes; a `Node` or `Host` without a service | no | no |
+///
+/// # The rule
+///
+/// A program may make any edit that keeps the bytes and their meaning. So it may rename a type, a field or a variant, add an alias
+/// or a `#[serde(skip)]` field, and use a newtype, a `Box`, a set for a `Vec`, a different map, or a struct for a tuple. It may append
+/// a variant to an enum at any depth, and change or remove an appended variant that was never used. It may also rename `Add` to
+/// `AddV1`, and append an `Add` with different fields.
+///
+/// It must not move a variant or a field, add or remove a field, or remove a variant that may have been used. Nor may it change a
+/// type, such as `u32` to `u64`, `u64` to `i64`, `T` to `Option<T>` or `String` to `Uuid`. Such a program applies nothing, and leaves
+/// the record as it is. Its message names the path, both forms and the safe edit.
+///
+/// Responses follow the same rule, because they are kept for retries and travel between nodes. The exception is a variant at the end
+/// of an enum, which may come and go. It cannot wait, so return it only for a new command: an older node that receives it answers
+/// with the status 500 and the code `unknown`.
+///
+/// # New variants
+///
+/// A command that contains a variant for the first time waits until every member of its group runs a program that knows it. Other
+/// hosts do not matter, and get no replica by a move until they know it too. A [`Group`](crate::Group) retries until its timeout, and
+/// then fails with the status 503; nothing was applied. A `Node` reports `ProposeError::NewVariant`, or `TooNew` if the member also
+/// lacks the command's declared version.
+///
+/// The nodes record the first use just before the command is proposed. Until then you can roll back. Afterwards a program without
+/// the variant does not start.
+///
+/// Nodes announce their programs to each other after each start, and store what they hear. So a member that is down counts with the
+/// program that it last ran, for variants and for declared versions. A quorum must answer, and the first use of a variant waits 1 s
+/// for the others. If such a member returns with an older program, its replicas apply nothing from the new command on, and keep
+/// their data. A member that was never upgraded blocks the variant until you upgrade or remove it.
+///
+/// # Validated values in tuples
+///
+/// Serde reaches an element of a tuple only through a value of each earlier one. Made-up samples cover numbers, UUIDs, dates,
+/// decimals and URLs. A type that rejects them all, such as an ID with a prefix or a `ByName`, hides the rest of its tuple. Named
+/// fields need no samples.
+///
+/// A node therefore takes a real value of that type from the first command that it applies. It stores the value in the file
+/// `shape-samples`, with the part of the shape that it opens. A starting program reads its own shape with those values, and is
+/// rejected if the two differ. While a part is still hidden, it also asks its peers for theirs. The file keeps up to 64 values of up
+/// to 4 KiB, also after the application has deleted them.
+///
+/// This covers the commands of a `Group` or `Groups`, once one of that kind has been sampled. Until then a start logs the type's
+/// name, and an edit after it goes unnoticed. Responses and [`Shape::check_file`] have no real values. To have all of these checked,
+/// give the variant named fields, which keeps the bytes.
+///
+/// # The record
+///
+/// The record is the file `shape` in the data directory. A node whose store is `memory` has none. Data without a record adopts the
+/// shape of its next start.
+///
+/// A node without a record first asks the nodes of `[peers]` or `join` at `GET /raft/shape`, for up to 2 s. That route needs the
+/// operate permission, and is only for nodes. If none answers, the node starts, assumes that all its variants are in use, and compares
+/// when it hears an announcement. It then stops at a mismatch, and needs an empty data directory, because it may have applied commands.
+///
+/// A node that repairs itself treats a corrupt record as a missing one. Any other node asks you to delete the file. A node that cannot
+/// write the record logs a warning, runs, and tries again.
+///
+/// # Override a rejection
+///
+/// Set `accept_shape` in the configuration to the ID in the message. The ID names one change from one shape to a different one, so a
+/// forgotten key permits no later change. Use it only if no log holds an affected command, and no node proposes one during the
+/// rollout. The command `dev` reads no configuration: delete its data directory instead.
+///
+/// A backup holds no commands, so you can make any change to them by restoring a backup into a new cluster. A backup does hold the
+/// responses to recent idempotency keys, and has no shape. If the responses have changed, let no client repeat an earlier request there.
+///
+/// # Undetected changes
+///
+/// - A change between types with the same encoding, such as `String` to a date or a decimal that is stored as text, or swapped
+///   elements of one type in a tuple.
+/// - A variant or field that is replaced by one with a new name and the same types. That looks like a rename.
+/// - A change inside [`ByName`](crate::ByName). A member that cannot read such a command whole waits for an upgrade.
+/// - A change in an opaque part, which agrees with everything. A new variant after such a part of a command does not wait.
+/// - A new variant on hosts that have never formed a cluster directory. It does not wait either.
+///
+/// | opaque part | reason |
+/// |---|---|
+/// | the rest of a tuple after a validated value, until there is a real one | Serde reaches an element only through those before it. |
+/// | the same after every element, with `panic = "abort"` | A type might panic at a made-up sample. |
+/// | an enum whose hand-written `Deserialize` does not identify variants by both name and index | Its positions are unknown. |
+/// | an array of more than 256 elements; more than 8 levels of options, collections and tuples in one field; more than 128 levels in all | These limits bound the time of a start. |
+/// | a whole shape of more than 384 KiB as JSON | It must fit into a message. The node logs a warning. |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shape(pub(super) Arc<Types>);
 

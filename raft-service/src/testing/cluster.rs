@@ -45,6 +45,7 @@ use crate::server::Embedded;
 /// memory. So the cluster replaces the [configuration](crate::Service::configuration), the [transport](crate::Service::transport)
 /// and the [access rule](crate::Service::access) of the service, and ignores its environment variables. It needs the feature `tcp`
 /// or `tls`, a feature for a store, and a clock that is not paused.
+/// The election timeout is 1 s, and every stop is orderly.
 ///
 /// Every method that takes the ID of a node fails if the cluster has no such node.
 #[must_use = "the nodes stop when this is dropped"]
@@ -126,6 +127,28 @@ impl TestCluster {
 
     /// Stops a node if it runs, and starts `build` on its data: one step of a rolling upgrade or a rollback. This does not wait
     /// until the node has caught up.
+    ///
+    /// ```
+    /// use raft_service::Failure;
+    /// use raft_service::testing::{Build, TestCluster};
+    ///
+    /// async fn upgrade_and_roll_back(released: &Build, current: &Build) -> Result<(), Failure> {
+    ///     let mut cluster = TestCluster::start(3, released).await?;
+    ///     let mut last: u64 = cluster.post(1, "/tickets", &()).await?;
+    ///
+    ///     for build in [current, released] {
+    ///         for node in 1..=3 {
+    ///             cluster.deploy(node, build).await?;
+    ///             cluster.wait_until_healthy().await?;
+    ///
+    ///             let ticket: u64 = cluster.post(node, "/tickets", &()).await?;
+    ///             assert_eq!(ticket, last + 1);
+    ///             last = ticket;
+    ///         }
+    ///     }
+    ///     cluster.shutdown().await
+    /// }
+    /// ```
     ///
     /// # Errors
     /// As [`TestCluster::stop`], and if the build does not start, for example because it would misread the data. The node is

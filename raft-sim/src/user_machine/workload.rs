@@ -12,7 +12,8 @@ use raft_core::codec;
 use crate::rng::Chance;
 
 /// The operations of the clients of a state machine `M`, and the checks of their results. See `docs/build/testing.md`
-/// in the repository for an example.
+/// in the repository for an example. `cargo run --release -p raft-sim -- example` shows the failures of a larger one, whose source
+/// is `raft-sim/src/bin/simulate/example`.
 ///
 /// A workload is cloned for every run. Like the state machine, it must not use a clock or random numbers of
 /// its own, so that a seed always gives the same run.

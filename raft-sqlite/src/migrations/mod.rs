@@ -34,6 +34,35 @@ use crate::schema::tables;
 ///     "ALTER TABLE orders ADD COLUMN item TEXT",
 /// ]);
 /// ```
+///
+/// The missing migrations take several entries if they exceed `entry_bytes_max`, and each must fit into one. The table
+/// `_raft_migrations` lists those that a database has. Line ends do not count as an edit of a script.
+///
+/// # The rules of a script
+///
+/// A script begins with foreign keys off. It fails if it leaves more violations of them than it has found, unless
+/// [`Options::foreign_keys`](crate::Options::foreign_keys) is off. Scripts that share an entry are checked together first, and one by
+/// one only if that fails. The [rules of commands](crate::Command) hold, apart from `Options::forbid` and these:
+///
+/// | SQL | effect |
+/// |---|---|
+/// | `BEGIN`, `COMMIT`, `END`, `VACUUM`, `ANALYZE` | None. |
+/// | `PRAGMA foreign_keys = ON` | The following statements that change rows fire `ON DELETE` and `ON UPDATE` actions. `DROP TABLE` never does, so a rebuild keeps the rows of other tables. |
+/// | `PRAGMA defer_foreign_keys`, and tuning such as `journal_mode`, `synchronous` or `optimize` | None. |
+/// | `PRAGMA legacy_alter_table`, `recursive_triggers` | They hold until the end of the script. |
+/// | `SELECT diesel_manage_updated_at('orders')` | As in Diesel, a trigger sets the table's column `updated_at` at each update. |
+/// | temporary tables, indexes, views and triggers | They are dropped at the end of the script. A temporary table cannot have `AUTOINCREMENT`. |
+///
+/// A migration keeps its undo data, sorts and temporary tables in files beside the database. While it runs, SQLite's
+/// `temp_store_directory` of the whole process names that folder.
+///
+/// # A failed migration
+///
+/// Each member logs an error with the file, and the later migrations do not run. The database's commands and queries get the status 503,
+/// or `ProposeError::Unprepared`. Such a command does not reach the log, so a retry with its idempotency key can succeed later.
+///
+/// In a service, `raftctl status` has one line for each reason, up to 8, and names up to 8 groups in each. A group is listed until it is
+/// migrated, restored or deleted. A member that restarts lists it again at its next request.
 #[derive(Clone, Debug, Default)]
 pub struct Migrations {
     /// Ordered by number. All databases of a host share them.
@@ -49,11 +78,20 @@ pub struct Migrations {
 /// A migration is a file `NUMBER_NAME.sql`, as Drizzle, sqlx, goose and dbmate write it, refinery's `VNUMBER__NAME.sql`, or a folder
 /// `NUMBER_NAME` with one such file, as Prisma and Diesel write it. `down.sql` and `*.down.sql` are ignored.
 ///
+/// | tool | script | number |
+/// |---|---|---|
+/// | Prisma | `20240105090000_init/migration.sql` | 20240105090000 |
+/// | Drizzle | `0003_init.sql` | 3 |
+/// | Diesel | `2024-01-05-090000_init/up.sql` | 20240105090000 |
+/// | sqlx | `3_init.sql` or `3_init.up.sql` | 3 |
+/// | goose, dbmate | `20240105090000_init.sql` | 20240105090000 |
+/// | refinery | `V3__init.sql` or `U3__init.sql` | 3 |
+///
 /// Cargo does not notice a new file. Let your `build.rs` print `cargo::rerun-if-changed=migrations`.
 ///
 /// # Errors
 /// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have the same number. Also if a
-/// different file looks like a migration, such as `3_rename.go`.
+/// different file looks like a migration, such as `3_rename.go`, or if a script uses goose's `ENVSUB`.
 #[macro_export]
 macro_rules! migrations {
     ($folder:tt) => {{
@@ -104,6 +142,13 @@ impl Migrations {
     /// Declares that existing databases have the effect of the migrations through `number` already, because commands or a
     /// different tool have created their tables. Such a database only records them, once. An empty one runs them. The import of a
     /// file that has more or fewer is rejected, with the number that would fit.
+    ///
+    /// An imported file is compared with the schema after each migration; further tables and indexes do not matter. A migration that
+    /// changes only rows shows only in the history table of a [known tool](crate::migrations!). Without that table, the baseline decides.
+    ///
+    /// A database records its baseline at its first request, so you may change the number for a later import. If the number changes before
+    /// that request, the database takes the nearest one that fits its schema. A database that has run a migration ignores the baseline, so
+    /// it cannot serve to squash migrations.
     ///
     /// While a member runs release 0.1.3, commands continue only if every migration belongs to the baseline.
     #[must_use]

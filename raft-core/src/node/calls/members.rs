@@ -17,6 +17,22 @@ impl Node {
     /// Call it on one or more of the initial members, always with the same membership. The group bootstraps when all
     /// its voters run. A group of one voter also needs [`Node::found`]. Reads that wait on this node fail.
     ///
+    /// ```
+    /// use raft_core::{FoundError, Membership, MembershipChange, Node};
+    ///
+    /// async fn discovered(node: &Node, peers: &[(u64, String)]) -> Result<(), Box<dyn std::error::Error>> {
+    ///     match node.bootstrap(Membership::of_voters(peers.iter().cloned())?).await {
+    ///         Ok(()) | Err(FoundError::Exists) => Ok(()),
+    ///         Err(error) => Err(error.into()),
+    ///     }
+    /// }
+    ///
+    /// async fn seen_alive(leader: &Node, id: u64, address: &str) -> Result<(), Box<dyn std::error::Error>> {
+    ///     leader.ensure_membership(MembershipChange::new().add_voter(id, address)).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
     /// # Errors
     /// [`FoundError::Exists`] if the node has data, or has taken part in an election: a different member may have been
     /// faster. [`FoundError::InvalidMembership`] if the membership lacks this node, or an address is malformed.

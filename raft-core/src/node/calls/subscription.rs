@@ -73,6 +73,11 @@ impl Node {
     /// may grow by `held_bytes_max` bytes of entries and snapshots. Beyond that, or if the disk is nearly full, the
     /// subscription ends with [`SubscriptionError::TooSlow`]. The node does not store subscriptions: subscribe again
     /// right after a restart, before the next snapshot purges the log.
+    ///
+    /// A subscriber never delays writes, and only its own node keeps anything for it. With sessions, that node also keeps the last
+    /// snapshot before the unread entries and all later ones, so allow for several snapshots in `held_bytes_max`. Each subscription has
+    /// its own copy of the session table in memory. It first reads the table of that snapshot, or the whole snapshot if it has no table,
+    /// and then the log up to `from`.
     pub fn subscribe(&self, from: LogIndex, held_bytes_max: u64) -> Subscription {
         let next = from.max(LogIndex::FIRST);
         let check = self.shared.loan.restore_check();
