@@ -29,7 +29,7 @@ pub mod planted_faults {}
 /// The rules that must hold, and the tests of each: see `docs/internals/rules.md`.
 pub mod rules {}
 
-/// How snapshots are taken, kept, sent and restored: see `docs/build/snapshots.md`.
+/// How snapshots are taken, kept, sent and restored: see `docs/internals/snapshots.md`.
 pub mod snapshots {}
 
 /// How to read and write scenario tests of the protocol: see `docs/internals/scenario-tests.md`.

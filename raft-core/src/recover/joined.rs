@@ -389,7 +389,7 @@ impl fmt::Display for JoinedLog {
                 f,
                 "  the snapshot is a placeholder, so only the state machine's database has the state. If that has \
                  applied a missing entry, the node cannot start on this log. Keep the database, and start a new \
-                 cluster from it: see docs/build/large-state.md"
+                 cluster from it: see docs/reference/rare-failures.md"
             ),
             false => Ok(()),
         }
