@@ -148,7 +148,7 @@ fn number_after(text: &str, words: &str) -> u64 {
 
 #[test]
 fn kubernetes_waits_longer_for_a_probe_than_the_node_does() {
-    let manual = include_str!("../../docs/reference/admin-api.md");
+    let manual = include_str!("../../docs/reference/health.md");
     let node_waits = number_after(manual, "A linearizable read succeeds within ");
     for probe in ["readinessProbe", "startupProbe", "livenessProbe"] {
         let line = KUBERNETES.lines().find(|line| line.contains(probe));
@@ -205,7 +205,7 @@ fn the_certificates_for_kubernetes_are_valid_for_the_clients_service() {
 #[test]
 fn the_systemd_unit_may_write_to_the_backup_directory_of_the_manual() {
     let manual = include_str!("../../docs/operate/back-up.md");
-    let directory = names_after(manual, "[backup]\ndirectory = ")[0].trim_matches('"');
+    let directory = names_after(manual, "directory = ")[0].trim_matches('"');
     let unit = include_str!("../../raft-kv/deploy/kv.service");
     assert_eq!(names_after(unit, "\nReadWritePaths=-"), [directory]);
 }

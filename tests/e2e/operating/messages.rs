@@ -26,7 +26,7 @@ fn every_quoted_message_and_error_code_exists() {
     let code = code(".");
     let strings: Vec<&str> = code.lines().filter(|line| line.contains('"')).collect();
     let (messages, api) = (
-        page("operate/troubleshooting.md"),
+        page("reference/troubleshooting.md"),
         page("reference/admin-api.md"),
     );
     let codes = first_column(section(&api, "Errors")).into_iter();
@@ -148,7 +148,7 @@ fn troubles() -> Vec<String> {
 
 #[test]
 fn the_page_has_every_trouble_of_status_and_no_other() {
-    let page = page("operate/troubleshooting.md");
+    let page = page("reference/troubleshooting.md");
     let quotes = first_column(section(&page, "`raftctl status`"));
     let troubles = troubles();
     for trouble in &troubles {
