@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::advice::HealthState;
 use super::conflicts::second_cluster;
 use super::connectivity::{broken_links, has_link, silences};
+use super::destinations;
 use super::host_advice::{
     as_member, counted, faults_of, last_copies, of_machine, troubles_of, warning, without_leader,
 };
@@ -179,6 +180,7 @@ impl HostHealth {
         };
         troubles.extend(warning(sum_of(Finding::Disputed, &reports)));
         troubles.extend(migrations::warnings(&reports));
+        troubles.extend(destinations::warning(&reports));
 
         let tolerance = match is_unavailable {
             true => Some(0),
