@@ -1,5 +1,7 @@
 //! A service tells its operator and its clients why a database cannot be migrated.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -219,17 +221,33 @@ async fn old_members_wait_for_the_function_of_a_migration_and_an_edit_only_warns
 #[tokio::test]
 async fn a_full_disk_is_not_reported_as_a_missing_leader() {
     const FULL: &str = "database or disk is full";
+    static IS_FULL: AtomicBool = AtomicBool::new(false);
+    /// Each open connection has a clone.
+    static CONNECTIONS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
-    // Only reads fail, so that the node starts, and then cannot find out which migrations it has.
+    // The host cannot open the idle database again, and so cannot find out which migrations it has.
     let mut options = options();
+    options.idle_timeout = Duration::from_millis(50);
     options.on_connect = |sql| {
-        if sql.is_readonly("main")? {
+        if IS_FULL.load(Ordering::SeqCst) {
             let code = ffi::Error::new(ffi::SQLITE_FULL);
             return Err(rusqlite::Error::SqliteFailure(code, Some(FULL.into())));
         }
-        Ok(())
+
+        let connections = Arc::clone(&CONNECTIONS);
+        sql.create_scalar_function("connections", 0, FunctionFlags::default(), move |_| {
+            Ok(Arc::strong_count(&connections))
+        })
     };
-    let (cluster, database) = start_lone(options).await;
+
+    let cluster = TestCluster::start(1, &build(true, options)).await.unwrap();
+    let tenants = cluster.groups(1).unwrap().with_timeout(PATIENCE);
+    let database: Database = tenants.get_or_create("idle").await.unwrap();
+    database.read(|_| ()).await.unwrap();
+
+    let open = async || Arc::strong_count(&CONNECTIONS) - 1;
+    until(open, |count| *count == 0).await;
+    IS_FULL.store(true, Ordering::SeqCst);
 
     until_query_fails(&database, FULL).await;
 
