@@ -9,7 +9,7 @@ pub mod api {
     pub use crate::api::host::{link_name, state_name};
     pub use crate::api::host_health::name;
     pub use crate::api::migrations::MigrationFailures;
-    pub use crate::api::node::now;
+    pub use crate::api::node::{LAST_BACKUP_FAILED, now};
     pub use crate::api::settings::with_values;
 }
 

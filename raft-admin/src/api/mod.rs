@@ -13,6 +13,3 @@ pub(crate) use raft_cluster::api::*;
 pub(crate) use raft_cluster::internal::api::*;
 #[cfg(test)]
 pub(crate) use raft_cluster::internal::samples;
-
-/// The kind of the event which says that a group is destroyed or restored without a last backup.
-pub(crate) const LAST_BACKUP_FAILED: &str = "last_backup_failed";

@@ -70,8 +70,8 @@ pub(super) fn group_of(file: &str) -> Option<u64> {
 /// Whether this file has a state that a restore has replaced. Any other prefix ends with the group's id.
 #[cfg(feature = "client")]
 pub(super) fn is_of_replaced_state(file: &str) -> bool {
-    const PARTS: usize = 4;
-    file.rsplit('_').nth(PARTS) == Some(REPLACED)
+    let last_part = prefix_of(file).rsplit('_').next();
+    last_part == Some(REPLACED)
 }
 
 /// Formats a time in seconds since 1970.

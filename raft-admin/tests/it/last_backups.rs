@@ -133,7 +133,8 @@ async fn a_failed_last_backup_is_reported_and_the_command_goes_on() {
         fs::write(path(&group, "saved/g0"), "a file is in the way").unwrap();
 
         let warning = "is not backed up before its destruction";
-        run(&group, "destroy-group 0 --yes", 0, warning).await;
+        let output = run(&group, "destroy-group 0 --yes", 0, warning).await;
+        assert!(!output.contains("before its restore"), "{output}");
         assert!(group.host_of(1).unwrap().node(GROUP).is_none());
     }
 }

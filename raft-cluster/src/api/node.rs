@@ -133,6 +133,9 @@ pub struct NodeView {
     pub events: Vec<EventReport>,
 }
 
+/// The kind of the event which says that a group is destroyed or restored without a last backup.
+pub const LAST_BACKUP_FAILED: &str = "last_backup_failed";
+
 /// An event in a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventReport {

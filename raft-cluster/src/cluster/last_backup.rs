@@ -13,6 +13,7 @@ use super::local::{ANSWER_WITHIN, Local};
 use super::messages::{Answer, Question};
 use super::placement::without;
 use crate::api::directory::{GroupRecord, RecordState};
+use crate::api::node::LAST_BACKUP_FAILED;
 
 /// Does nothing unless this host has a backup schedule. All hosts have the same one.
 pub(super) async fn back_up(local: &Local, group: &GroupRecord) {
@@ -35,7 +36,7 @@ pub(super) async fn back_up(local: &Local, group: &GroupRecord) {
         "group {} ({:?}) is not backed up before its destruction, which goes on: {reason}",
         group.id, group.label
     );
-    local.environment.tell("last_backup_failed", text);
+    local.environment.tell(LAST_BACKUP_FAILED, text);
 }
 
 async fn ask(local: &Local, host: u64, id: u64) -> Answer {

@@ -1,14 +1,12 @@
 //! Tells the operator if a command has destroyed or replaced a state of which the schedule could take no last backup.
 
 use super::fleet::Fleet;
-use crate::api::{EventReport, LAST_BACKUP_FAILED, now};
+use crate::api::{EventReport, LAST_BACKUP_FAILED};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::Session;
 use crate::cli::terminal::complain;
 use crate::printable;
 
-/// The clocks of the nodes may be behind this machine's by so many milliseconds.
-const CLOCK_SKEW_MAX: u64 = 5_000;
 const WARNINGS_MAX: usize = 3;
 
 /// Runs `command`, and then prints the failures that the nodes have reported meanwhile. The node that takes such a backup may
@@ -18,15 +16,15 @@ pub(in crate::cli::online) async fn warn_of_unsaved(
     is_confirmed: bool,
     command: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
-    let since = now().saturating_sub(CLOCK_SKEW_MAX);
-    command.await?;
     if !is_confirmed {
-        return Ok(());
+        return command.await;
     }
 
-    // The command has succeeded, whether or not the events can be read.
-    let mut failures = Box::pin(all_events(session)).await.unwrap_or_default();
-    failures.retain(|it| it.kind == LAST_BACKUP_FAILED && it.at >= since);
+    let earlier = failed_last_backups(session).await;
+    command.await?;
+
+    let mut failures = failed_last_backups(session).await;
+    failures.retain(|it| !earlier.contains(it));
 
     for failure in failures.iter().take(WARNINGS_MAX) {
         complain(format_args!("warning: {}", printable::line(&failure.text)));
@@ -37,6 +35,13 @@ pub(in crate::cli::online) async fn warn_of_unsaved(
         ));
     }
     Ok(())
+}
+
+/// Empty if the events cannot be read, because the command does not depend on them.
+async fn failed_last_backups(session: &Session<'_>) -> Vec<EventReport> {
+    let mut events = Box::pin(all_events(session)).await.unwrap_or_default();
+    events.retain(|it| it.kind == LAST_BACKUP_FAILED);
+    events
 }
 
 async fn all_events(session: &Session<'_>) -> Result<Vec<EventReport>, Failure> {
