@@ -62,6 +62,8 @@ pub struct GroupRecord {
     pub label: String,
     /// Whether it exists.
     pub state: RecordState,
+    /// Whether no group can have its id again. That of a forgotten group stays free. A host before 0.1.5 reports `false`.
+    pub is_id_spent: bool,
     /// Its bootstrap id. `None` until a leader has reported it.
     pub bootstrap_id: Option<String>,
     /// The number of voters that placement gives it. `None` if it is pinned to its members.

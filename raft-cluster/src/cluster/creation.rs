@@ -152,7 +152,7 @@ impl<'a> Creation<'a> {
             .filter(|it| it.phase != Phase::Forgotten)
         {
             None => Ok(None),
-            Some(known) if !known.exists() => Err(rejected(&format!(
+            Some(known) if known.is_id_spent() => Err(rejected(&format!(
                 "group {id} was destroyed, and its id cannot be used again"
             ))),
             Some(known) if known.label != *label => Err(rejected(&format!(

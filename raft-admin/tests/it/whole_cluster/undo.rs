@@ -1,7 +1,10 @@
 //! The deletion or the restore of a tenant is undone, although the schedule's own backup is old.
 
+use std::fs;
+
 use raft_admin::cluster::NewPlacedGroup;
 use raft_core::id::GroupId;
+use serde_json::json;
 
 use super::backups::{await_file, scheduled};
 use crate::common::until;
@@ -34,6 +37,43 @@ async fn a_deleted_tenant_returns_with_its_last_write_and_the_event_names_it() {
         !site.place.path("saved/replaced").exists(),
         "the restore has created the group, so it has replaced nothing"
     );
+}
+
+#[tokio::test]
+async fn a_deleted_group_without_a_name_is_rejected_and_returns_under_a_new_id() {
+    let site = with_rare_schedule(&[1]).await;
+    let create = async |id| {
+        let new = NewPlacedGroup::with_id(GroupId::new(id), "");
+        site.directory().create(new).await.unwrap();
+    };
+
+    create(7).await;
+    write(site.host(1), 7, "its last write".into()).await;
+    site.run("destroy-group 7 --yes", 0, "deleted").await;
+
+    for flag in ["--dry-run", "--yes"] {
+        let restore = format!("restore saved --groups 7 {flag}");
+        site.run(&restore, 1, "use `create-group` with a new id")
+            .await;
+
+        let (_, restores) = site.get(1, "/directory/restores").await;
+        assert_eq!(restores, json!([]), "after {flag}");
+    }
+
+    let files = fs::read_dir(site.place.path("saved/g7")).unwrap();
+    let newest = files
+        .map(|it| it.unwrap().path())
+        .filter(|file| file.extension().is_some_and(|it| it == "backup"))
+        .max()
+        .unwrap();
+    create(8).await;
+
+    let restore = format!("restore {} --group 8 --yes", newest.display());
+    site.run(&restore, 0, "").await;
+    site.run("backup copy.backup --group 8", 0, "").await;
+
+    let copy = fs::read_to_string(site.place.path("copy.backup")).unwrap();
+    assert!(copy.contains("its last write"), "{copy}");
 }
 
 #[tokio::test]

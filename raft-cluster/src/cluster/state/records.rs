@@ -254,6 +254,11 @@ impl GroupEntry {
         matches!(self.phase, Phase::Creating | Phase::Live)
     }
 
+    /// The id of a forgotten group is free, so that its backup can be restored.
+    pub(crate) fn is_id_spent(&self) -> bool {
+        matches!(self.phase, Phase::Abandoned | Phase::Destroyed)
+    }
+
     pub(crate) fn claims_name(&self) -> bool {
         self.is_named && self.exists()
     }
@@ -312,6 +317,7 @@ impl GroupEntry {
                 Phase::Live => RecordState::Live,
                 Phase::Abandoned | Phase::Forgotten | Phase::Destroyed => RecordState::Destroyed,
             },
+            is_id_spent: self.is_id_spent(),
             bootstrap_id: self.bootstrap.map(|it| it.to_string()),
             replicas: self.replicas,
             voters: self.members.voters.clone(),

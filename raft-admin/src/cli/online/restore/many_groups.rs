@@ -188,7 +188,7 @@ async fn reserve<'a>(
     let Some(reservations) = reservations else {
         return Ok(Mode::Unreserved);
     };
-    let groups = Vec::from_iter(plan.jobs.iter().map(Job::as_pending));
+    let groups = Vec::from_iter(plan.jobs_to_reserve().map(Job::as_pending));
 
     let began = Instant::now();
     loop {
@@ -270,7 +270,7 @@ async fn leave_unfinished(
         ));
     }
     if restore.done == 0 {
-        let subjects = Vec::from_iter(plan.jobs.iter().map(|job| job.saved.subject()));
+        let subjects = Vec::from_iter(plan.jobs_to_reserve().map(|job| job.saved.subject()));
         // If this fails too, the status shows the restore.
         let _ = give_up(reservations, id, &subjects).await;
     }

@@ -15,6 +15,9 @@ use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::time::PointInTime;
 use crate::cluster::{GroupRecord, LastRestore, PendingGroup, Subject};
 
+const ID_IS_SPENT: &str = "it was destroyed, and its id cannot be used again: use `create-group` with a new id, and restore \
+                           its file with --group";
+
 #[derive(Default)]
 pub(super) struct Plan<'a> {
     pub(super) source: Source,
@@ -29,6 +32,8 @@ pub(super) struct Job<'a> {
     pub(super) backup: Option<Backup>,
     /// The group that has the name or the id now.
     pub(super) existing: Option<&'a Group>,
+    /// The group has no name and was destroyed, so neither the restore nor a client can create it.
+    is_id_spent: bool,
 }
 
 impl<'a> Plan<'a> {
@@ -113,7 +118,9 @@ impl<'a> Plan<'a> {
             let existing = existing.get(subject).copied();
 
             match choose(of_name, time_of(subject), is_asked_for) {
-                Choice::Backup(history, backup) => plan.add(&history.group, Some(backup), existing),
+                Choice::Backup(history, backup) => {
+                    plan.add(inventory, &history.group, Some(backup), existing);
+                }
                 Choice::Ambiguous(earlier, last) => ambiguous.push((earlier, last)),
                 Choice::Deleted(history) => {
                     if flags.at.is_some() && history.group.destroyed_at.is_none() {
@@ -122,7 +129,7 @@ impl<'a> Plan<'a> {
                 }
                 Choice::Nothing if pending.is_some() => {
                     if let Some(history) = of_name.last() {
-                        plan.add(&history.group, None, existing);
+                        plan.add(inventory, &history.group, None, existing);
                     }
                 }
                 Choice::Nothing if is_asked_for => return Err(no_backup(subject, of_name)),
@@ -140,11 +147,26 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
-    fn add(&mut self, saved: &SavedGroup, backup: Option<&Backup>, existing: Option<&'a Group>) {
+    /// The jobs whose groups the restore reserves. The reservation of a spent id would last until the operator cancels it.
+    pub(super) fn jobs_to_reserve(&self) -> impl Iterator<Item = &Job<'a>> {
+        self.jobs.iter().filter(|job| !job.is_id_spent)
+    }
+
+    fn add(
+        &mut self,
+        inventory: &Inventory<'_>,
+        saved: &SavedGroup,
+        backup: Option<&Backup>,
+        existing: Option<&'a Group>,
+    ) {
+        let needs_id = matches!(saved.subject(), Subject::Id(_));
+        let record = inventory.records.groups.get(&saved.id);
+
         self.jobs.push(Job {
             saved: saved.clone(),
             backup: backup.cloned(),
             existing,
+            is_id_spent: needs_id && record.is_some_and(|it| it.is_id_spent),
         });
     }
 
@@ -166,7 +188,7 @@ impl<'a> Plan<'a> {
         } else if own_record(inventory, group).is_some() {
             self.warn("have no backup yet, and are left out", group);
         } else {
-            self.add(group, None, existing);
+            self.add(inventory, group, None, existing);
         }
     }
 
@@ -211,8 +233,12 @@ impl<'a> Plan<'a> {
 }
 
 impl Job<'_> {
-    /// The reason why the existing group must not be overwritten.
+    /// The reason why the backup cannot become the group with this name or id.
     pub(super) fn conflict(&self) -> Option<String> {
+        if self.is_id_spent {
+            return Some(ID_IS_SPENT.to_owned());
+        }
+
         let other = self.existing.filter(|it| it.label != self.saved.label)?;
         Some(format!(
             "it has the label {:?} here, and {:?} in the backup. To overwrite it, restore its file with --group",
