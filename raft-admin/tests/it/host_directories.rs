@@ -301,6 +301,10 @@ async fn two_survivors_recover_one_group(kind: StoreKind) {
     fs::write(place.path("members.json"), members).unwrap();
     let recover = format!("recover {first} --group 7 --membership members.json");
     place.run(&recover, 0, "nothing was changed");
+
+    let unwritable = format!("{recover} --write-plan missing/plan.json --yes");
+    place.run(&unwritable, 1, "--write-plan names a different file");
+
     let epoch = place.json(&format!("{recover} --yes --json"))["epoch"]
         .as_u64()
         .unwrap();

@@ -22,12 +22,13 @@ use crate::cli::offline::staged::{GROUPS_PER_COMMIT, staged};
 use crate::cli::terminal::{program, say_json, say_text};
 
 /// The options of `recover` that are for a single group.
-const OF_ONE_GROUP: [&str; 8] = [
+const OF_ONE_GROUP: [&str; 9] = [
     "group",
     "membership",
     "new_disks",
     "from",
     "accept_loss",
+    "write_plan",
     "follow",
     "resume",
     "undo_restore",

@@ -61,6 +61,10 @@ pub struct RecoverOptions {
     /// Recover although the joined log lacks entries. Everything from the first missing entry on is lost.
     #[arg(long, conflicts_with_all = ["follow", "resume"])]
     accept_loss: bool,
+    /// With --yes: the file for the plan, which other members need for --follow. Without it, the plan is written beside the
+    /// directory.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["follow", "resume", "undo_restore"])]
+    write_plan: Option<PathBuf>,
     /// A further member, with its data or with an empty directory: take part in the recovery that wrote this
     /// plan.
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["membership", "new_disks"])]
@@ -366,7 +370,7 @@ fn carry_out(
     told(options.json, &next_steps(&plan, &file, store.name()))
 }
 
-/// Carries out a plan, and returns its file. That is beside the directory, which belongs to the store.
+/// Carries out a plan, and returns its file. By default that is beside the directory, which belongs to the store.
 fn force(
     options: &RecoverOptions,
     stores: &mut Stores,
@@ -375,12 +379,14 @@ fn force(
 ) -> Result<PathBuf, Failure> {
     let directory = std::path::absolute(&options.directory);
     let directory = directory.or_fail(|| "cannot tell where the plan goes".into())?;
+    let beside = directory.with_file_name(name);
+    let file = options.write_plan.clone().unwrap_or(beside);
+
     // The other members need the plan, so it is written before the epoch begins.
-    let file = directory.with_file_name(name);
     let written = fs::write(&file, json(plan, None)?);
     written.or_fail(|| {
         format!(
-            "the group is not recovered: cannot write {}",
+            "the group is not recovered (--write-plan names a different file): cannot write {}",
             file.display()
         )
     })?;
