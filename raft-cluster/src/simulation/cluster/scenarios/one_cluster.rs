@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use super::setting::hosts_in;
 use crate::api::directory::{DirectoryState, HostState, NewHost};
 use crate::cluster::HostChanges;
-use crate::simulation::cluster::clients::create_pinned;
+use crate::simulation::cluster::clients::{create_pinned, use_name};
 use crate::simulation::cluster::troubles::lose_directory;
 use crate::simulation::cluster::world::{SECOND, World, simulate};
 
@@ -166,6 +166,40 @@ fn emptied_hosts_that_join_the_first_bootstrap_no_second_cluster() {
         for host in FIRST {
             assert_outside(world, host, "start the hosts that have its data").await;
         }
+    });
+}
+
+#[test]
+fn after_a_mistaken_rebuild_emptied_hosts_return_to_their_cluster_with_their_new_groups() {
+    const EMPTIED: [u64; 2] = [4, 5];
+
+    simulate(0, async |world| {
+        world.grow(3).await;
+        create_pinned(world, 7, &FIRST).await;
+        start_joining(world, &[&[1], &[1]]);
+        world.calm().await;
+        let directory = world.at(1).report().await.group;
+
+        world.isolate(&EMPTIED);
+        for host in EMPTIED {
+            world.server(host, |it| it.join = vec!["host-4".into()]);
+            world.wipe(host);
+        }
+        sleep(20 * SECOND).await;
+        world.at(4).rebuild().await.unwrap();
+        sleep(20 * SECOND).await;
+        let acme = use_name(world, &world.at(4), "acme").await.unwrap();
+        assert_ne!(world.at(4).report().await.group, directory);
+
+        world.heal();
+        sleep(30 * SECOND).await;
+        world.calm().await;
+        for host in EMPTIED {
+            assert_eq!(world.at(host).report().await.group, directory);
+        }
+
+        let found = world.at(1).find("acme").await.unwrap();
+        assert_eq!(found.map(|it| it.id), Some(acme.id));
     });
 }
 
