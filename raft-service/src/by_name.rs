@@ -35,6 +35,7 @@ use crate::replicated::{dropped_fields, is_within_depth};
 ///
 /// A command is never applied without one of its values. A member whose `T` lacks a field waits for an upgrade, unless that field
 /// is `None` or empty. So never remove a field, and rename one only with `#[serde(rename)]`. In a response, unknown fields are ignored.
+/// A new field that is not an `Option` needs `#[serde(default)]`, because old commands must still decode.
 ///
 /// In JSON and other formats for people, the wrapper is invisible. A value may have 128 levels, and `Some(None)` is read as `None`.
 /// A [`Replicated`](crate::Replicated) state has names already, so keep the `T` there, without the wrapper.

@@ -12,7 +12,8 @@ use crate::read_queue::ReadQueue;
 
 /// Reads this node's copy of a [`Database`](crate::Database), while commands are applied. Clones share a pool of connections.
 ///
-/// For a linearizable read, await `Node::read_barrier` or `Replica::read_point` first.
+/// For a linearizable read, await `Node::read_barrier` or `Replica::read_point` first. Then call [`migrate`](crate::migrate), or the
+/// read may see an older schema.
 #[derive(Clone)]
 pub struct Reader {
     slot: Arc<Slot>,

@@ -88,6 +88,9 @@ async fn a_group_is_looked_after() {
     group.done("transfer 4", "node 4 leads").await;
     let drained = group.done("drain 4", "To undo this: priority 4 90");
     assert!(drained.await.contains(" leads\n"), "another node leads");
+    group
+        .done("drain 4", "default priority: priority 4 100")
+        .await;
 
     group.done("snapshot", "the snapshot is taken").await;
 

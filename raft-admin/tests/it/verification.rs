@@ -65,7 +65,8 @@ async fn a_dispute_only_warns() {
     let group = verified().await;
     group.machines[&2].set_state(b"two");
     group.machines[&3].set_state(b"three");
-    group.fails("verify", "the states differ").await;
+    let failure = group.fails("verify", "the states differ").await;
+    assert!(failure.contains("repair.md#after-a-mismatch"), "{failure}");
 
     group.done("status", "`raftctl verify").await;
     group.done("wait", "no majority confirms").await;
@@ -81,4 +82,10 @@ async fn a_dispute_only_warns() {
     } else {
         has_fault(&group, 2, "disputed").await;
     }
+}
+
+#[tokio::test]
+async fn an_id_in_place_of_a_url_is_explained() {
+    let output = output_of(raftctl("verify --nodes 1")).await;
+    says(&output, 1, "--nodes takes URLs");
 }

@@ -23,7 +23,7 @@ pub enum OpenError {
     /// and acknowledgements, and could contradict them.
     #[error(
         "{} holds a {found} store: write store = \"{found}\", or move the data first \
-         (`raftctl migrate`)",
+         (`raftctl migrate`) and set `directory` to its new place",
         .directory.display()
     )]
     OtherKind {
@@ -40,7 +40,8 @@ pub enum OpenError {
     NotCompiled(#[from] NotCompiled),
     /// As [`Self::OtherKind`], for a registered store.
     #[error(
-        "{} holds a {found} store: write store = \"{found}\", or move the data first (`migrate` of this program)",
+        "{} holds a {found} store: write store = \"{found}\", or move the data first (`migrate` of this program) \
+         and set `directory` to its new place",
         .directory.display()
     )]
     #[non_exhaustive]

@@ -162,7 +162,8 @@ fn accept(dropped: &[DroppedField]) -> Result<(), StateMachineError> {
 fn unreadable(error: &StateMachineError) -> StateMachineError {
     not_understood(format!(
         "this program cannot read the stored state: {error}. Start the program that wrote it. In a new one, keep the types, keep \
-         the stored names with #[serde(rename)], and give new fields #[serde(default)]"
+         the stored names with #[serde(rename)], and give new fields #[serde(default)]. Change a new field only in a new \
+         command, or the replicas diverge"
     ))
 }
 

@@ -116,9 +116,18 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
         let Transferred { leader } = session.command("/transfer", &to).await?;
         text = format!("node {leader} leads\n");
     }
-    text += &format!("node {id} leads only if no other node can. To undo this: priority {id} ");
-    text += &member.priority.to_string();
+
+    // After an earlier drain, the former priority is not known any more.
+    let undo = match Priority::new(member.priority) {
+        Priority::LEAST => format!(
+            "It was drained already. For the default priority: priority {id} {}",
+            Priority::default()
+        ),
+        former => format!("To undo this: priority {id} {former}"),
+    };
+    text += &format!("node {id} leads only if no other node can. {undo}");
     session.tell(&changed, &text)?;
+
     let verdict = stop_verdict(session, id, SETTLES_WITHIN).await?;
     match verdict.safe {
         true if session.is_for_program() => {}

@@ -258,7 +258,7 @@ impl Replica {
             node = %self.identity.node,
             own = %self.identity.incarnation,
             reason,
-            "this node's stores were corrupt and have been rebuilt: it gets the lost data from the leader, \
+            "this node's stores were empty, or corrupt and rebuilt: it gets the lost data from the leader, \
              abstains meanwhile, and becomes a voter again automatically"
         );
         self.publish(NodeEvent::Rebuilding { reason });

@@ -695,7 +695,10 @@ impl Session<'_> {
 
         // This client retries by itself, at all its nodes and within its own timeout.
         let request = request.header("prefer", "wait=0");
-        let invalid = |error| Miss::Refused(Failure::new(format!("{node}: {error}")));
+        let invalid = |error| {
+            let text = format!("{node}: {error}. --nodes takes URLs, as in http://HOST:PORT/raft");
+            Miss::Refused(Failure::new(text))
+        };
         let mut request = request.uri(url).body(body).map_err(invalid)?;
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());

@@ -52,7 +52,9 @@ impl Verify {
             return Ok(());
         }
         Err(Failure::new(if found.has_mismatch() {
-            format!("the states differ: {found}. `status` shows the remedy")
+            format!(
+                "the states differ: {found}. For the remedy, see docs/operate/repair.md#after-a-mismatch"
+            )
         } else {
             format!("the verification is incomplete: {found}")
         }))
