@@ -35,7 +35,7 @@ const BACK_UP_HOSTS: Step = ("operate/back-up.md", "Back up a cluster of hosts")
 const RESTORE_ONE: Step = ("operate/restore.md", "Restore one group");
 const RESTORE_HOSTS: Step = ("operate/restore.md", "Restore a cluster of hosts");
 const UNDO_DELETION: Step = ("operate/restore.md", "Undo a deletion");
-const UNDO_RESTORE: Step = (RARE_FAILURES, "Undo a restore");
+const UNDO_RESTORE: Step = ("operate/restore.md", "Undo a restore");
 const RESTORE_ELSEWHERE: Step = ("operate/drills.md", "Restore into a different cluster");
 const LOSE_ALL: Step = (
     "operate/restore.md",
