@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::iter;
 use std::net::TcpStream;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use raft_examples::config::{Address, ServerConfig};
-use raft_examples::local::{NodeProcess, free_ports};
+use raft_examples::local::{self, NodeProcess};
 pub(crate) use raft_test_support::PATIENCE;
 use tokio::time::Instant;
 
@@ -200,8 +202,28 @@ pub(crate) fn run_page(place: &Path, commands: &[&str]) -> String {
     succeeds(&bash.env("CARGO_TARGET_DIR", target).output().unwrap())
 }
 
+/// Whether an archive in `tests/fixtures` has this port as an address of one of its servers.
+pub(crate) fn is_archived_port(port: u16) -> bool {
+    const PORTS: [RangeInclusive<u16>; 4] = [
+        7_001..=7_003,
+        15_530..=15_547,
+        20_173..=20_173,
+        28_612..=28_612,
+    ];
+    PORTS.iter().any(|ports| ports.contains(&port))
+}
+
+/// Free ports that no archive records. Unpacked hosts greet each other's former addresses, and report a second cluster with
+/// their name if the hosts of a different archive answer there.
+pub(crate) fn free_ports(count: usize) -> Vec<u16> {
+    iter::repeat_with(|| local::free_ports(1).unwrap()[0])
+        .filter(|port| !is_archived_port(*port))
+        .take(count)
+        .collect()
+}
+
 pub(crate) fn free_address() -> Address {
-    let port = free_ports(1).unwrap()[0];
+    let port = free_ports(1)[0];
     format!("127.0.0.1:{port}").parse().unwrap()
 }
 
@@ -218,7 +240,7 @@ pub(crate) fn free_decades() -> (u16, u16) {
     let mut free = Vec::new();
     // Other tests take ports at the same time, so that some decades are not complete.
     while free.len() < 2 {
-        let ports = free_ports(PORTS_TRIED).unwrap();
+        let ports = free_ports(PORTS_TRIED);
         let mut decades: Vec<u16> = ports.iter().map(|port| port / 10).collect();
         decades.dedup();
         decades.retain(|decade| (1..=6).all(|digit| ports.contains(&(decade * 10 + digit))));

@@ -13,13 +13,12 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use raft_admin::http::HttpClient;
-use raft_examples::local::free_ports;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::common::{Killed, PATIENCE, raftctl_program, succeeds};
+use crate::common::{Killed, PATIENCE, free_ports, raftctl_program, succeeds};
 
 /// Servers with ids from 1, which end with the test. A test that fails prints their logs.
 pub(crate) struct Processes {
@@ -37,8 +36,8 @@ impl Processes {
         Self {
             running: Mutex::default(),
             last_started: AtomicU64::new(1),
-            raft_ports: (1..).zip(free_ports(count).unwrap()).collect(),
-            http_ports: (1..).zip(free_ports(count).unwrap()).collect(),
+            raft_ports: (1..).zip(free_ports(count)).collect(),
+            http_ports: (1..).zip(free_ports(count)).collect(),
             http: HttpClient::new(),
             directory: raft_conformance::directory(),
         }

@@ -16,7 +16,6 @@ use raft_backends::{StoreConfig, StoreKind};
 use raft_core::id::ClusterId;
 use raft_core::sessions::Sessions;
 use raft_core::{Membership, MemoryStores, Network, Node, StateMachine, TypedAdapter};
-use raft_examples::local::free_ports;
 use raft_service::{
     Access, App, EntryMeta, Failure, InMemory, Outcome, ReadMode, Replica, Replicated, Right,
     Service, TypedReplica,
@@ -25,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout};
 
-use super::common::{PATIENCE, http};
+use super::common::{PATIENCE, free_ports, http};
 
 /// The commands that were applied. A command is its own version.
 #[derive(Default, Serialize, Deserialize)]
@@ -61,7 +60,7 @@ struct Settings {
 
 /// Writes the file of node 1. Returns its path, and the node's URL.
 fn configure(place: &Path, founders: &str) -> (PathBuf, String) {
-    let (path, port) = (place.join("1.toml"), free_ports(1).unwrap()[0]);
+    let (path, port) = (place.join("1.toml"), free_ports(1)[0]);
     let file = format!(
         "cluster = 'test'\nid = 1\nhttp = '127.0.0.1:{port}'\nfounders = [{founders}]\napp.greeting = 'hello'\n\
          raft = {{ directory = 'data', transport = 'tcp', listen = 'a:1' }}"

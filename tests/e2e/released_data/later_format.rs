@@ -200,8 +200,8 @@ async fn a_server_with_an_old_file_warns_once_and_does_not_repair_later_data() {
     let fixture = Fixture::new(FIRST, StoreKind::Redb);
     fs::write(fixture.path("1/raft-format-3"), "").unwrap();
     let before = image(&fixture.path(1));
-    let (port, _) = crate::common::free_decades();
-    let addresses = |id: u16| (port + 2 * id, port + 2 * id + 1);
+    let (raft_ports, client_ports) = crate::common::free_decades();
+    let addresses = |id: u16| (10 * raft_ports + id, 10 * client_ports + id);
     let (raft, clients) = addresses(1);
     let mut text = format!(
         "cluster = 'fixture'\nid = 1\nlisten = '127.0.0.1:{raft}'\nclients = '127.0.0.1:{clients}'\n\

@@ -34,7 +34,7 @@ use raft_core::store::{FileSnapshotStore, SnapshotStore as _, Stores};
 use raft_examples::kv::{Change, Command, KvMachine, SharedState};
 use tempfile::TempDir;
 
-use crate::common::{PATIENCE, image};
+use crate::common::{PATIENCE, bash, image, is_archived_port, succeeds};
 
 const FIRST: &str = "31e95bb";
 const SECOND: &str = "ffeac9a";
@@ -86,6 +86,22 @@ fixtures! {
     fourth_on_redb: FOURTH on Redb;
     #[cfg(feature = "rocksdb")]
     fourth_on_rocksdb: FOURTH on Rocksdb;
+}
+
+#[test]
+fn the_ports_in_the_archives_are_withheld_from_tests() {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures");
+    let script = r"for archive in *.tar.gz; do tar -xzOf $archive; done |
+        LC_ALL=C grep -aoE '127\.0\.0\.1:[0-9]+' | cut -d: -f2 | sort -u";
+    let ports = succeeds(&bash(&fixtures, script).output().unwrap());
+    assert!(!ports.is_empty());
+
+    for port in ports.lines() {
+        assert!(
+            is_archived_port(port.parse().unwrap()),
+            "add {port} to `is_archived_port`"
+        );
+    }
 }
 
 /// An unpacked copy of the directories of three nodes.
