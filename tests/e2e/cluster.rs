@@ -39,7 +39,7 @@ impl Cluster {
         }
     }
 
-    /// Starts `count` nodes, and waits for their leader.
+    /// Starts `count` nodes, and waits until each follows their leader.
     pub(crate) async fn running(count: u16, adjust: impl Fn(&mut ServerConfig)) -> Self {
         let mut cluster = Self::create(count, adjust);
         cluster.start_all().unwrap();
@@ -53,6 +53,13 @@ impl Cluster {
             cluster.hurry_election(1).await;
         }
         cluster.leader().await;
+
+        // A node that the leader has not reached yet would still be new when a test stops the others.
+        let has_joined = |node: &NodeReport| node.leader.is_some() && node.applied > 0;
+        for id in 1..=u64::from(count) {
+            cluster.until(id, has_joined).await;
+        }
+
         // The test begins with a client that has no connections.
         cluster.client = cluster.client();
         cluster
