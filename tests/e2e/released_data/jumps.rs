@@ -61,7 +61,7 @@ async fn write(store: StoreKind, directory: &Path) {
     let network = Network::new();
     let mut nodes = Vec::new();
     for id in 1..=3 {
-        nodes.push(write::start(id, store, directory, &network).await);
+        nodes.push(write::start(id, store.into(), directory, &network).await);
     }
     set_keys(&nodes, 1..=3).await;
     for node in &nodes[1..] {

@@ -3,6 +3,7 @@
 
 #[cfg(all(feature = "sqlite", feature = "tcp"))]
 mod clusters;
+mod engine;
 mod hosts;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 mod interrupted;
@@ -18,7 +19,7 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process;
 
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::{StoreConfig, StoreKind, StoreName};
 use raft_core::config::Config;
 use raft_core::entry::{Entry, Payload, Proposal};
 use raft_core::id::{ChainLink, ClusterId, LogIndex};
@@ -34,58 +35,61 @@ use raft_core::store::{FileSnapshotStore, SnapshotStore as _, Stores};
 use raft_examples::kv::{Change, Command, KvMachine, SharedState};
 use tempfile::TempDir;
 
+use self::engine::PAIRS;
 use crate::common::{PATIENCE, bash, image, is_archived_port, succeeds};
 
 const FIRST: &str = "31e95bb";
 const SECOND: &str = "ffeac9a";
 const THIRD: &str = "d76ded8";
 const FOURTH: &str = "ac5156f";
+const SIXTH: &str = "66fb2c3";
 
 macro_rules! fixtures {
-    ($($(#[$condition:meta])* $name:ident: $release:ident on $store:ident;)*) => {$(
+    ($($(#[$condition:meta])* $name:ident: $release:ident on $store:expr;)*) => {$(
         $(#[$condition])*
         mod $name {
             use super::*;
 
             #[tokio::test]
             async fn a_lagging_member_gets_the_stored_snapshot() {
-                Fixture::new($release, StoreKind::$store).serves_whole([1, 3], 2).await;
+                Fixture::new($release, $store).serves_whole([1, 3], 2).await;
             }
 
             #[tokio::test]
             async fn a_lagging_member_gets_the_stored_entries() {
-                Fixture::new($release, StoreKind::$store).serves_whole([2, 3], 1).await;
+                Fixture::new($release, $store).serves_whole([2, 3], 1).await;
             }
 
             #[test]
             fn opening_rewrites_nothing_and_the_members_have_one_chain() {
-                Fixture::new($release, StoreKind::$store).opens_in_place();
+                Fixture::new($release, $store).opens_in_place();
             }
 
             #[tokio::test]
             async fn the_backup_is_restored() {
-                Fixture::new($release, StoreKind::$store).restores().await;
+                Fixture::new($release, $store).restores().await;
             }
         }
     )*};
 }
 
 fixtures! {
-    first_on_redb: FIRST on Redb;
+    first_on_redb: FIRST on StoreKind::Redb;
     #[cfg(feature = "rocksdb")]
-    first_on_rocksdb: FIRST on Rocksdb;
-    second_on_wal: SECOND on Wal;
-    second_on_redb: SECOND on Redb;
+    first_on_rocksdb: FIRST on StoreKind::Rocksdb;
+    second_on_wal: SECOND on StoreKind::Wal;
+    second_on_redb: SECOND on StoreKind::Redb;
     #[cfg(feature = "rocksdb")]
-    second_on_rocksdb: SECOND on Rocksdb;
-    third_on_wal: THIRD on Wal;
-    third_on_redb: THIRD on Redb;
+    second_on_rocksdb: SECOND on StoreKind::Rocksdb;
+    third_on_wal: THIRD on StoreKind::Wal;
+    third_on_redb: THIRD on StoreKind::Redb;
     #[cfg(feature = "rocksdb")]
-    third_on_rocksdb: THIRD on Rocksdb;
-    fourth_on_wal: FOURTH on Wal;
-    fourth_on_redb: FOURTH on Redb;
+    third_on_rocksdb: THIRD on StoreKind::Rocksdb;
+    fourth_on_wal: FOURTH on StoreKind::Wal;
+    fourth_on_redb: FOURTH on StoreKind::Redb;
     #[cfg(feature = "rocksdb")]
-    fourth_on_rocksdb: FOURTH on Rocksdb;
+    fourth_on_rocksdb: FOURTH on StoreKind::Rocksdb;
+    sixth_on_an_engine: SIXTH on *PAIRS;
 }
 
 #[test]
@@ -107,11 +111,12 @@ fn the_ports_in_the_archives_are_withheld_from_tests() {
 /// An unpacked copy of the directories of three nodes.
 struct Fixture {
     directory: TempDir,
-    store: StoreKind,
+    store: StoreName,
 }
 
 impl Fixture {
-    fn new(release: &str, store: StoreKind) -> Self {
+    fn new(release: &str, store: impl Into<StoreName>) -> Self {
+        let store = store.into();
         let directory = TempDir::new().unwrap();
         unpack(release, store, directory.path());
         Self { directory, store }
@@ -122,7 +127,7 @@ impl Fixture {
     }
 
     fn stores(&self, id: u64) -> StoreConfig {
-        StoreConfig::new(self.store, self.path(id))
+        StoreConfig::named(self.store, self.path(id))
     }
 
     /// The first two nodes elect the one with the longer log. Then all serve, also after a restart.
@@ -242,7 +247,7 @@ impl Fixture {
     }
 }
 
-fn unpack(release: &str, store: StoreKind, directory: &Path) {
+fn unpack(release: &str, store: impl Display, directory: &Path) {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures");
     let mut tar = process::Command::new("tar");
     tar.arg("-xzf")
@@ -293,8 +298,10 @@ fn assert_keys(state: &SharedState, last: u32, others: &[(&str, &str)]) {
 #[tokio::test]
 async fn entries_of_the_first_release_move_to_the_write_ahead_log() {
     let old = Fixture::new(FIRST, StoreKind::Redb);
-    let (directory, store) = (TempDir::new().unwrap(), StoreKind::Wal);
-    let new = Fixture { directory, store };
+    let new = Fixture {
+        directory: TempDir::new().unwrap(),
+        store: StoreKind::Wal.into(),
+    };
     fs::copy(old.path("session"), new.path("session")).unwrap();
     for id in 1..=3 {
         let entries = old.entries(id);

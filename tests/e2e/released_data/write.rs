@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::{StoreConfig, StoreKind, StoreName};
 use raft_core::config::Config;
 use raft_core::id::ClusterId;
 use raft_core::membership::Membership;
@@ -15,15 +15,26 @@ use raft_core::node::{Node, ReadMode};
 use raft_core::sessions::{Proposer as _, SessionClient, SessionLimits, Sessions};
 use raft_examples::kv::{Change, Command, KvMachine};
 
+use super::engine::PAIRS;
 use crate::common::PATIENCE;
+
+/// The stores that have a format of their own.
+pub(super) fn stores() -> [StoreName; 4] {
+    [
+        StoreKind::Wal.into(),
+        StoreKind::Redb.into(),
+        StoreKind::Rocksdb.into(),
+        *PAIRS,
+    ]
+}
 
 fn command(key: &str, value: Option<&str>) -> Bytes {
     let change = value.map_or(Change::delete(key), |it| Change::put(key, it.to_owned()));
     Command(vec![change]).encode().unwrap()
 }
 
-pub(super) async fn start(id: u64, store: StoreKind, directory: &Path, network: &Network) -> Node {
-    let stores = StoreConfig::new(store, directory.join(id.to_string())).open();
+pub(super) async fn start(id: u64, store: StoreName, directory: &Path, network: &Network) -> Node {
+    let stores = StoreConfig::named(store, directory.join(id.to_string())).open();
     let mut config = Config::default();
     config.trailing_entries = 2;
     // Otherwise the first snapshot purges nothing.
@@ -54,7 +65,7 @@ pub(super) async fn set_keys(nodes: &Vec<Node>, numbers: impl Iterator<Item = u3
 }
 
 #[expect(deprecated, reason = "the released calls must keep working")]
-async fn write(store: StoreKind, directory: &Path) {
+async fn write(store: StoreName, directory: &Path) {
     let (network, mut nodes) = (Network::new(), Vec::new());
     for id in 1..=3 {
         nodes.push(start(id, store, directory, &network).await);
@@ -95,7 +106,7 @@ async fn write(store: StoreKind, directory: &Path) {
 #[ignore = "writes the fixtures of a release; see tests/fixtures/README.md"]
 async fn fixtures_are_written() {
     let out = std::env::var("FIXTURES").expect("FIXTURES names the directory to write");
-    for store in [StoreKind::Wal, StoreKind::Redb, StoreKind::Rocksdb] {
+    for store in stores() {
         write(store, &Path::new(&out).join(store.to_string())).await;
     }
 }

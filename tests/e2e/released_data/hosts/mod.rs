@@ -6,7 +6,7 @@ mod write;
 
 use std::collections::BTreeMap;
 
-use raft_backends::StoreKind;
+use raft_backends::{StoreKind, StoreName};
 use raft_core::host::{GroupError, StoredGroup, StoredState};
 use raft_core::id::GroupId;
 use raft_core::{Identity, Membership};
@@ -15,36 +15,38 @@ use tempfile::TempDir;
 use self::running::{
     CHECKPOINTS, DESTROYED, DISCARDED, Hosts, LIVE, MOVED, PLACEHOLDERS, SNAPSHOTS, until,
 };
-use super::{FOURTH, THIRD, unpack};
+use super::engine::PAIRS;
+use super::{FOURTH, SIXTH, THIRD, unpack};
 
 macro_rules! fixtures {
-    ($($(#[$condition:meta])* $name:ident: $release:ident on $store:ident;)*) => {$(
+    ($($(#[$condition:meta])* $name:ident: $release:ident on $store:expr;)*) => {$(
         $(#[$condition])*
         mod $name {
             use super::*;
 
             #[tokio::test]
             async fn a_host_without_peers_starts_with_all_that_it_has_stored() {
-                Fixture::new($release, StoreKind::$store).starts_alone().await;
+                Fixture::new($release, $store).starts_alone().await;
             }
 
             #[tokio::test]
             async fn a_lagging_host_gets_the_stored_entries_snapshots_and_checkpoints() {
-                Fixture::new($release, StoreKind::$store).serves_whole().await;
+                Fixture::new($release, $store).serves_whole().await;
             }
         }
     )*};
 }
 
 fixtures! {
-    third_on_wal: THIRD on Wal;
-    third_on_redb: THIRD on Redb;
+    third_on_wal: THIRD on StoreKind::Wal;
+    third_on_redb: THIRD on StoreKind::Redb;
     #[cfg(feature = "rocksdb")]
-    third_on_rocksdb: THIRD on Rocksdb;
-    fourth_on_wal: FOURTH on Wal;
-    fourth_on_redb: FOURTH on Redb;
+    third_on_rocksdb: THIRD on StoreKind::Rocksdb;
+    fourth_on_wal: FOURTH on StoreKind::Wal;
+    fourth_on_redb: FOURTH on StoreKind::Redb;
     #[cfg(feature = "rocksdb")]
-    fourth_on_rocksdb: FOURTH on Rocksdb;
+    fourth_on_rocksdb: FOURTH on StoreKind::Rocksdb;
+    sixth_on_an_engine: SIXTH on *PAIRS;
 }
 
 /// An unpacked copy of the directories of three hosts.
@@ -54,7 +56,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(release: &str, store: StoreKind) -> Self {
+    fn new(release: &str, store: impl Into<StoreName>) -> Self {
+        let store = store.into();
         let directory = raft_conformance::directory();
         unpack(&format!("{release}-hosts"), store, directory.path());
         Self {

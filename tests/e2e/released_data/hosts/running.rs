@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use raft_backends::{StoreConfig, StoreKind};
+use raft_backends::{StoreConfig, StoreName};
 use raft_core::codec::encode;
 use raft_core::id::{ClusterId, GroupId};
 use raft_core::sessions::{SessionLimits, execute_named};
@@ -34,7 +34,7 @@ pub(super) const LIVE: [(GroupId, &str); 5] = [
 
 pub(super) struct Hosts {
     directory: PathBuf,
-    store: StoreKind,
+    store: StoreName,
     network: Network,
     pub(super) running: BTreeMap<u64, Running>,
 }
@@ -45,7 +45,7 @@ pub(super) struct Running {
 }
 
 impl Hosts {
-    pub(super) fn new(store: StoreKind, directory: &Path) -> Self {
+    pub(super) fn new(store: StoreName, directory: &Path) -> Self {
         Self {
             directory: directory.to_owned(),
             store,
@@ -55,7 +55,7 @@ impl Hosts {
     }
 
     pub(super) fn store(&self, id: u64) -> StoreConfig {
-        let mut config = StoreConfig::new(self.store, self.directory.join(id.to_string()));
+        let mut config = StoreConfig::named(self.store, self.directory.join(id.to_string()));
         config.wal.segment = ByteSize(256 << 10);
         config
     }

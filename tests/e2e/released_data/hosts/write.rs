@@ -2,19 +2,19 @@
 
 use std::path::Path;
 
-use raft_backends::StoreKind;
 use raft_core::id::GroupId;
 use raft_core::{Membership, MembershipChange, Node};
 
 use super::running::{
     CHECKPOINTS, DESTROYED, DISCARDED, Hosts, LIVE, MOVED, PLACEHOLDERS, SNAPSHOTS, until,
 };
+use crate::released_data::write::stores;
 
 #[tokio::test]
 #[ignore = "writes the fixtures of a release; see tests/fixtures/README.md"]
 async fn fixtures_are_written() {
     let out = std::env::var("FIXTURES").expect("FIXTURES names the directory to write");
-    for store in [StoreKind::Wal, StoreKind::Redb, StoreKind::Rocksdb] {
+    for store in stores() {
         let directory = Path::new(&out).join(format!("hosts-{store}"));
         write(Hosts::new(store, &directory)).await;
     }

@@ -14,7 +14,7 @@ use raft_test_support::{PATIENCE, until};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Nodes;
+use super::{FIFTH, Nodes};
 use crate::common::mentions;
 
 const NAME: &str = "flags";
@@ -23,7 +23,7 @@ const BUILD: &str = "new";
 
 #[tokio::test]
 async fn the_state_and_a_keyed_request_are_kept_and_the_due_verification_runs() {
-    let mut nodes = Nodes::unpacked(3, NAME);
+    let mut nodes = Nodes::unpacked(3, FIFTH, NAME);
     let ledger_file = nodes.path("1/build");
     let stored_ledger = fs::read(&ledger_file).unwrap();
     assert!(!has_verified(&nodes));
@@ -55,7 +55,7 @@ async fn the_state_and_a_keyed_request_are_kept_and_the_due_verification_runs() 
 
 #[test]
 fn the_file_build_names_the_build_and_is_written_as_it_was() {
-    let nodes = Nodes::unpacked(3, NAME);
+    let nodes = Nodes::unpacked(3, FIFTH, NAME);
     for id in 1..=3 {
         let stored = fs::read(nodes.path(&format!("{id}/build"))).unwrap();
         let ledger = BuildLedger::decode(BuildId::of(BUILD.as_bytes()), &stored).unwrap();
@@ -84,7 +84,7 @@ fn the_file_shape_tells_safe_edits_from_unsafe_ones() {
         Shape::of::<C, Option<Rule>>()
     }
 
-    let nodes = Nodes::unpacked(3, NAME);
+    let nodes = Nodes::unpacked(3, FIFTH, NAME);
     let config = nodes.configure(2);
     let check = |shape| {
         let service = Service::one_group(NAME, Group::in_memory(Flags::default), Router::new());
@@ -120,7 +120,7 @@ async fn the_revision_of_the_snapshot_rejects_a_renamed_field() {
         }
     }
 
-    let mut nodes = Nodes::unpacked(3, NAME);
+    let mut nodes = Nodes::unpacked(3, FIFTH, NAME);
     let service = Service::one_group(NAME, Group::in_memory(Renamed::default), Router::new());
 
     let failure = nodes.start(1, service).await.unwrap_err();

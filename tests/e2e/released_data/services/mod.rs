@@ -1,5 +1,6 @@
 //! The data that a `Service` adds to its stores. The services are part of the fixtures, so they run within this test program.
 
+mod bookings;
 mod flags;
 #[cfg(all(feature = "sqlite", unix))]
 mod sqlite_cache;
@@ -48,9 +49,13 @@ impl Nodes {
         }
     }
 
-    fn unpacked(count: usize, name: &str) -> Self {
+    fn unpacked(count: usize, release: &str, name: &str) -> Self {
         let nodes = Self::empty(count);
-        unpack(&format!("{FIFTH}-{name}"), StoreKind::Wal, &nodes.path(""));
+        unpack(
+            &format!("{release}-{name}"),
+            StoreKind::Wal,
+            &nodes.path(""),
+        );
         nodes
     }
 

@@ -10,8 +10,9 @@ use raft_core::host::{GroupInfo, StateMachines as _};
 use raft_core::id::{GroupId, LogId};
 use raft_sqlite::{Databases, Options};
 
-use super::Nodes;
 use super::wiki::{AddPage, NAME};
+use super::{FIFTH, Nodes};
+use crate::released_data::SIXTH;
 
 thread_local! {
     /// The number of connections that this thread has opened.
@@ -19,8 +20,17 @@ thread_local! {
 }
 
 #[test]
-fn the_cache_has_the_positions_of_the_databases() {
-    let nodes = Nodes::unpacked(1, NAME);
+fn a_cache_of_format_1_has_the_positions_of_the_databases() {
+    has_the_positions(FIFTH, b"raft-sqlite cache 1\n");
+}
+
+#[test]
+fn a_cache_of_format_2_has_the_positions_of_the_databases() {
+    has_the_positions(SIXTH, b"raft-sqlite cache 2\n");
+}
+
+fn has_the_positions(release: &str, header: &[u8]) {
+    let nodes = Nodes::unpacked(1, release, NAME);
     let states = nodes.path("1/states");
     let stored = fs::read(nodes.path("1/sqlite.cache")).unwrap();
 
@@ -29,7 +39,8 @@ fn the_cache_has_the_positions_of_the_databases() {
     assert_eq!(of_databases.len(), 2);
     assert!(of_databases.values().all(Option::is_some));
 
-    fs::write(states.join("sqlite.cache"), revalidate(&stored, &states)).unwrap();
+    let valid = revalidate(&stored, header, &states);
+    fs::write(states.join("sqlite.cache"), valid).unwrap();
     CONNECTIONS.set(0);
     assert_eq!(positions(&states), of_databases);
     assert_eq!(CONNECTIONS.get(), 0, "the cache is ignored");
@@ -56,12 +67,10 @@ fn positions(states: &Path) -> BTreeMap<u64, Option<LogId>> {
     positions
 }
 
-/// Gives the frames of a cache of format 1 the inodes and times of the unpacked files. Otherwise none of them would count.
-fn revalidate(cache: &[u8], states: &Path) -> Vec<u8> {
-    const HEADER: &[u8] = b"raft-sqlite cache 1\n";
-
-    let mut valid = HEADER.to_vec();
-    let mut rest = cache.strip_prefix(HEADER).unwrap();
+/// Gives the frames of a cache the inodes and times of the unpacked files. Otherwise none of them would count.
+fn revalidate(cache: &[u8], header: &[u8], states: &Path) -> Vec<u8> {
+    let mut valid = header.to_vec();
+    let mut rest = cache.strip_prefix(header).unwrap();
     while let Some((length, after_length)) = rest.split_first_chunk() {
         let (body, later_frames) = after_length[4..].split_at(u32::from_le_bytes(*length) as usize);
         rest = later_frames;
@@ -73,6 +82,14 @@ fn revalidate(cache: &[u8], states: &Path) -> Vec<u8> {
         if database.exists() {
             let metadata = [metadata_of(&folder), metadata_of(&database)].concat();
             body[8..][..metadata.len()].copy_from_slice(&metadata);
+        }
+
+        // Only format 2 leaves a WAL, whose metadata ends the frame.
+        let wal = folder.join("sqlite.db-wal");
+        if wal.exists() {
+            let metadata = metadata_of(&wal);
+            body.truncate(body.len() - metadata.len());
+            body.extend(metadata);
         }
 
         valid.extend(length);

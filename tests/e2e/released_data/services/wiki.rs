@@ -14,8 +14,9 @@ use raft_sqlite::{Error, Migrations, Options, Query as _, Sqlite};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Nodes;
+use super::{FIFTH, Nodes};
 use crate::common::{KV, PATIENCE, succeeds};
+use crate::released_data::SIXTH;
 
 pub(super) const NAME: &str = "wiki";
 const TENANTS: [&str; 4] = ["kept", "replayed", "restored", "reserved"];
@@ -41,8 +42,17 @@ type Tenants = Groups<Sqlite<AddPage>>;
 type Pages = BTreeMap<String, Vec<String>>;
 
 #[tokio::test]
-async fn stamps_and_migrations_are_replayed_and_the_restore_continues() {
-    let mut nodes = Nodes::unpacked(1, NAME);
+async fn stamps_and_migrations_of_format_1_are_replayed_and_the_restore_continues() {
+    replays_and_continues(FIFTH).await;
+}
+
+#[tokio::test]
+async fn stamps_and_migrations_of_format_2_are_replayed_and_the_restore_continues() {
+    replays_and_continues(SIXTH).await;
+}
+
+async fn replays_and_continues(release: &str) {
+    let mut nodes = Nodes::unpacked(1, release, NAME);
     let stored = |name| fs::read(nodes.path(name)).unwrap();
     let stored_directory: Value = serde_json::from_slice(&stored("directory.json")).unwrap();
     let mut expected: Pages = serde_json::from_slice(&stored("pages.json")).unwrap();
@@ -99,7 +109,12 @@ async fn fixtures_are_written() {
 
     let replayed = tenants.get("replayed").await.unwrap().id();
     nodes.stop(1).await;
-    fs::remove_file(nodes.path(&format!("1/states/{}/sqlite.db", replayed.get()))).unwrap();
+    for file in fs::read_dir(nodes.path(&format!("1/states/{}", replayed.get()))).unwrap() {
+        let file = file.unwrap().path();
+        if file.is_file() {
+            fs::remove_file(file).unwrap();
+        }
+    }
 
     nodes.publish(NAME, &["1", "backup", "directory.json", "pages.json"]);
 }
