@@ -57,6 +57,7 @@ POST /raft/snapshot
 POST /raft/snapshot?foreign | origin: http://elsewhere.example |
 GET /raft/backup
 POST /raft/restore | | no backup
+POST /raft/check-restore | | no backup
 POST /raft/found
 POST /raft/transfer | | {"to":9}
 POST /raft/members | | {"set_priority":[[1,7]]}
