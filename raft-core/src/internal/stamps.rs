@@ -1,15 +1,46 @@
 //! Stamps and preparations, by which `raft-sqlite` gives commands a date and a seed, and databases their migrations.
 
+use std::fs::File;
+use std::io::Read;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::node::{Node, ProposeError, ProposeOptions};
+use crate::state_machine::{CommandVersions, RestoreCheck, StateMachineError};
 
 pub use crate::state_machine::stamp::{Envelope, NextPreparation, STAMP_VERSION, Stamper, Stamps};
 
 /// The stamper of the node's machine, if that has one.
 pub fn stamper_of(node: &Node) -> Option<&dyn Stamper> {
-    let stamping = node.shared.command_versions.stamping.as_ref()?;
+    stamper_in(&node.shared.command_versions)
+}
+
+/// The stamper of the machine with these versions, if that has one.
+pub fn stamper_in(versions: &CommandVersions) -> Option<&dyn Stamper> {
+    let stamping = versions.stamping.as_ref()?;
     Some(stamping.stamper.as_ref())
+}
+
+/// The same check, for a machine that adds to an import before that is stored, so that all members get the same addition. `rewrite`
+/// reads the raw bytes, and returns the file that takes their place. The same program must make the same file of the same bytes.
+pub fn with_import_rewrite(
+    mut check: RestoreCheck,
+    rewrite: impl Fn(&mut dyn Read) -> Result<File, StateMachineError> + Send + Sync + 'static,
+) -> RestoreCheck {
+    check.capabilities.rewrite_import = Some(Arc::new(rewrite));
+    check
+}
+
+/// Rewrites an import as a leader does, for tests without a node. `None` if the machine takes imports as they are.
+///
+/// # Errors
+/// [`StateMachineError`] if the machine rejects the import.
+pub fn rewrite_import(
+    check: &RestoreCheck,
+    from: &mut dyn Read,
+) -> Result<Option<File>, StateMachineError> {
+    let rewrite = check.capabilities.rewrite_import.as_ref();
+    rewrite.map(|rewrite| rewrite(from)).transpose()
 }
 
 /// Gives the node's machine the preparations that it would get before a command.

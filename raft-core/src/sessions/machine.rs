@@ -193,6 +193,9 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         let convert_backup = machine
             .as_ref()
             .and_then(|check| check.capabilities.convert_backup.clone());
+        let rewrite_import = machine
+            .as_ref()
+            .and_then(|check| check.capabilities.rewrite_import.clone());
 
         let mut check = RestoreCheck::new(move |meta, from| {
             let (_, own) = saved::read_snapshot(from)?;
@@ -207,6 +210,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
             session_meter: Some(self.meter()),
             rewrite_head: saved::without_client_sessions,
             convert_backup,
+            rewrite_import,
             upgrade_first_format,
         };
         Some(check)

@@ -3,6 +3,7 @@
 //! They travel inside the [`RestoreCheck`](super::RestoreCheck), because every wrapper that users have written passes
 //! that on. Such a wrapper would not forward a new method of the trait.
 
+use std::fs::File;
 use std::io::Read;
 use std::sync::Arc;
 
@@ -14,6 +15,10 @@ use crate::machine_error::StateMachineError;
 
 /// Gets a whole backup, and returns the bytes that take its place. `None` leaves it as it is.
 pub(crate) type ConvertBackup = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
+
+/// Reads the raw bytes of an import, and returns the file that takes their place.
+pub(crate) type RewriteImport =
+    Arc<dyn Fn(&mut dyn Read) -> Result<File, StateMachineError> + Send + Sync>;
 
 /// The default describes a machine without any such layer.
 #[derive(Clone)]
@@ -28,6 +33,8 @@ pub(crate) struct Capabilities {
     pub(crate) rewrite_head: fn(&mut dyn Read) -> Result<Vec<u8>, StateMachineError>,
     /// Set if the machine rewrites backups before they are stored.
     pub(crate) convert_backup: Option<ConvertBackup>,
+    /// Set if the machine rewrites imports before they are stored.
+    pub(crate) rewrite_import: Option<RewriteImport>,
     /// The machine's `upgrade_first_format`, for a wrapper that is older than that method.
     pub(crate) upgrade_first_format: fn(Bytes) -> Bytes,
 }
@@ -40,6 +47,7 @@ impl Default for Capabilities {
             session_meter: None,
             rewrite_head: |_| Ok(Vec::new()),
             convert_backup: None,
+            rewrite_import: None,
             upgrade_first_format: |command| command,
         }
     }

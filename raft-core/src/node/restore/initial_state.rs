@@ -11,7 +11,7 @@ use std::fmt;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use super::conversion::convert;
+use super::conversion::{convert, rewrite_import};
 use super::identifiers::check_index;
 use crate::checkpoint::store::NodeSnapshots;
 use crate::hard_state::Identity;
@@ -67,6 +67,16 @@ impl<'a> InitialState<'a> {
         // The log continues above the backup, so that no index in the state is handed out again.
         let index = self.meta.snapshot.id().index.max(LogIndex::FIRST);
         check_index(index).map_err(StartError::InitialState)?;
+
+        // Before the checksum is taken, so that members whose programs add different things notice that.
+        rewrite_import(
+            check,
+            &mut self.meta.snapshot,
+            &mut self.data,
+            StartError::InitialState,
+            StartError::UnreadableState,
+        )?;
+
         let first = ChainLink {
             id: LogId::new(Term::ZERO.next(), index),
             checksum: self.meta.snapshot.checksum,

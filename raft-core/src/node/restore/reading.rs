@@ -1,10 +1,11 @@
 //! Reads a backup for the replica that restores it. Reading may block, so this runs on a thread. It decides nothing.
 
-use std::io::Read;
+use std::io::{self, Read};
 
+use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::conversion::convert;
+use super::conversion::{convert, rewrite_import};
 use super::identifiers::{check_index, without_sessions};
 use crate::node::backup::BackupDescription;
 use crate::node::error::RestoreError;
@@ -40,6 +41,10 @@ impl BackupReader {
                 Demand::Read { bytes_max, reply } => {
                     let meta = &self.backup.snapshot;
                     let piece = next_piece(self.data.as_mut(), meta, &mut read, bytes_max);
+                    if piece.as_ref().is_ok_and(Bytes::is_empty) {
+                        // The trial needs the disk space of a rewritten import.
+                        self.data = Box::new(io::empty());
+                    }
                     drop(reply.send(piece.map_err(RestoreError::Data)));
                 }
             }
@@ -61,6 +66,14 @@ impl BackupReader {
         }
         convert(check.as_ref(), &mut self.backup.snapshot, &mut self.data)
             .map_err(RestoreError::Data)?;
+        rewrite_import(
+            check.as_ref(),
+            &mut self.backup.snapshot,
+            &mut self.data,
+            RestoreError::Data,
+            RestoreError::Unreadable,
+        )?;
+
         let uses_placeholders = loan.with_snapshots(|it| Ok(it.uses_placeholders()));
         let spools = node.shared.spools_backups;
         let purge_step = (node.config().snapshot_bytes / 4).clamp(1, PURGE_STEP_BYTES_MAX);

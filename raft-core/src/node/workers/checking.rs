@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 
 use crate::node::error::panic_message;
 use crate::snapshot::{ContentDigest, SnapshotMeta};
-use crate::state_machine::RestoreCheck;
+use crate::state_machine::{RestoreCheck, StateMachineError};
 
 /// The size of the pieces in which a backup is checked.
 pub(crate) const PIECE_BYTES: usize = 64 << 10;
@@ -21,33 +21,42 @@ pub(crate) const PIECE_BYTES: usize = 64 << 10;
 pub(crate) fn take_all<E: fmt::Display>(
     meta: &SnapshotMeta,
     check: Option<&RestoreCheck>,
-    mut next: impl FnMut() -> Result<Bytes, E>,
+    next: impl FnMut() -> Result<Bytes, E>,
     unreadable: impl FnOnce(String) -> E,
 ) -> Result<(), E> {
-    if let Some(check) = check {
-        let mut passing = Passing {
-            next: &mut next,
-            rest: Bytes::new(),
-            failed: None,
-        };
-        let checked = catch_unwind(AssertUnwindSafe(|| check.check(meta, &mut passing)));
-        // The error that has ended the data counts, whatever the check says about the incomplete data.
-        if let Some(error) = passing.failed {
-            return Err(error);
-        }
-        match checked {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => return Err(unreadable(error.to_string())),
-            Err(panic) => {
-                let text = panic_message(panic.as_ref());
-                return Err(unreadable(format!("checking it panicked: {text}")));
-            }
-        }
+    let check = |from: &mut dyn Read| check.map_or(Ok(()), |check| check.check(meta, from));
+    pass_all(check, next, unreadable)
+}
+
+/// As [`take_all`], for a check that has a result.
+pub(crate) fn pass_all<T, E: fmt::Display>(
+    check: impl FnOnce(&mut dyn Read) -> Result<T, StateMachineError>,
+    mut next: impl FnMut() -> Result<Bytes, E>,
+    unreadable: impl FnOnce(String) -> E,
+) -> Result<T, E> {
+    let mut passing = Passing {
+        next: &mut next,
+        rest: Bytes::new(),
+        failed: None,
+    };
+    let checked = catch_unwind(AssertUnwindSafe(|| check(&mut passing)));
+
+    // The error that has ended the data counts, whatever the check says about the incomplete data.
+    if let Some(error) = passing.failed {
+        return Err(error);
     }
+    let result = match checked {
+        Ok(Ok(result)) => result,
+        Ok(Err(error)) => return Err(unreadable(error.to_string())),
+        Err(panic) => {
+            let text = panic_message(panic.as_ref());
+            return Err(unreadable(format!("checking it panicked: {text}")));
+        }
+    };
 
     // A check need not read to the end.
     while !next()?.is_empty() {}
-    Ok(())
+    Ok(result)
 }
 
 /// Reads the next piece. It is full unless the data ends with it, and empty if the data has ended as
