@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::SnapshotView;
 use raft_core::id::GroupId;
-use raft_core::internal::stamps::{STAMP_VERSION, Stamper};
+use raft_core::internal::stamps::{STAMP_VERSION, Stamper, with_import_rewrite};
 use raft_core::snapshot::SnapshotMeta;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
@@ -68,7 +68,7 @@ const NO_NODE: &str = "no node proposes the migrations of this database: set `Op
 /// - a virtual table other than FTS5, an object named `_raft`, or the rowid 2^63 - 1;
 /// - a table to which commands could not write, because it, its index or its trigger needs a missing table, a function that commands
 ///   may not call, or a function or a collation that [`Options::on_connect`] does not register;
-/// - a file that does not fit the [baseline](crate::Migrations::baseline), or on which a later migration fails.
+/// - a file that does not fit the [baseline or the list of its tool](crate::Migrations::baseline), or on which a later migration fails.
 pub struct Database<C> {
     slot: Owner,
     reader: Reader,
@@ -103,6 +103,8 @@ impl<C: Command> Database<C> {
     }
 
     fn of(slot: Owner) -> Self {
+        slot.options.migrations.log_warnings();
+
         let reader = Reader::new(Arc::clone(&slot));
         Self {
             proposer: Arc::new(Proposer::new::<C>(
@@ -219,9 +221,18 @@ impl<C: Command> DurableStateMachine for Database<C> {
 
     fn restore_check(&self) -> Option<RestoreCheck> {
         let slot = Arc::clone(&self.slot);
-        Some(RestoreCheck::new(move |_, from| {
+        let check = RestoreCheck::new(move |_, from| {
             let tried = slot.stage(|scratch| staged::try_out(scratch, &slot.options, from));
             Ok(tried.map_err(|error| error.context(CANNOT_LOAD))?)
+        });
+        if self.slot.options.migrations.scripts().is_empty() {
+            return Some(check);
+        }
+
+        let slot = Arc::clone(&self.slot);
+        Some(with_import_rewrite(check, move |from| {
+            let file = slot.stage(|scratch| staged::with_history(scratch, &slot.options, from));
+            Ok(file.map_err(|error| error.context(CANNOT_LOAD))?)
         }))
     }
 

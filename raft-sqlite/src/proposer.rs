@@ -15,8 +15,7 @@ use crate::error::{Error, Rejection};
 use crate::execution::{Effect, Failure, plan};
 use crate::extensions::Extensions;
 use crate::functions::moment::Moment;
-use crate::migrations::Script;
-use crate::migrations::history::{self, History};
+use crate::migrations::{Script, history, identity};
 use crate::options::Options;
 use crate::reader::Reader;
 use crate::stamp::{self, CommandStamp, FIRST_FORMAT, Migration, Plan, Requirement};
@@ -35,13 +34,19 @@ struct State {
     /// Whether the database is known to have all migrations, or to lack them for the `obstacle`.
     is_settled: bool,
     /// The reason why the database lacked a migration when it was last settled.
-    obstacle: Option<Box<Failure>>,
+    obstacle: Option<Box<Obstacle>>,
     /// A migration of this program that has failed on the current data.
     failure: Option<Box<Failure>>,
     /// Counts the resets, so that a read from before one settles nothing.
     generation: u64,
     /// `None` without a service, and after the database is dropped.
     reporters: Option<Reporters>,
+}
+
+struct Obstacle {
+    reason: Rejection,
+    /// The latest format in which it holds.
+    format: u16,
 }
 
 /// Show facts about a database in the status. `None` withdraws one.
@@ -53,8 +58,14 @@ pub(crate) struct Reporters {
 }
 
 /// The result of one read of the database.
+#[derive(Default)]
 struct Survey {
-    history: History,
+    /// The first script that the history lacks. The first format proposes it as it is, so a renumbered one has no SQL.
+    missing: Option<Script>,
+    /// The first script that the database has applied with a different text.
+    edited: Option<Script>,
+    /// The reason why it is unknown which scripts must run.
+    conflict: Option<Rejection>,
     /// Empty unless it was asked for, and a migration is missing.
     plan: Plan,
 }
@@ -111,13 +122,13 @@ impl Proposer {
     pub(crate) fn on_batch(&self, effect: Effect) {
         let mut state = self.state();
         match effect {
-            Effect::Changed if state.failure.is_some() => state.reset(None),
+            Effect::Changed if state.is_blocked() => state.reset(None),
             Effect::Migrated => {
                 state.report_failure(None);
                 state.reset(None);
             }
             Effect::MigrationFailed(failure) if self.would_have(&failure) => {
-                state.report_failure(Some(&failure));
+                state.report_failure(Some(&failure.reason));
                 state.reset(Some(Box::new(failure)));
             }
             // This program keeps serving, and would never learn that the other one was withdrawn.
@@ -151,7 +162,7 @@ impl Proposer {
         let state = self.state();
         let obstacle = state.obstacle.as_ref();
         self.scripts().is_empty()
-            || (state.is_settled && obstacle.is_none_or(|failure| failure.format >= format))
+            || (state.is_settled && obstacle.is_none_or(|obstacle| obstacle.format >= format))
     }
 
     async fn next_entry(&self, format: u16, bytes_max: usize) -> Result<Option<Vec<u8>>, Error> {
@@ -168,9 +179,9 @@ impl Proposer {
             let read = move |sql: &Connection| Survey::of(sql, &options, room);
 
             let (missing, plan) = match self.reader.inspect(read).await {
-                Ok(Survey { history, plan }) => (self.settle(&history, generation, format), plan),
+                Ok(survey) => (self.settle(&survey, generation, format), survey.plan),
                 // The next entry reports the corruption, so that the replica is repaired. It is harmless for intact members.
-                Err(Error::Corrupt(_)) => (self.scripts().first(), Plan::default()),
+                Err(Error::Corrupt(_)) => (self.scripts().first().cloned(), Plan::default()),
                 Err(error) => return Err(error),
             };
 
@@ -179,7 +190,7 @@ impl Proposer {
                 Some(script) => {
                     let migration = Migration {
                         moment: Moment::now()?,
-                        script: script.clone(),
+                        script,
                     };
                     return stamp::encode(None, &migration).map(Some);
                 }
@@ -190,29 +201,38 @@ impl Proposer {
     }
 
     /// Returns the first missing migration instead, if it may succeed. The database may have further ones, from a newer program.
-    fn settle(&self, history: &History, generation: u64, format: u16) -> Option<&Script> {
+    fn settle(&self, survey: &Survey, generation: u64, format: u16) -> Option<Script> {
         let mut state = self.state();
         if state.generation != generation {
             return None;
         }
 
-        let edited = self.scripts().iter().find(|script| {
-            history
-                .get(&script.number)
-                .is_some_and(|stored| *stored != script.checksum)
-        });
-        state.report_edit(edited);
+        state.report_edit(survey.edited.as_ref());
 
-        let missing = first_missing(self.scripts(), history);
-        let obstacle = state.failure.clone().filter(|failure| {
-            failure.format >= format && missing.is_some_and(|it| it.is_same_as(&failure.script))
-        });
-        if missing.is_some() && obstacle.is_none() {
-            return missing;
+        let obstacle = match (&survey.missing, &state.failure) {
+            (Some(missing), Some(failure))
+                if failure.format >= format && missing.is_same_as(&failure.script) =>
+            {
+                Some(Obstacle {
+                    reason: failure.reason.clone(),
+                    format: failure.format,
+                })
+            }
+            (Some(missing), _) => return Some(missing.clone()),
+            (None, _) => survey.conflict.clone().map(|reason| Obstacle {
+                reason,
+                format: self.latest_format,
+            }),
+        };
+
+        let reason = obstacle.as_ref().map(|obstacle| &obstacle.reason);
+        let former = state.obstacle.as_ref().map(|obstacle| &obstacle.reason);
+        if let Some(conflict) = survey.conflict.as_ref().filter(|_| reason != former) {
+            tracing::error!(database = ?self.reader, "{conflict}");
         }
 
-        state.report_failure(obstacle.as_deref());
-        state.obstacle = obstacle;
+        state.report_failure(reason);
+        state.obstacle = obstacle.map(Box::new);
         state.is_settled = true;
         None
     }
@@ -278,15 +298,20 @@ impl Stamper for Proposer {
 }
 
 impl State {
+    /// Whether a migration is known to be impossible on the current data.
+    fn is_blocked(&self) -> bool {
+        self.failure.is_some() || (self.is_settled && self.obstacle.is_some())
+    }
+
     fn reset(&mut self, failure: Option<Box<Failure>>) {
         self.is_settled = false;
         self.failure = failure;
         self.generation += 1;
     }
 
-    fn report_failure(&self, failure: Option<&Failure>) {
+    fn report_failure(&self, reason: Option<&Rejection>) {
         if let Some(reporters) = &self.reporters {
-            (reporters.failure)(failure.map(|failure| failure.reason.to_string()));
+            (reporters.failure)(reason.map(Rejection::to_string));
         }
     }
 
@@ -304,21 +329,48 @@ impl State {
 impl Survey {
     /// Makes a plan if it gets the `room` for one.
     fn of(sql: &Connection, options: &Options, room: Option<usize>) -> Result<Self, Error> {
+        match Self::without_conflict(sql, options, room) {
+            Err(Error::Rejected(conflict)) => Ok(Self {
+                conflict: Some(conflict),
+                ..Self::default()
+            }),
+            result => result,
+        }
+    }
+
+    fn without_conflict(
+        sql: &Connection,
+        options: &Options,
+        room: Option<usize>,
+    ) -> Result<Self, Error> {
         let history = history::read(sql)?;
-        let is_behind = first_missing(options.migrations.scripts(), &history).is_some();
+        let comparison = identity::compare(options.migrations.scripts(), &history)?;
+        let mut missing = comparison.unrecorded.first().map(|first| {
+            if first.is_renumbered {
+                first.script.without_sql()
+            } else {
+                first.script.clone()
+            }
+        });
+
+        // In the first format, each member would record a script of the baseline without running it.
+        if let Some(script) = missing.as_mut().filter(|script| script.is_baseline) {
+            script.is_baseline = !history::began_with_import(sql)?;
+        }
 
         let plan = match room {
-            Some(room) if is_behind => plan::make(sql, &history, options, room, &Moment::now)?,
+            Some(room) if missing.is_some() => {
+                plan::make(sql, &history, options, room, &Moment::now)?
+            }
             _ => Plan::default(),
         };
-        Ok(Self { history, plan })
+        Ok(Self {
+            missing,
+            edited: comparison.edited.map(Script::without_sql),
+            conflict: None,
+            plan,
+        })
     }
-}
-
-fn first_missing<'a>(scripts: &'a [Script], history: &History) -> Option<&'a Script> {
-    scripts
-        .iter()
-        .find(|script| !history.contains_key(&script.number))
 }
 
 /// A payload that only opens or renews a session needs none. The node rejects one that cannot be decoded.

@@ -1,142 +1,168 @@
 //! Decides which migrations a database has already, if commands or a different tool have created its tables.
 
-use std::path::Path;
-use std::slice;
+use std::collections::BTreeSet;
 
 use rusqlite::Connection;
 
-use super::migration;
-use super::runner::Runner;
-use crate::connection::{self, Dialect};
+use super::fit;
 use crate::error::Error;
-use crate::functions::moment::Moment;
 use crate::migrations::history::{self, History};
-use crate::migrations::schemas::{Fit, Schemas};
-use crate::migrations::{Script, tools};
+use crate::migrations::tools::{self, Listed, Unknown};
 use crate::options::Options;
-use crate::records;
 use crate::schema::tables;
-use crate::stamp::Migration;
 
-/// The number of leading scripts that the database must record, and must not run.
+/// Gives an imported file its history: the list of its tool, or else the baseline. Rejects a file whose schema contradicts that.
+pub(crate) fn record_import(sql: &Connection, options: &Options) -> Result<(), Error> {
+    let scripts = options.migrations.scripts();
+    if scripts.is_empty() || tables::is_empty(sql)? || history::exists(sql)? {
+        return Ok(());
+    }
+
+    let listed = tools::listed(sql, scripts)?;
+    let numbers = if listed.numbers.is_empty() {
+        checked_baseline(sql, options)?
+    } else {
+        checked_list(sql, options, listed)?
+    };
+
+    sql.execute_batch("BEGIN")?;
+    // Even an empty history shows that no later baseline concerns this database.
+    history::create(sql)?;
+    for script in scripts.iter().filter(|it| numbers.contains(&it.number)) {
+        history::add(sql, script, false)?;
+    }
+    Ok(sql.execute_batch("COMMIT")?)
+}
+
+/// The numbers of the scripts whose effect a database has although its history may lack them. That happens if commands have created
+/// its tables, or if it was imported by a program without migrations or by a release through 0.1.5.
 pub(super) fn to_adopt(
     sql: &Connection,
     options: &Options,
     history: &History,
-) -> Result<usize, Error> {
+) -> Result<BTreeSet<i64>, Error> {
+    if tables::is_empty(sql)? || history::began_with_import(sql)? {
+        return Ok(BTreeSet::new());
+    }
+
     let declared = options.migrations.in_baseline();
-    let scripts = options.migrations.scripts().iter();
-    let recorded = scripts
-        .take_while(|script| history.contains_key(&script.number))
-        .count();
-    if recorded >= declared || tables::is_empty(sql)? || history::has_run_any(sql)? {
-        return Ok(0);
-    }
+    let listed = tools::listed(sql, options.migrations.scripts())?;
+    let mut numbers = if declared > 0 && !history::exists(sql)? {
+        without_history(sql, options, &listed)?
+    } else if is_interrupted(sql, options, history)? {
+        leading(options, declared)
+    } else {
+        BTreeSet::new()
+    };
 
-    let counts = fit(sql, options)?.map(|fit| fit.counts).unwrap_or_default();
-    if history.is_empty() {
-        // The baseline may have changed for a later import, before the first request to this database.
-        return Ok(nearest(&counts, declared).unwrap_or(declared));
-    }
-
-    // A baseline is recorded once. But the first format takes an entry for each script, and may have been interrupted.
-    let is_interrupted = counts.contains(&declared) && !counts.contains(&recorded);
-    Ok(if is_interrupted { declared } else { 0 })
+    // Such an import may have been ahead of its program.
+    numbers.extend(listed.named);
+    Ok(numbers)
 }
 
-/// Rejects the import of `file`, which `sql` has opened, if it has more or fewer migrations than the baseline.
-pub(crate) fn check_import(sql: &Connection, file: &Path, options: &Options) -> Result<(), Error> {
-    let scripts = options.migrations.scripts();
-    if scripts.is_empty() || tables::is_empty(sql)? || !history::read(sql)?.is_empty() {
-        return Ok(());
+fn checked_list(
+    sql: &Connection,
+    options: &Options,
+    listed: Listed,
+) -> Result<BTreeSet<i64>, Error> {
+    if let Some(Unknown { table, migration }) = listed.unknown {
+        return Err(Error::rejected(format!(
+            "its table {table} lists the migration {migration:.100}, which this program lacks: import it with a program that has that \
+             script, or correct that row if the script was renamed or withdrawn"
+        )));
     }
-    let Some(Fit { counts, lacked }) = fit(sql, options)? else {
-        return Ok(());
-    };
 
+    if let Some(fact) = fit::contradiction(sql, options, &listed.numbers)? {
+        return Err(Error::rejected(format!(
+            "the file {fact}, which contradicts the table of its migration tool: correct the file, or drop that table and \
+             declare the file's last migration with `Migrations::baseline`"
+        )));
+    }
+    Ok(listed.numbers)
+}
+
+fn checked_baseline(sql: &Connection, options: &Options) -> Result<BTreeSet<i64>, Error> {
     let declared = options.migrations.in_baseline();
-    let repeated = nearest(&counts, declared).and_then(|count| scripts.get(declared..count));
-    if let Some(repeated) = repeated
-        && change_nothing(file, options, repeated)?
-    {
-        return Ok(());
-    }
-
-    let baseline = |count: usize| match count.checked_sub(1).and_then(|last| scripts.get(last)) {
-        Some(script) => format!("`Migrations::baseline({})`", script.number),
-        None => "no baseline".to_owned(),
+    let numbers = leading(options, declared);
+    let Some(fact) = fit::contradiction(sql, options, &numbers)? else {
+        return Ok(numbers);
     };
-    let advice = match counts.as_slice() {
+
+    let advice = match *fit::matching_counts(sql, options)? {
         [] => "no other number fits either, so correct the file".to_owned(),
-        [count] => format!("import it with a program that has {}", baseline(*count)),
+        [count] => format!("import it with a program that has {}", call(options, count)),
         [first, .., last] => format!(
             "its schema fits from {} to {}, so import it with a program that names the last migration which it has",
-            baseline(*first),
-            baseline(*last)
+            call(options, first),
+            call(options, last)
         ),
     };
-    let detail = lacked.map(|part| format!(", because it lacks {part}"));
     Err(Error::rejected(format!(
-        "this program has {}, which does not fit the file{}: {advice}",
-        baseline(declared),
-        detail.unwrap_or_default()
+        "this program has {}, which does not fit the file, because it {fact}: {advice}",
+        call(options, declared)
     )))
 }
 
-/// `None` if the baseline cannot run on an empty database, so that there is nothing to compare.
-fn fit(sql: &Connection, options: &Options) -> Result<Option<Fit>, Error> {
-    let migrations = &options.migrations;
-    let Some(mut fit) = schemas(options)?.fit(sql, migrations.in_baseline())? else {
-        return Ok(None);
+/// The baseline may have changed since the database got its tables, and commands may have changed those since a tool has.
+fn without_history(
+    sql: &Connection,
+    options: &Options,
+    listed: &Listed,
+) -> Result<BTreeSet<i64>, Error> {
+    let has_whole_list = !listed.numbers.is_empty() && listed.unknown.is_none();
+    if has_whole_list && fit::contradiction(sql, options, &listed.numbers)?.is_none() {
+        return Ok(listed.numbers.clone());
+    }
+
+    let declared = leading(options, options.migrations.in_baseline());
+    let Some(fact) = fit::contradiction(sql, options, &declared)? else {
+        return Ok(declared);
     };
 
-    // Only the tool's own history shows a migration that has changed nothing but rows.
-    let last = tools::last_number(sql)?;
-    let scripts = migrations.scripts();
-    if let Some(position) = scripts.iter().position(|it| Some(it.number) == last)
-        && (fit.counts.is_empty() || fit.counts.contains(&(position + 1)))
-    {
-        fit.counts = vec![position + 1];
-    }
-    Ok(Some(fit))
-}
-
-fn nearest(counts: &[usize], declared: usize) -> Option<usize> {
-    let counts = counts.iter().copied();
-    counts.min_by_key(|count| count.abs_diff(declared))
-}
-
-/// Runs the migrations on an empty database in memory, once for all databases of the program.
-fn schemas(options: &Options) -> Result<&Schemas, Error> {
-    if let Some(schemas) = options.migrations.schemas.get() {
-        return Ok(schemas);
-    }
-
-    let sql = connection::for_writes(Path::new(":memory:"), options, Dialect::Stamped)?;
-    records::create(&sql)?;
-    let mut runner = Runner::new(sql, options, Dialect::Stamped)?;
-    runner.begin()?;
-
-    let mut schemas = Schemas::default();
-    schemas.add(&runner.sql)?;
-    for script in options.migrations.scripts() {
-        let next = Migration {
-            moment: Moment::now()?,
-            script: script.clone(),
-        };
-        let outcome = runner.attempt(&|runner| migration::apply(runner, slice::from_ref(&next)))?;
-        if outcome.is_err() {
-            break;
+    match *fit::matching_counts(sql, options)? {
+        // A correct program gets here if its commands have dropped a table, so its statement counts.
+        [] => {
+            tracing::warn!(
+                file = sql.path(),
+                "the database adopts the baseline, but it {fact}"
+            );
+            Ok(declared)
         }
-        schemas.add(&runner.sql)?;
+        [count] => Ok(leading(options, count)),
+        [first, .., last] => Err(Error::rejected(format!(
+            "the database has no history of migrations, and does not fit the baseline, because it {fact}: its schema fits from {} \
+             to {}, so send it one request with a program that names the last migration which it has",
+            call(options, first),
+            call(options, last)
+        ))),
     }
-    Ok(options.migrations.schemas.get_or_init(|| schemas))
 }
 
-/// Whether the scripts may run again, as `CREATE TABLE IF NOT EXISTS` may. They then succeed on a read-only connection.
-fn change_nothing(file: &Path, options: &Options, scripts: &[Script]) -> Result<bool, Error> {
-    let sql = connection::for_reads(file, options)?;
-    Ok(scripts
-        .iter()
-        .all(|script| sql.execute_batch(&script.sql).is_ok()))
+/// The first format records a baseline with an entry for each script, so it may have stopped halfway.
+fn is_interrupted(sql: &Connection, options: &Options, history: &History) -> Result<bool, Error> {
+    let declared = options.migrations.in_baseline();
+    let recorded = leading(options, history.len());
+    let is_beginning = (1..declared).contains(&history.len())
+        && history.keys().eq(&recorded)
+        && history.values().all(|record| !record.has_run);
+    if !is_beginning {
+        return Ok(false);
+    }
+
+    Ok(fit::matching_counts(sql, options)?.contains(&declared)
+        && fit::contradiction(sql, options, &recorded)?.is_some())
+}
+
+/// The numbers of the first `count` scripts.
+fn leading(options: &Options, count: usize) -> BTreeSet<i64> {
+    let scripts = options.migrations.scripts().iter();
+    scripts.take(count).map(|script| script.number).collect()
+}
+
+/// The call that declares a baseline of `count` scripts.
+fn call(options: &Options, count: usize) -> String {
+    match leading(options, count).last() {
+        Some(number) => format!("`Migrations::baseline({number})`"),
+        None => "no baseline".to_owned(),
+    }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod baseline;
 mod deferred_keys;
 mod diesel;
+mod fit;
 mod migration;
 pub(crate) mod plan;
 pub(crate) mod runner;

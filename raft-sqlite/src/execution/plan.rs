@@ -13,6 +13,7 @@ use crate::extensions::Programs;
 use crate::functions::moment::Moment;
 use crate::migrations::Script;
 use crate::migrations::history::{self, History};
+use crate::migrations::identity::{self, Unrecorded};
 use crate::options::Options;
 use crate::stamp::{Migration, Plan};
 
@@ -27,7 +28,7 @@ pub(super) enum Applied<'a> {
 
 type Step<'a> = Box<dyn Fn(&mut Runner) -> Result<(), Error> + 'a>;
 
-/// As many of the missing migrations as fit into `bytes_max`, but at least one.
+/// As many of the missing migrations as fit into `bytes_max`, but at least one. A rejection says why the database cannot be migrated.
 pub(crate) fn make(
     sql: &Connection,
     history: &History,
@@ -35,19 +36,23 @@ pub(crate) fn make(
     bytes_max: usize,
     moment: &dyn Fn() -> Result<Moment, Error>,
 ) -> Result<Plan, Error> {
-    let adopted = baseline::to_adopt(sql, options, history)?;
-
+    let unrecorded = identity::compare(options.migrations.scripts(), history)?.unrecorded;
     let mut plan = Plan {
         basis: history::fingerprint(sql, history)?,
         ..Plan::default()
     };
-    let mut bytes = 0;
-    for (position, script) in options.migrations.scripts().iter().enumerate() {
-        if history.contains_key(&script.number) {
-            continue;
-        }
+    if unrecorded.is_empty() {
+        return Ok(plan);
+    }
 
-        if position < adopted {
+    let adopted = baseline::to_adopt(sql, options, history)?;
+    let mut bytes = 0;
+    for Unrecorded {
+        script,
+        is_renumbered,
+    } in unrecorded
+    {
+        if is_renumbered || adopted.contains(&script.number) {
             let record = script.without_sql();
             bytes += record.bytes_max();
             plan.adopted.push(record);

@@ -1,16 +1,23 @@
 //! Reads the folders that migration tools write.
 
-use std::path::Path;
-
 use include_dir::{Dir, File};
 
+use super::names::number_of;
 use super::script::Script;
 use super::sections;
 use crate::error::Error;
 
-/// The files `NUMBER_NAME.sql`, and the script in each folder `NUMBER_NAME`.
-pub(super) fn scripts(folder: &Dir<'_>) -> Result<Vec<Script>, Error> {
-    let mut scripts = Vec::new();
+#[derive(Default)]
+pub(super) struct Contents {
+    /// The files `NUMBER_NAME.sql`, and the script in each folder `NUMBER_NAME`.
+    pub(super) scripts: Vec<Script>,
+    /// One for each file that may not have the effect which its author expects.
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) fn read(folder: &Dir<'_>) -> Result<Contents, Error> {
+    let mut contents = Contents::default();
+    let mut upper_case = Vec::new();
     let mut unread = Vec::new();
 
     for file in files_below(folder) {
@@ -24,6 +31,7 @@ pub(super) fn scripts(folder: &Dir<'_>) -> Result<Vec<Script>, Error> {
             continue;
         };
 
+        let is_lower_case = file_name.ends_with(".sql");
         let file_name = file_name.to_ascii_lowercase();
         let is_reversal = file_name == "down.sql" || file_name.ends_with(".down.sql");
         if is_reversal || parts.iter().any(|part| part.starts_with('.')) {
@@ -31,15 +39,70 @@ pub(super) fn scripts(folder: &Dir<'_>) -> Result<Vec<Script>, Error> {
         }
 
         if file_name.ends_with(".sql") && parts.len() <= 2 {
-            scripts.push(read(file, name).map_err(|error| error.at(file.path()))?);
+            match script_in(file, name) {
+                Ok(script) if is_lower_case => contents.add(file, script),
+                Ok(script) => upper_case.push((script, file)),
+                Err(error) if is_lower_case => return Err(error.at(file.path())),
+                Err(error) => contents.warn(file, &format!("never runs: {error}")),
+            }
         } else if !is_note(&file_name) {
             let number = parts.iter().find_map(|part| number_of(part));
-            unread.extend(number.map(|number| (number, file.path())));
+            unread.extend(number.map(|number| (number, file)));
         }
     }
 
-    check_unread(&unread, &scripts)?;
-    Ok(scripts)
+    contents.add_upper_case(&upper_case);
+    contents.warn_of_unread(&unread);
+    Ok(contents)
+}
+
+impl Contents {
+    fn add(&mut self, file: &File<'_>, script: Script) {
+        if sections::uses_environment(&script.sql) {
+            self.warn(file, &format!("runs without substitution: {ENVIRONMENT}"));
+        }
+        self.scripts.push(script);
+    }
+
+    /// Programs of release 0.1.4 may have any file `*.SQL`, so none of those is an error.
+    fn add_upper_case(&mut self, candidates: &[(Script, &File<'_>)]) {
+        for (script, file) in candidates {
+            let rivals = candidates
+                .iter()
+                .filter(|(other, _)| other.number == script.number);
+
+            if rivals.count() > 1 || self.has_number(script.number) {
+                self.warn(
+                    file,
+                    "never runs: a different script has the same number, so rename one",
+                );
+            } else {
+                self.add(file, script.clone());
+            }
+        }
+    }
+
+    /// A file with the number of a script belongs to that, as an editor's copy does.
+    fn warn_of_unread(&mut self, unread: &[(i64, &File<'_>)]) {
+        for (number, file) in unread {
+            if !self.has_number(*number) {
+                self.warn(
+                    file,
+                    "never runs: if it should, write it as NUMBER_NAME.sql or NUMBER_NAME/*.sql",
+                );
+            }
+        }
+    }
+
+    fn has_number(&self, number: i64) -> bool {
+        self.scripts.iter().any(|script| script.number == number)
+    }
+
+    fn warn(&mut self, file: &File<'_>, problem: &str) {
+        let path = file.path().display();
+        self.warnings
+            .push(format!("{path} in the folder of the migrations {problem}"));
+    }
 }
 
 fn files_below<'a>(folder: &Dir<'a>) -> Vec<&'a File<'a>> {
@@ -54,7 +117,7 @@ fn is_note(file_name: &str) -> bool {
         .any(|extension| file_name.ends_with(extension))
 }
 
-fn read(file: &File<'_>, name: &str) -> Result<Script, Error> {
+fn script_in(file: &File<'_>, name: &str) -> Result<Script, Error> {
     let number = number_of(name).ok_or_else(|| {
         Error::rejected("the name of a migration must begin with a number of up to 18 digits")
     })?;
@@ -63,45 +126,13 @@ fn read(file: &File<'_>, name: &str) -> Result<Script, Error> {
         .ok_or_else(|| Error::rejected("a migration must be UTF-8"))?;
 
     let script = Script::new(number, name, text);
-    if sections::uses_environment(&script.sql) {
-        return Err(Error::rejected(
-            "environment variables may differ between members: write their values into the script, and remove ENVSUB",
-        ));
+
+    // Programs of release 0.1.4 may have such a script, unless it has a down section.
+    let has_down_section = script.sql != text;
+    if has_down_section && sections::uses_environment(&script.sql) {
+        return Err(Error::rejected(ENVIRONMENT));
     }
     Ok(script)
 }
 
-/// Rejects a numbered file that would never run. One with the number of a script belongs to that, as an editor's copy does.
-fn check_unread(unread: &[(i64, &Path)], scripts: &[Script]) -> Result<(), Error> {
-    const REASON: &str = "this looks like a migration, but only files NUMBER_NAME.sql and NUMBER_NAME/*.sql run: write it as \
-        such a file, or remove it from the folder";
-
-    for (number, path) in unread {
-        if scripts.iter().all(|script| script.number != *number) {
-            return Err(Error::rejected(REASON).at(path));
-        }
-    }
-    Ok(())
-}
-
-pub(super) fn number_of(name: &str) -> Option<i64> {
-    const TIMESTAMP_DIGITS: usize = 14;
-
-    // refinery writes V1__init or U1__init.
-    let name = name
-        .strip_prefix(['V', 'U'])
-        .filter(|rest| rest.contains("__"))
-        .unwrap_or(name);
-
-    let mut groups = name.split(|character: char| !character.is_ascii_digit());
-    // Diesel writes 2024-01-31-235959.
-    let is_timestamp = groups.clone().take(3).map(str::len).eq([4, 2, 2]);
-    if !is_timestamp {
-        return groups.next()?.parse().ok();
-    }
-
-    let digits: String = groups.take_while(|group| !group.is_empty()).collect();
-    format!("{digits:0<TIMESTAMP_DIGITS$.TIMESTAMP_DIGITS$}")
-        .parse()
-        .ok()
-}
+const ENVIRONMENT: &str = "environment variables may differ between members, so write their values into the script, and remove ENVSUB";

@@ -10,22 +10,37 @@ use crate::error::Error;
 use crate::schema::tables;
 use crate::statements::cached;
 
-/// `has_run` is false for a baseline whose effect the database had already.
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS _raft_migrations(\
     number INTEGER PRIMARY KEY, name TEXT NOT NULL, checksum TEXT NOT NULL, has_run INTEGER NOT NULL)";
 
-/// The checksum of each migration, by number.
-pub(crate) type History = BTreeMap<i64, String>;
+/// The migrations by number.
+pub(crate) type History = BTreeMap<i64, Record>;
+
+/// A migration, as it was when the database got it.
+pub(crate) struct Record {
+    pub(super) number: i64,
+    pub(super) name: String,
+    pub(super) checksum: String,
+    /// False if the database had its effect already: from a baseline, from a different tool, or under a different number.
+    pub(crate) has_run: bool,
+}
 
 pub(crate) fn read(sql: &Connection) -> Result<History, Error> {
     if !exists(sql)? {
         return Ok(History::new());
     }
 
-    let mut select = sql.prepare("SELECT number, checksum FROM _raft_migrations")?;
-    Ok(select
-        .query_map([], |row| row.try_into())?
-        .collect::<Result<_, _>>()?)
+    let mut select = sql.prepare("SELECT number, name, checksum, has_run FROM _raft_migrations")?;
+    let records = select.query_map([], |row| {
+        let record = Record {
+            number: row.get(0)?,
+            name: row.get(1)?,
+            checksum: row.get(2)?,
+            has_run: row.get(3)?,
+        };
+        Ok((record.number, record))
+    })?;
+    Ok(records.collect::<Result<_, _>>()?)
 }
 
 /// Identifies the facts on which the choice of the next migrations depends. The log stores it, so it must never change.
@@ -60,8 +75,15 @@ pub(crate) fn has_run_any(sql: &Connection) -> Result<bool, Error> {
             .exists([])?)
 }
 
+/// Whether an import has recorded the history, so that no baseline adds to it. Only then is this table older than `_raft`.
+pub(crate) fn began_with_import(sql: &Connection) -> Result<bool, Error> {
+    const OLDER: &str = "SELECT 1 FROM sqlite_schema
+        WHERE name = '_raft_migrations' AND rowid < (SELECT rowid FROM sqlite_schema WHERE name = '_raft')";
+    Ok(sql.prepare(OLDER)?.exists([])?)
+}
+
 pub(crate) fn add(sql: &Connection, script: &Script, has_run: bool) -> Result<(), Error> {
-    sql.execute_batch(CREATE)?;
+    create(sql)?;
     sql.execute(
         "INSERT INTO _raft_migrations VALUES (?, ?, ?, ?)",
         (script.number, &script.name, &script.checksum, has_run),
@@ -69,6 +91,10 @@ pub(crate) fn add(sql: &Connection, script: &Script, has_run: bool) -> Result<()
     Ok(())
 }
 
-fn exists(sql: &Connection) -> Result<bool, Error> {
+pub(crate) fn create(sql: &Connection) -> Result<(), Error> {
+    Ok(sql.execute_batch(CREATE)?)
+}
+
+pub(crate) fn exists(sql: &Connection) -> Result<bool, Error> {
     Ok(sql.table_exists(None, "_raft_migrations")?)
 }

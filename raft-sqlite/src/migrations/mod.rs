@@ -2,16 +2,19 @@
 
 mod folder;
 pub(crate) mod history;
+pub(crate) mod identity;
+mod names;
 pub(crate) mod schemas;
 mod script;
 mod sections;
 pub(crate) mod tools;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use include_dir::Dir;
 use rusqlite::Connection;
 
+use self::folder::Contents;
 use self::schemas::Schemas;
 pub(crate) use self::script::Script;
 use crate::error::Error;
@@ -24,8 +27,7 @@ use crate::schema::tables;
 /// violation of a foreign key. A down section, such as `-- migrate:down`, never runs.
 ///
 /// If a migration fails, that database is unavailable for commands and queries. See
-/// [`Command::needs_migrations`](crate::Command::needs_migrations). A database keeps a migration that it has applied, also if the
-/// script is edited later.
+/// [`Command::needs_migrations`](crate::Command::needs_migrations).
 ///
 /// ```
 /// let mut options = raft_sqlite::Options::new("shop");
@@ -37,6 +39,22 @@ use crate::schema::tables;
 ///
 /// The missing migrations take several entries if they exceed `entry_bytes_max`, and each must fit into one. The table
 /// `_raft_migrations` lists those that a database has. Line ends do not count as an edit of a script.
+///
+/// # A changed script
+///
+/// A database records the number, the name and a checksum of each migration. The name is the part of the file's name after the
+/// number; its case and punctuation do not count.
+///
+/// | a script and a recorded migration share | result |
+/// |---|---|
+/// | number and name | The script does not run again, and the status warns of the edit. |
+/// | number and text, or name and text | The script does not run again. If the program has it under two numbers, each runs once. |
+/// | only the number | The script fails. Give a new script a new number. |
+/// | only the name or only the text, and no other script stands for that migration or shares that | The script fails. Give a new script a new name or text; a comment suffices. |
+///
+/// After such a failure no script runs, and the former program still serves. An empty script never fails.
+///
+/// A list has no names, so a different text in the same place counts as an edit, unless the former text has moved to a different place.
 ///
 /// # The rules of a script
 ///
@@ -71,12 +89,15 @@ pub struct Migrations {
     formerly_in_apply: Option<i64>,
     /// Found when the first database is adopted.
     pub(crate) schemas: Arc<OnceLock<Schemas>>,
+    /// Those about the folder that are not logged yet.
+    warnings: Arc<Mutex<Vec<String>>>,
 }
 
 /// Embeds a folder of [`Migrations`] in the program: `migrations!("$CARGO_MANIFEST_DIR/migrations")`.
 ///
 /// A migration is a file `NUMBER_NAME.sql`, as Drizzle, sqlx, goose and dbmate write it, refinery's `VNUMBER__NAME.sql`, or a folder
-/// `NUMBER_NAME` with one such file, as Prisma and Diesel write it. `down.sql` and `*.down.sql` are ignored.
+/// `NUMBER_NAME` with one such file, as Prisma and Diesel write it. `down.sql` and `*.down.sql` are ignored. So are files with
+/// other extensions; if one has a number of its own, such as `3_rename.go`, the program logs a warning when it opens its first database.
 ///
 /// | tool | script | number |
 /// |---|---|---|
@@ -91,7 +112,8 @@ pub struct Migrations {
 ///
 /// # Errors
 /// [`Error::Rejected`] if there is no script, a script has no number or is not UTF-8, or two have the same number. Also if a
-/// different file looks like a migration, such as `3_rename.go`, or if a script uses goose's `ENVSUB`.
+/// script with a down section uses goose's `ENVSUB`; any other script then runs without substitution, with a warning. A file `*.SQL`
+/// with such a fault is ignored, with a warning.
 #[macro_export]
 macro_rules! migrations {
     ($folder:tt) => {{
@@ -102,7 +124,8 @@ macro_rules! migrations {
 }
 
 impl Migrations {
-    /// Numbers the scripts from 1. Add new ones only at the end.
+    /// Numbers the scripts from 1. Add new ones only at the end, and replace a withdrawn one by an empty text: a database that
+    /// has applied it would take a new script in its place for an edit, and skip that.
     pub fn from_list(scripts: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let scripts = (1..)
             .zip(scripts)
@@ -116,7 +139,10 @@ impl Migrations {
 
     #[doc(hidden)]
     pub fn from_folder(folder: &Dir<'_>) -> Result<Self, Error> {
-        let mut scripts = folder::scripts(folder)?;
+        let Contents {
+            mut scripts,
+            warnings,
+        } = folder::read(folder)?;
         if scripts.is_empty() {
             return Err(Error::rejected(
                 "the folder of the migrations has no .sql file",
@@ -135,20 +161,25 @@ impl Migrations {
         }
         Ok(Self {
             scripts: Arc::new(scripts),
+            warnings: Arc::new(Mutex::new(warnings)),
             ..Self::default()
         })
     }
 
     /// Declares that existing databases have the effect of the migrations through `number` already, because commands or a
-    /// different tool have created their tables. Such a database only records them, once. An empty one runs them. The import of a
-    /// file that has more or fewer is rejected, with the number that would fit.
+    /// different tool have created their tables. Such a database only records them, once. An empty one runs them. A database that
+    /// has a history ignores the baseline, so you may change the number for a later import, and it cannot serve to squash migrations.
     ///
-    /// An imported file is compared with the schema after each migration; further tables and indexes do not matter. A migration that
-    /// changes only rows shows only in the history table of a [known tool](crate::migrations!). Without that table, the baseline decides.
+    /// An import gets its history from the leader's program, before it reaches the log. If the file has the table of a
+    /// [known tool](crate::migrations!) that lists any of these scripts, that list counts instead of the baseline, and a script in a gap
+    /// of it runs. The import is rejected if the list has a migration that the program lacks.
     ///
-    /// A database records its baseline at its first request, so you may change the number for a later import. If the number changes before
-    /// that request, the database takes the nearest one that fits its schema. A database that has run a migration ignores the baseline, so
-    /// it cannot serve to squash migrations.
+    /// It is also rejected if its tables and columns are not those of the recorded scripts; any that no script creates do not matter.
+    /// Indexes, triggers and views count only where tables and columns cannot tell two baselines apart. No comparison shows a script that
+    /// changes only rows or constraints.
+    ///
+    /// Any other database with tables gets its history at its first request, so keep the number until then. If its schema is exactly
+    /// that of one different number, it takes that. If several different numbers fit, it is unavailable until the baseline is one of them.
     ///
     /// While a member runs release 0.1.3, commands continue only if every migration belongs to the baseline.
     #[must_use]
@@ -176,6 +207,14 @@ impl Migrations {
 
     pub(crate) fn scripts(&self) -> &[Script] {
         &self.scripts
+    }
+
+    /// Logs each warning once. A program reads its folder before it has set up its log.
+    pub(crate) fn log_warnings(&self) {
+        let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        for warning in warnings.drain(..) {
+            tracing::warn!("{warning}");
+        }
     }
 
     /// The number of scripts that belong to the baseline.

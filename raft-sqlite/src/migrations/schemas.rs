@@ -1,127 +1,153 @@
-//! The schema after each migration, by which a database shows how many of them it has.
+//! The schema after each migration, with which a database is compared before it records migrations without running them.
 //!
-//! Real databases have further tables and indexes, and other spellings. So only the parts that some migration creates count, and
-//! the nearest schema wins.
+//! Real databases have further tables and indexes, and other spellings. So only the names that some migration creates count.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use rusqlite::Connection;
 
 use crate::error::Error;
-use crate::schema::calls;
 
-/// The schemas of an empty database after 0, 1 and more migrations.
+/// The schemas of an empty database after 0, 1 and more migrations. A count is such a number of migrations.
 #[derive(Debug, Default)]
 pub(crate) struct Schemas {
-    /// For each part, the numbers of migrations after which it exists, in order.
-    parts: BTreeMap<Part, Vec<usize>>,
-    known: usize,
+    /// For each part, the counts at which it appears and disappears in turn.
+    changes: BTreeMap<Part, Vec<usize>>,
+    /// The counts at which a table or a column does so.
+    table_changes: BTreeSet<usize>,
+    /// The last count. A further migration does not exist, or fails on an empty database.
+    pub(crate) count_max: usize,
 }
 
-/// All texts are in lower case.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
-    /// A table or a column. A database without it does not have the migration.
-    Required(String),
+/// Its name is in lower case.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Part {
+    Table(String),
+    Column(String),
     /// An index, a trigger or a view.
-    Optional(String),
-    /// The definition of an object, which shows its types and constraints.
-    Text(String),
+    Other {
+        kind: String,
+        name: String,
+    },
 }
 
-/// The result of comparing a database with the schemas.
-pub(crate) struct Fit {
-    /// The numbers of migrations that it may have, in order. There are several if a migration changes only rows.
-    pub(crate) counts: Vec<usize>,
-    /// The first table or column that it lacks for the declared number.
-    pub(crate) lacked: Option<String>,
+/// A fact that contradicts the count of a database.
+pub(crate) enum Difference<'a> {
+    Lacks(&'a Part),
+    /// A migration within the count drops the part.
+    Keeps(&'a Part),
+    /// The part appears only at this later count.
+    HasEarly(&'a Part, usize),
 }
 
 impl Schemas {
-    /// Adds the schema that `sql` has now as the next one.
+    /// Adds the schema that `sql` has after the next migration.
     pub(crate) fn add(&mut self, sql: &Connection) -> Result<(), Error> {
-        for part in parts_of(sql)? {
-            self.parts.entry(part).or_default().push(self.known);
+        let parts = parts_of(sql)?;
+        for part in &parts {
+            self.changes.entry(part.clone()).or_default();
         }
-        self.known += 1;
+
+        self.count_max += 1;
+        for (part, changes) in &mut self.changes {
+            if parts.contains(part) == exists_after(changes) {
+                continue;
+            }
+            changes.push(self.count_max);
+            if part.holds_data() {
+                self.table_changes.insert(self.count_max);
+            }
+        }
         Ok(())
     }
 
-    /// `None` if the schema after the `declared` number of migrations is unknown.
-    pub(crate) fn fit(&self, sql: &Connection, declared: usize) -> Result<Option<Fit>, Error> {
-        if declared >= self.known {
-            return Ok(None);
+    /// Compares the parts of a database with those after `count` migrations. There is no difference from an unknown schema.
+    pub(crate) fn differences(&self, found: &BTreeSet<Part>, count: usize) -> Vec<Difference<'_>> {
+        if count > self.count_max {
+            return Vec::new();
         }
 
-        let found = parts_of(sql)?;
-        let differences = |count: usize| {
-            let found = &found;
-            self.parts
-                .iter()
-                .filter(move |(part, counts)| {
-                    found.contains(*part) != counts.binary_search(&count).is_ok()
-                })
-                .map(|(part, _)| part)
-        };
-        let distance = |count: usize| differences(count).map(Part::weight).sum::<usize>();
-        let lacked = |count: usize| {
-            differences(count).find_map(|part| match part {
-                Part::Required(name) if !found.contains(part) => Some(name.clone()),
-                _ => None,
-            })
-        };
+        // People add and drop indexes by hand. So other parts count only for the migrations that tables and columns cannot tell apart.
+        let before = self.table_changes.range(..=count).next_back();
+        let after = self.table_changes.range(count + 1..).next();
+        let alike = before.map_or(0, |at| at + 1)..after.map_or(usize::MAX, |at| *at);
 
-        // The declared number is a statement of the user. Any other one needs exactly its tables and columns.
-        let is_possible = |count: usize| {
-            if count == declared {
-                lacked(count).is_none()
-            } else {
-                !differences(count).any(|part| matches!(part, Part::Required(_)))
+        let mut differences = Vec::new();
+        for (part, changes) in &self.changes {
+            let (past, future) = changes.split_at(changes.partition_point(|at| *at <= count));
+            if found.contains(part) == exists_after(past) {
+                continue;
             }
-        };
 
-        let least = (0..self.known).map(distance).min();
-        let counts = (0..self.known)
-            .filter(|count| Some(distance(*count)) == least && is_possible(*count))
-            .collect();
-        Ok(Some(Fit {
-            counts,
-            lacked: lacked(declared),
-        }))
+            let (difference, at) = match future.first() {
+                _ if exists_after(past) => (Difference::Lacks(part), past.last()),
+                Some(at) => (Difference::HasEarly(part, *at), Some(at)),
+                None => (Difference::Keeps(part), past.last()),
+            };
+            if part.holds_data() || at.is_some_and(|at| alike.contains(at)) {
+                differences.push(difference);
+            }
+        }
+        differences
+    }
+
+    /// The counts without any difference. There are several if a migration changes only rows.
+    pub(crate) fn matches(&self, found: &BTreeSet<Part>) -> Vec<usize> {
+        (0..=self.count_max)
+            .filter(|count| self.differences(found, *count).is_empty())
+            .collect()
     }
 }
 
 impl Part {
-    /// An object with a different spelling is nearer than a missing one.
-    fn weight(&self) -> usize {
+    fn holds_data(&self) -> bool {
+        matches!(self, Self::Table(_) | Self::Column(_))
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Required(_) | Self::Optional(_) => 2,
-            Self::Text(_) => 1,
+            Self::Table(name) => write!(f, "the table {name}"),
+            Self::Column(name) => write!(f, "the column {name}"),
+            Self::Other { kind, name } => write!(f, "the {kind} {name}"),
         }
     }
 }
 
-fn parts_of(sql: &Connection) -> Result<BTreeSet<Part>, Error> {
-    const OBJECTS: &str = "SELECT type, name, sql FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '_raft*'";
+impl fmt::Display for Difference<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lacks(part) => write!(f, "lacks {part}"),
+            Self::Keeps(part) => write!(f, "still has {part}"),
+            Self::HasEarly(part, _) => write!(f, "already has {part}"),
+        }
+    }
+}
+
+pub(crate) fn parts_of(sql: &Connection) -> Result<BTreeSet<Part>, Error> {
+    const OBJECTS: &str = "SELECT type, name FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*' AND name NOT GLOB '_raft*'";
 
     let mut parts = BTreeSet::new();
     for object in sql.prepare(OBJECTS)?.query_map([], |row| row.try_into())? {
-        let (kind, name, definition): (String, String, String) = object?;
+        let (kind, name): (String, String) = object?;
         let name = name.to_ascii_lowercase();
-        let text: String = calls::tokens(&definition).map(|(_, token)| token).collect();
-        parts.insert(Part::Text(text.to_ascii_lowercase()));
-
         if kind != "table" {
-            parts.insert(Part::Optional(name));
+            parts.insert(Part::Other { kind, name });
             continue;
         }
 
-        parts.insert(Part::Required(format!("the table {name}")));
         sql.pragma(None, "table_xinfo", &name, |column| {
             let column = column.get::<_, String>("name")?.to_ascii_lowercase();
-            parts.insert(Part::Required(format!("the column {name}.{column}")));
+            parts.insert(Part::Column(format!("{name}.{column}")));
             Ok(())
         })?;
+        parts.insert(Part::Table(name));
     }
     Ok(parts)
+}
+
+fn exists_after(changes: &[usize]) -> bool {
+    changes.len() % 2 == 1
 }

@@ -36,6 +36,11 @@ impl Script {
         self.number == other.number && self.checksum == other.checksum
     }
 
+    /// Whether it only keeps its number in use.
+    pub(super) fn is_blank(&self) -> bool {
+        self.sql.trim().is_empty()
+    }
+
     /// The part that the history records.
     pub(crate) fn without_sql(&self) -> Self {
         Self {

@@ -27,8 +27,7 @@ pub(super) fn check_writable(sql: Connection, options: &Options) -> Result<(), E
 }
 
 fn try_writes(runner: &mut Runner) -> Result<(), Error> {
-    const ADVICE: &str =
-        "if the file has a migration already, declare that with `Migrations::baseline`";
+    const ADVICE: &str = "if the file has a migration already, list that in the table of its tool, or without such a table declare it with `Migrations::baseline`";
 
     let moment = Moment::now()?;
     runner

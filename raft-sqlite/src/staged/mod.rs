@@ -3,7 +3,7 @@
 pub(crate) mod compact;
 mod import;
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::Read;
 
 use raft_core::checkpoint::{ScratchDirectory, ScratchFile};
@@ -24,6 +24,27 @@ struct Loaded {
     is_import: bool,
 }
 
+/// Adds the history of migrations to an import. Only the leader does this, so members with any program get the same state.
+///
+/// The file has no name any more, so closing it frees its space.
+pub(crate) fn with_history(
+    scratch: &ScratchDirectory,
+    options: &Options,
+    from: &mut dyn Read,
+) -> Result<File, Error> {
+    let staged = scratch.copy_of(from)?;
+
+    // Any other bytes may be a snapshot that begins with its sessions. The trial judges them.
+    if read_magic(&mut File::open(staged.path())?)? {
+        let Loaded { sql, is_import } = open(&staged, options)?;
+        if is_import {
+            check::replicable(&sql, options)?;
+            baseline::record_import(&sql, options)?;
+        }
+    }
+    Ok(File::open(staged.path())?)
+}
+
 /// Shows that `from` can become the state, and leaves nothing behind.
 pub(crate) fn try_out(
     scratch: &ScratchDirectory,
@@ -36,7 +57,8 @@ pub(crate) fn try_out(
 
     // A backup must always be restorable, also if a command could not write to one of its tables.
     if is_import {
-        baseline::check_import(&sql, staged.path(), options)?;
+        // The file lacks its history if the leader has no migrations, or runs a release through 0.1.5.
+        baseline::record_import(&sql, options)?;
         import::check_writable(sql, options)?;
     }
     Ok(())
@@ -64,9 +86,7 @@ pub(crate) fn prepare(
 }
 
 fn copy(scratch: &ScratchDirectory, from: &mut dyn Read) -> Result<ScratchFile, Error> {
-    let mut magic = Vec::new();
-    from.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
-    if magic != MAGIC {
+    if !read_magic(from)? {
         return Err(Error::rejected(
             "it is not a SQLite database: decompress or decrypt it, and load a SQL dump with sqlite3",
         ));
@@ -74,8 +94,27 @@ fn copy(scratch: &ScratchDirectory, from: &mut dyn Read) -> Result<ScratchFile, 
     Ok(scratch.copy_of(&mut MAGIC.chain(from))?)
 }
 
+/// Whether `from` begins as a SQLite database does.
+fn read_magic(from: &mut dyn Read) -> Result<bool, Error> {
+    let mut magic = Vec::new();
+    from.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+    Ok(magic == MAGIC)
+}
+
 /// Opens and checks the file, and gives it an empty table of records.
 fn load(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
+    let loaded = open(staged, options)?;
+
+    records::create(&loaded.sql)?;
+    // A connection caches statistics, so after a change of them a node that has restarted would plan differently.
+    loaded.sql.execute_batch(
+        "DELETE FROM _raft; DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4",
+    )?;
+    Ok(loaded)
+}
+
+/// Opens the file, and checks that it is intact.
+fn open(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
     let sql = connection::for_writes(staged.path(), options, Dialect::Stamped)?;
     // A crash discards this file, and it is fsynced before it counts.
     sql.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY")?;
@@ -90,10 +129,5 @@ fn load(staged: &ScratchFile, options: &Options) -> Result<Loaded, Error> {
     check::integrity(&sql)?;
 
     let is_import = !sql.table_exists(None, "_raft")?;
-    records::create(&sql)?;
-    // A connection caches statistics, so after a change of them a node that has restarted would plan differently.
-    sql.execute_batch(
-        "DELETE FROM _raft; DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4",
-    )?;
     Ok(Loaded { sql, is_import })
 }

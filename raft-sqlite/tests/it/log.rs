@@ -1,20 +1,20 @@
 //! A log without nodes, to which members with different programs propose real entries.
 
-use std::sync::Arc;
+use std::io::Read as _;
 
 use raft_conformance::directory;
 use raft_core::id::{LogId, LogIndex, Term};
-use raft_core::internal::stamps::{Envelope, Stamper};
+use raft_core::internal::stamps::{Envelope, rewrite_import, stamper_in};
 use raft_core::time::ClusterTime;
-use raft_core::typed::DurableStateMachine as _;
-use raft_core::{Committed, StateMachine as _, codec};
+use raft_core::{Committed, StateMachine, codec};
+use raft_sqlite::include_dir::{Dir, DirEntry, File};
 use raft_sqlite::rusqlite::functions::FunctionFlags;
 use raft_sqlite::rusqlite::vtab::series;
 use raft_sqlite::rusqlite::{self, Connection};
 use raft_sqlite::{Migrations, Options};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::fixture::{Member, encoded, meta, options};
+use crate::fixture::{Member, encoded, meta, options, written};
 
 pub(crate) struct Log {
     entries: Vec<Entry>,
@@ -26,7 +26,13 @@ pub(crate) struct Log {
 
 enum Entry {
     Payload(Vec<u8>),
-    Import(Vec<u8>),
+    Restore(Vec<u8>),
+}
+
+/// A lone or a hosted database.
+pub(crate) trait Replica {
+    fn machine(&self) -> &dyn StateMachine;
+    fn machine_mut(&mut self) -> &mut dyn StateMachine;
 }
 
 /// Begins the error of a command that was not proposed.
@@ -47,7 +53,7 @@ impl Log {
     }
 
     /// Does what a node does with a command. Only `member` applies the entries.
-    pub(crate) fn propose(&mut self, member: &mut Member, script: &str) -> Result<(), String> {
+    pub(crate) fn propose(&mut self, member: &mut dyn Replica, script: &str) -> Result<(), String> {
         self.catch_up(member).unwrap();
         while let Some(entry) = self.next_preparation(member) {
             assert!(entry.len() <= self.entry_bytes_max);
@@ -55,61 +61,117 @@ impl Log {
         }
 
         let payload = encoded(script);
-        if let Some(reason) = stamper(member).objection(&payload) {
+        let versions = member.machine().command_versions();
+        let stamper = stamper_in(&versions).unwrap();
+        if let Some(reason) = stamper.objection(&payload) {
             return Err(format!("{UNAVAILABLE}{reason}"));
         }
         let entry = Envelope::Stamped {
-            stamp: &stamper(member).stamp_in(self.format).unwrap(),
+            stamp: &stamper.stamp_in(self.format).unwrap(),
             payload: &payload,
         }
         .encode();
         codec::decode("response", &self.append(member, entry.into())).unwrap()
     }
 
-    pub(crate) fn next_preparation(&self, member: &Member) -> Option<Vec<u8>> {
-        let stamper = stamper(member);
+    pub(crate) fn next_preparation(&self, member: &dyn Replica) -> Option<Vec<u8>> {
+        let versions = member.machine().command_versions();
+        let stamper = stamper_in(&versions).unwrap();
         let next = stamper.next_preparation_in(self.format, self.entry_bytes_max);
         let preparation = self.runtime.block_on(next).unwrap()?;
         Some(Envelope::Preparation(&preparation).encode().into())
     }
 
     /// Returns the response of `member`, which must have all earlier entries.
-    pub(crate) fn append(&mut self, member: &mut Member, payload: Vec<u8>) -> Vec<u8> {
+    pub(crate) fn append(&mut self, member: &mut dyn Replica, payload: Vec<u8>) -> Vec<u8> {
         let entry = committed(self.entries.len(), &payload);
         self.entries.push(Entry::Payload(payload));
-        member.machine.apply(&[entry]).unwrap().remove(0).into()
+        member
+            .machine_mut()
+            .apply(&[entry])
+            .unwrap()
+            .remove(0)
+            .into()
     }
 
-    /// Adds the file to the log if `member` accepts it.
-    pub(crate) fn import(&mut self, member: &Member, file: Vec<u8>) -> Result<(), String> {
-        member.check(&file).map_err(|error| error.to_string())?;
-        self.entries.push(Entry::Import(file));
+    /// Does what a leader does with a raw file.
+    pub(crate) fn import(&mut self, member: &dyn Replica, mut file: Vec<u8>) -> Result<(), String> {
+        let check = member.machine().restore_check().unwrap();
+        let rewritten = rewrite_import(&check, &mut file.as_slice());
+
+        if let Some(mut rewritten) = rewritten.map_err(|error| error.to_string())? {
+            file.clear();
+            rewritten.read_to_end(&mut file).unwrap();
+        }
+        self.restore(member, file)
+    }
+
+    /// Adds the file to the log as it is, if `member` accepts it. Releases through 0.1.5 did that with an import too.
+    pub(crate) fn restore(&mut self, member: &dyn Replica, file: Vec<u8>) -> Result<(), String> {
+        let check = member.machine().restore_check().unwrap();
+        let checked = check.check(&meta(&file), &mut file.as_slice());
+        checked.map_err(|error| error.to_string())?;
+
+        self.entries.push(Entry::Restore(file));
         Ok(())
     }
 
+    /// The state after the last entry.
+    pub(crate) fn snapshot(&self, member: &mut dyn Replica) -> Vec<u8> {
+        self.catch_up(member).unwrap();
+        written(member.machine_mut().snapshot().unwrap()).unwrap()
+    }
+
+    /// Gives `member` the state after the last entry.
+    pub(crate) fn install(&self, member: &mut dyn Replica, snapshot: &[u8]) {
+        restore_at(self.entries.len() - 1, member, snapshot).unwrap();
+    }
+
     /// Applies as much as possible in each batch. After an error, the member must be started again.
-    pub(crate) fn catch_up(&self, member: &mut Member) -> Result<(), String> {
-        let applied = member.machine.last_applied().map_or(0, |id| id.index.get());
+    pub(crate) fn catch_up(&self, member: &mut dyn Replica) -> Result<(), String> {
+        let applied = member
+            .machine()
+            .last_applied()
+            .map_or(0, |id| id.index.get());
         let mut batch = Vec::new();
 
         let missing = self.entries.iter().enumerate();
         for (position, entry) in missing.skip(applied.try_into().unwrap()) {
             match entry {
                 Entry::Payload(payload) => batch.push(committed(position, payload)),
-                Entry::Import(file) => {
+                Entry::Restore(file) => {
                     // As a snapshot does, it takes the place of the earlier entries.
                     batch.clear();
-                    let mut meta = meta(file);
-                    meta.header.last.id = committed(position, &[]).id;
-                    let restored = member.machine.restore(&meta, &mut file.as_slice());
-                    restored.map_err(|error| error.to_string())?;
+                    restore_at(position, member, file)?;
                 }
             }
         }
 
-        let applied = member.machine.apply(&batch);
+        let applied = member.machine_mut().apply(&batch);
         applied.map(drop).map_err(|error| error.to_string())
     }
+}
+
+impl Replica for Member {
+    fn machine(&self) -> &dyn StateMachine {
+        &self.machine
+    }
+
+    fn machine_mut(&mut self) -> &mut dyn StateMachine {
+        &mut self.machine
+    }
+}
+
+/// A program whose folder of migrations has files with these names and texts.
+pub(crate) fn program_with_folder(files: &[(impl AsRef<str>, impl AsRef<str>)]) -> Options {
+    let files: Vec<_> = files
+        .iter()
+        .map(|(name, text)| DirEntry::File(File::new(name.as_ref(), text.as_ref().as_bytes())))
+        .collect();
+
+    let mut options = options();
+    options.migrations = Migrations::from_folder(&Dir::new("", &files)).unwrap();
+    options
 }
 
 /// A program with these migrations, and without extensions.
@@ -143,12 +205,16 @@ pub(crate) fn restart(member: Member, options: Options) -> Member {
 
 /// A database rejects commands until a node has asked for its stamper.
 fn with_node(member: Member) -> Member {
-    stamper(&member);
+    member.machine.command_versions();
     member
 }
 
-fn stamper(member: &Member) -> Arc<dyn Stamper> {
-    member.machine.machine().machine().stamper().unwrap()
+fn restore_at(position: usize, member: &mut dyn Replica, mut file: &[u8]) -> Result<(), String> {
+    let mut meta = meta(file);
+    meta.header.last.id = committed(position, &[]).id;
+
+    let restored = member.machine_mut().restore(&meta, &mut file);
+    restored.map_err(|error| error.to_string())
 }
 
 fn committed(position: usize, payload: &[u8]) -> Committed {

@@ -5,7 +5,7 @@ use raft_sqlite::include_dir::{Dir, DirEntry, File};
 use raft_sqlite::{Migrations, migrations};
 
 use crate::fixture::{Member, REPAIR, SUM, foreign_file, options, stamping};
-use crate::log::{Log, UNAVAILABLE, program, restart, start};
+use crate::log::{Log, UNAVAILABLE, program, program_with_folder, restart, start};
 
 const HISTORY: &str = "SELECT group_concat(number) FROM _raft_migrations";
 const FAMILY: &str = "CREATE TABLE parents(id INTEGER PRIMARY KEY); CREATE TABLE children(parent REFERENCES parents ON DELETE CASCADE);
@@ -142,10 +142,6 @@ fn an_invalid_folder_is_rejected_with_the_reason() {
         (["notes.txt", "1_a.down.sql"], "no .sql file"),
         (["1_a.sql", "seed.sql"], "seed.sql: the name"),
         (["1_a.sql", "01_b.sql"], "the same number"),
-        (["1_a.sql", "2_b.go"], "2_b.go: this looks like"),
-        (["V1__a.sql", "V2__b.rs"], "V2__b.rs: this looks like"),
-        (["1_a.sql", "2_b/migration.ts"], "migration.ts: this looks"),
-        (["1_a.sql", "old/2_b/up.sql"], "up.sql: this looks like"),
     ] {
         let files = names.map(|name| DirEntry::File(File::new(name, b"")));
         let error = Migrations::from_folder(&Dir::new("", &files)).unwrap_err();
@@ -171,9 +167,41 @@ fn every_script_of_a_folder_runs_and_its_other_files_do_not() {
     member.run("SELECT 1");
     assert_eq!(member.text(HISTORY), "1,2,3");
 
-    let files = [DirEntry::File(File::new("1_a.sql", b"-- +goose ENVSUB ON"))];
+    let files = [DirEntry::File(File::new(
+        "1_a.sql",
+        b"-- +goose ENVSUB ON\n-- +goose Down",
+    ))];
     let error = Migrations::from_folder(&Dir::new("", &files)).unwrap_err();
     assert!(error.to_string().contains("environment"), "{error}");
+}
+
+#[test]
+fn a_folder_that_release_0_1_4_accepted_only_gets_a_warning() {
+    for (names, text, history) in [
+        ("2_b.sql.disabled", "invalid", "1"),
+        ("2_b.go", "invalid", "1"),
+        ("V2__b.rs", "invalid", "1"),
+        ("2_b/migration.ts", "invalid", "1"),
+        ("old/2_b/up.sql", "invalid", "1"),
+        ("seed.SQL", "invalid", "1"),
+        ("1_copy.SQL", "invalid", "1"),
+        ("2_b.SQL 2_c.SQL", "invalid", "1"),
+        ("2_b.sql", "-- +goose ENVSUB ON", "1,2"),
+    ] {
+        let mut files = Vec::from_iter(names.split(' ').map(|name| (name, text)));
+        files.push(("1_a.sql", FAMILY));
+        let options = program_with_folder(&files);
+
+        let warning = format!("{} in the folder", files[0].0);
+        let is_unlogged = || format!("{:?}", options.migrations).contains(&warning);
+        assert!(is_unlogged(), "{names}");
+
+        let mut member = start(options.clone());
+        assert!(!is_unlogged(), "{names}");
+
+        Log::new().propose(&mut member, "SELECT 1").unwrap();
+        assert_eq!(member.text(HISTORY), history, "{names}");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_conformance::directory;
 use raft_core::id::{LogId, LogIndex, Term};
-use raft_core::node::{BackupDescription, Outcome, ProposeError, ProposeOptions};
+use raft_core::node::{BackupDescription, Outcome, ProposeError, ProposeOptions, RestoreError};
 use raft_core::sessions::{Sessions, machine_command};
 use raft_core::time::ClusterTime;
 use raft_core::typed::Durable;
@@ -17,12 +17,13 @@ use raft_test_support::{Book, Cluster, cluster_test, known_leader, soon, succeed
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::fixture::{Member, REPAIR, Script, encoded, foreign_file, number, options};
+use crate::fixture::{Machine, Member, REPAIR, Script, encoded, foreign_file, number, options};
 use crate::log::{Log, extended, start};
 
 const CREATE: &str = "CREATE TABLE t(n, at DEFAULT (unixepoch()), token DEFAULT (random()))";
 const UNIQUE: &str = "CREATE UNIQUE INDEX by_n ON t(n)";
 const INSERT: &str = "INSERT INTO t(n) VALUES (1)";
+const RECORDED: &str = "SELECT count(*) FROM _raft_migrations";
 const WITHIN: Duration = Duration::from_secs(60);
 
 struct Members {
@@ -46,20 +47,29 @@ impl Members {
     }
 
     async fn restart(&mut self, id: u64, migrations: &[&str]) {
+        self.restart_with(id, Migrations::from_list(migrations))
+            .await;
+    }
+
+    async fn restart_with(&mut self, id: u64, migrations: Migrations) {
         if self.cluster.members.contains_key(&id) {
             self.cluster.stop_node(id).await;
         }
 
+        let machine = self.open(id, migrations);
+        self.cluster
+            .start_by(id, |cluster, _| cluster.builder(id, machine))
+            .await;
+    }
+
+    fn open(&mut self, id: u64, migrations: Migrations) -> Machine {
         let mut options = options();
-        options.migrations = Migrations::from_list(migrations);
+        options.migrations = migrations;
         let database =
             Database::<Script>::open(self.place.path().join(id.to_string()), options).unwrap();
         self.readers.insert(id, database.reader());
 
-        let machine = Durable::open(database).unwrap();
-        self.cluster
-            .start_by(id, |cluster, _| cluster.builder(id, machine))
-            .await;
+        Durable::open(database).unwrap()
     }
 
     /// Waits until the member follows a running leader, and has all its commands.
@@ -176,6 +186,57 @@ async fn a_restored_database_is_migrated_again() {
         .await
         .unwrap();
     assert_eq!(members.number(1, "SELECT count(*) FROM t").await, 0);
+}
+
+#[cluster_test(start_paused = true)]
+async fn an_import_gets_the_leaders_baseline_on_every_member() {
+    let mut members = Members::start(0, &[]).await;
+    for id in 1..=3_u8 {
+        let migrations = Migrations::from_list([CREATE, INSERT, INSERT]);
+        members
+            .restart_with(id.into(), migrations.baseline(id.into()))
+            .await;
+    }
+    members.run(1, INSERT).await.unwrap();
+
+    let file = foreign_file(CREATE);
+    let description = BackupDescription::of_raw(file.as_slice(), LogIndex::new(20)).unwrap();
+    let leader = known_leader(members.cluster.node(1)).await.get();
+    let node = members.cluster.node(leader);
+
+    // The checksum of the rewritten file must not hide a fault of the upload.
+    let changed = Cursor::new(foreign_file(&format!("{CREATE}; {INSERT}")));
+    let result = soon(node.restore_backup(description.clone(), changed)).await;
+    assert!(matches!(result, Err(RestoreError::Data(_))), "{result:?}");
+
+    succeeds(node.restore_backup(description, Cursor::new(file))).await;
+    for id in 1..=3 {
+        assert_eq!(members.number(id, RECORDED).await.unsigned_abs(), leader);
+    }
+}
+
+#[cluster_test(start_paused = true, lone = "a hosted group has no initial state")]
+async fn an_import_as_the_initial_state_gets_its_history_too() {
+    let mut members = Members::start(0, &[]).await;
+    let file = foreign_file(&format!("PRAGMA journal_mode = WAL; {CREATE}"));
+
+    for id in 1..=3 {
+        let machine = members.open(id, Migrations::from_list([CREATE, INSERT]).baseline(1));
+        let description = BackupDescription::of_raw(file.as_slice(), LogIndex::new(20)).unwrap();
+        let meta = description.into_meta_for(&machine).unwrap();
+        let data = Cursor::new(file.clone());
+
+        members
+            .cluster
+            .start_by(id, |cluster, _| {
+                cluster.builder(id, machine).initial_state(meta, data)
+            })
+            .await;
+    }
+
+    for id in 1..=3 {
+        assert_eq!(members.number(id, RECORDED).await, 1);
+    }
 }
 
 #[cluster_test(start_paused = true)]

@@ -3,7 +3,7 @@
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_pcg::Pcg64;
 
-pub(super) struct Generator(Pcg64);
+pub(crate) struct Generator(Pcg64);
 
 /// In these templates `{a|b}` is a choice, `#` a digit, `$` a word, and `@` a value.
 const SCHEMA: &str = "
@@ -58,11 +58,11 @@ const WORD: &str = "{tea|teas|milk|sugar|lemon|größe}";
 const VALUE: &str = "{#|#.5|NULL|'$'|x'0#'|'NOW'|'202#-01-31'|date('now', '+# months', 'weekday 3')|julianday('now')|strftime('%j %f', 'now', '-#.25 seconds')}";
 
 impl Generator {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(Pcg64::seed_from_u64(seed))
     }
 
-    pub(super) fn below(&mut self, bound: usize) -> usize {
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0.next_u32() as usize % bound
     }
 

@@ -1,6 +1,6 @@
 //! Three members with different batches, restarts and snapshots have the results and the content of plain SQLite.
 
-mod generator;
+pub(crate) mod generator;
 mod releases;
 
 use std::path::Path;

@@ -1,0 +1,103 @@
+//! Checks the claim that a database has the effect of some scripts, by running them on an empty database.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::slice;
+
+use rusqlite::Connection;
+
+use super::migration;
+use super::runner::Runner;
+use crate::connection::{self, Dialect};
+use crate::error::Error;
+use crate::functions::moment::Moment;
+use crate::migrations::Script;
+use crate::migrations::schemas::{Difference, Schemas, parts_of};
+use crate::options::Options;
+use crate::records;
+use crate::stamp::Migration;
+
+/// A fact which shows that the database does not have exactly the scripts with these `numbers`, such as "lacks the table t".
+pub(super) fn contradiction(
+    sql: &Connection,
+    options: &Options,
+    numbers: &BTreeSet<i64>,
+) -> Result<Option<String>, Error> {
+    // The order in which the database would have them in the end.
+    let mut scripts: Vec<_> = options.migrations.scripts().iter().collect();
+    scripts.sort_by_key(|script| !numbers.contains(&script.number));
+
+    let schemas = if scripts.is_sorted_by_key(|script| script.number) {
+        schemas_in_order(options)?
+    } else {
+        &schemas_after(scripts.iter().copied(), options)?
+    };
+
+    let differences = schemas.differences(&parts_of(sql)?, numbers.len());
+    if differences.is_empty() {
+        return Ok(None);
+    }
+
+    let pending = scripts.get(numbers.len()..).unwrap_or_default();
+    let harmless_through = numbers.len() + count_repeatable(sql, options, pending)?;
+    Ok(differences
+        .iter()
+        .find(|it| !matches!(it, Difference::HasEarly(_, at) if *at <= harmless_through))
+        .map(Difference::to_string))
+}
+
+/// Each number of leading scripts that gives the schema of the database.
+pub(super) fn matching_counts(sql: &Connection, options: &Options) -> Result<Vec<usize>, Error> {
+    Ok(schemas_in_order(options)?.matches(&parts_of(sql)?))
+}
+
+/// Found once for all databases of the program.
+fn schemas_in_order(options: &Options) -> Result<&Schemas, Error> {
+    if let Some(schemas) = options.migrations.schemas.get() {
+        return Ok(schemas);
+    }
+
+    let schemas = schemas_after(options.migrations.scripts().iter(), options)?;
+    Ok(options.migrations.schemas.get_or_init(|| schemas))
+}
+
+fn schemas_after<'a>(
+    scripts: impl Iterator<Item = &'a Script>,
+    options: &Options,
+) -> Result<Schemas, Error> {
+    let sql = connection::for_writes(Path::new(":memory:"), options, Dialect::Stamped)?;
+    records::create(&sql)?;
+    let mut runner = Runner::new(sql, options, Dialect::Stamped)?;
+    runner.begin()?;
+
+    let mut schemas = Schemas::default();
+    for script in scripts {
+        let next = Migration {
+            moment: Moment::now()?,
+            script: script.clone(),
+        };
+        let outcome = runner.attempt(&|runner| migration::apply(runner, slice::from_ref(&next)))?;
+        if outcome.is_err() {
+            break;
+        }
+        schemas.add(&runner.sql)?;
+    }
+    Ok(schemas)
+}
+
+/// The number of leading scripts that may run again, as `CREATE TABLE IF NOT EXISTS` may. They succeed on a read-only connection.
+fn count_repeatable(
+    sql: &Connection,
+    options: &Options,
+    scripts: &[&Script],
+) -> Result<usize, Error> {
+    let Some(file) = sql.path() else {
+        return Ok(0);
+    };
+
+    let read_only = connection::for_reads(Path::new(file), options)?;
+    Ok(scripts
+        .iter()
+        .take_while(|script| read_only.execute_batch(&script.sql).is_ok())
+        .count())
+}
