@@ -28,6 +28,7 @@ mod host_services;
 mod host_space;
 mod http;
 mod in_a_browser;
+mod interrupted_uploads;
 mod last_backups;
 mod metrics_facade;
 mod monitoring;

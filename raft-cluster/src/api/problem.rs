@@ -127,7 +127,7 @@ impl Problem {
     }
 
     /// The request may have been carried out, or may still be.
-    fn unknown(error: &dyn Display) -> Self {
+    pub(crate) fn unknown(error: &dyn Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", error)
     }
 }
@@ -281,6 +281,11 @@ impl From<RestoreError> for Problem {
         match error {
             RestoreError::NotLeader { leader } => Self::not_leader(leader, &error),
             other if other.outcome() == Outcome::Unknown => Self::unknown(&other),
+            // The state is unchanged, and the next leader can take the same backup.
+            RestoreError::Transferring { .. } | RestoreError::LeadershipLost { .. } => {
+                Self::not_leader(None, &error)
+            }
+            RestoreError::Stopped { reason, .. } => reason.into(),
             other => Self::refused(&other),
         }
     }
@@ -291,6 +296,7 @@ mod tests {
     use axum::extract::{FromRequest as _, Request};
     use axum::http::header::ALLOW;
     use bytes::Bytes;
+    use raft_core::id::{LogId, LogIndex, Term};
 
     use super::*;
 
@@ -303,6 +309,25 @@ mod tests {
         assert_eq!(answer.status(), StatusCode::PAYLOAD_TOO_LARGE);
         let text = to_bytes(answer.into_body(), TEXT_BYTES_MAX).await.unwrap();
         assert!(str::from_utf8(&text).unwrap().contains("2 MiB"), "{text:?}");
+    }
+
+    #[test]
+    fn a_restore_that_loses_its_leader_may_be_repeated_only_before_its_last_entry() {
+        let code = |error: RestoreError| Problem::from(error).code;
+        let lost = |end| RestoreError::LeadershipLost { end };
+        let stopped = |outcome| RestoreError::Stopped {
+            reason: StopReason::Shutdown,
+            outcome,
+        };
+
+        let to = NodeId::new(2);
+        assert_eq!(code(RestoreError::Transferring { to }), "not_leader");
+        assert_eq!(code(lost(None)), "not_leader");
+        assert_eq!(code(stopped(Outcome::NeverApplied)), "stopped");
+
+        let end = LogId::new(Term::ZERO, LogIndex::new(9));
+        assert_eq!(code(lost(Some(end))), "unknown");
+        assert_eq!(code(stopped(Outcome::Unknown)), "unknown");
     }
 
     #[test]

@@ -3,6 +3,10 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
+use raft_cluster::internal::cluster::{
+    NewRestore, PendingGroup, RestoreStep, RestoreTarget, Subject,
+};
+use raft_core::id::LogId;
 use raft_core::units::HumanDuration;
 use serde_json::Value;
 
@@ -217,13 +221,28 @@ async fn a_corrupt_backup_leaves_its_group_serving() {
     assert_eq!(site.directory().report().await.restores, []);
 }
 
+#[tokio::test]
+async fn an_upload_that_loses_its_reservation_has_an_unknown_outcome() {
+    let site = Site::with_tenants(&[1], &[]).await;
+    let id = site.set("acme", "acme").await;
+    site.interrupt_restore("acme", id).await;
+
+    let directory = site.directory();
+    let restore = directory.restores().list().await.unwrap()[0].id;
+    let node = site.node(1, id);
+    let work = Box::pin(async {
+        let cancel = RestoreStep::Cancel(vec![Subject::of(id, "acme")]);
+        directory.step_restore(restore, cancel).await?;
+        Ok(LogId::default())
+    });
+    let loaded = directory.restores().load(None, &node, work).await;
+
+    assert_eq!(loaded.unwrap_err().code, "unknown");
+}
+
 impl Site {
     /// Leaves a restore that has created this group, and has not loaded its backup.
     async fn interrupt_restore(&self, name: &str, id: u64) {
-        use raft_cluster::internal::cluster::{
-            NewRestore, PendingGroup, RestoreStep, RestoreTarget, Subject,
-        };
-
         let directory = self.directory();
         directory.ready().await.unwrap();
         let new = NewRestore::new(name.to_owned(), String::new(), false);

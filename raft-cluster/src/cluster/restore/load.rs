@@ -69,11 +69,15 @@ pub(super) async fn load(
         )
         .await?;
     if term_as_leader(node)? != term {
-        return Err(try_again("the group has had an election"));
+        return Err(not_leader("the group has had an election"));
     }
 
     let entry = match select(Box::pin(upload.superseded(&current)), work).await {
-        Either::Left(_) => return Err(try_again("the upload was cancelled or superseded")),
+        Either::Left(_) => {
+            let text =
+                "the upload was cancelled or superseded, but its backup may have become the state";
+            return Err(Problem::unknown(&text));
+        }
         Either::Right((entry, _)) => entry?,
     };
 
@@ -83,7 +87,11 @@ pub(super) async fn load(
         index: entry.index.get(),
         date: local.environment.date(),
     };
-    upload.commit(local, finish).await?;
+    upload.commit(local, finish).await.map_err(|problem| {
+        Problem::unknown(&format!(
+            "the backup is the group's state, but the group may still be reserved: {problem}"
+        ))
+    })?;
     Ok(entry)
 }
 
@@ -165,9 +173,13 @@ fn term_as_leader(node: &Node) -> Result<Term, Problem> {
     let watch = node.watch();
     let leadership = watch.borrow();
     if leadership.leader != Some(node.id()) {
-        return Err(try_again("this host does not lead the group"));
+        return Err(not_leader("this host does not lead the group"));
     }
     Ok(leadership.term)
+}
+
+fn not_leader(reason: &str) -> Problem {
+    Problem::not_leader(None, &format!("{reason}: repeat the restore"))
 }
 
 fn try_again(reason: &str) -> Problem {

@@ -179,7 +179,7 @@ impl<'a> Restores<'a> {
     /// `restore`, the group need not be reserved.
     ///
     /// # Errors
-    /// Those of `work`, and status 503 if the group is not reserved for `restore` any more.
+    /// Those of `work`, the code `not_leader` after a change of leader, and status 503 if the group is not reserved for `restore` any more.
     pub fn load(
         self,
         restore: Option<u64>,

@@ -1,6 +1,7 @@
 //! Sends requests to nodes, and finds the leader among them.
 
 mod groups;
+mod retries;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -21,8 +22,9 @@ use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
+pub(super) use self::retries::Retries;
 use super::flags::ExtraFlags;
 use super::names::Names;
 use super::response::{body, json, parse};
@@ -537,24 +539,6 @@ impl Session<'_> {
         })
     }
 
-    /// Sends a body that cannot be sent twice. It goes to the leader, or to a node that can pass it on.
-    pub(super) async fn upload<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: Body,
-    ) -> Result<T, Failure> {
-        let finds_leader = async |node: &str| {
-            // Only the leader itself, and a node that can pass requests on to it, have its report.
-            let cluster: ClusterReport = self.get(node, "/cluster").await?;
-            let failure = || Failure::new(format!("{node} does not reach the leader"));
-            cluster.leader().ok_or_else(|| Miss::Elsewhere(failure()))?;
-            Ok(node.to_owned())
-        };
-        let node = self.at_the_leader(finds_leader).await?;
-        let answer = self.change(&node, Request::post(path), body).await;
-        answer.map_err(Miss::failure)
-    }
-
     /// Lets `receive` read the answer of the first node that gives one. Fails if that node freezes meanwhile.
     pub(super) async fn download<T>(
         &self,
@@ -609,7 +593,8 @@ impl Session<'_> {
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
-    async fn get<T: DeserializeOwned>(&self, node: &str, path: &str) -> Answer<T> {
+    /// As [`Self::look`], and tells whether a different node may answer.
+    pub(super) async fn get<T: DeserializeOwned>(&self, node: &str, path: &str) -> Answer<T> {
         parse(node, &self.get_body(node, path).await?).map_err(Miss::Elsewhere)
     }
 
@@ -658,10 +643,18 @@ impl Session<'_> {
 
     async fn at_the_leader<T>(
         &self,
+        act: impl AsyncFnMut(&str) -> Answer<T>,
+    ) -> Result<T, Failure> {
+        let retries = Retries::within(self.wait_max());
+        self.at_the_leader_with(retries, act).await
+    }
+
+    /// Tries `act` at one node after the other, for as long as it has no effect. A round of all nodes counts as one attempt.
+    pub(super) async fn at_the_leader_with<T>(
+        &self,
+        mut retries: Retries,
         mut act: impl AsyncFnMut(&str) -> Answer<T>,
     ) -> Result<T, Failure> {
-        let began = Instant::now();
-        let within = self.wait_max();
         loop {
             let mut last = None;
             let mut no_replica = None;
@@ -676,7 +669,7 @@ impl Session<'_> {
             if let Some(failure) = no_replica.filter(|_| last.is_none()) {
                 return Err(failure);
             }
-            if began.elapsed() >= within {
+            if !retries.admit_next() {
                 let last = last.map_or(String::new(), |last| format!(" ({last})"));
                 return Err(Failure::new(format!(
                     "nothing was done: none of these nodes leads, or its leader is not ready{last}"

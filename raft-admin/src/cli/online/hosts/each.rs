@@ -4,21 +4,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::fleet::Fleet;
 use super::inventory::{Group, Inventory, Leader};
 use crate::cli::bulk::{Outcome, Summary, Tally};
 use crate::cli::failure::Failure;
-use crate::cli::online::client::{Miss, PAUSE, Session};
+use crate::cli::online::client::{Miss, PAUSE, Retries, Session};
 
 /// A [transient](Miss::is_transient) error makes the group wait for the next round. Any other one is final.
 pub(crate) type Attempt = Result<Outcome, Miss>;
 
 /// A shorter wait, such as for an election, is not worth a message.
 pub(crate) const TELL_AFTER: Duration = Duration::from_secs(3);
-/// One round may last longer than the timeout.
-const ATTEMPTS_MIN: usize = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Runs the idempotent `step` until each group has an outcome.
@@ -35,8 +33,7 @@ pub(crate) async fn for_each<T>(
     let pending = groups.into_iter().map(|(id, item)| Pending {
         id,
         item,
-        attempts: 0,
-        waits_since: None,
+        retries: Retries::of_long_work(session.wait_max()),
     });
     let mut pending = Vec::from_iter(pending);
     let mut newer_fleet = None;
@@ -46,7 +43,7 @@ pub(crate) async fn for_each<T>(
         let fleet = newer_fleet.as_ref().unwrap_or(fleet);
         let attempts = stream::iter(pending).map(async |group| {
             let attempt = Box::pin(step(fleet, &group.item)).await;
-            group.after(attempt, tally, session.wait_max())
+            group.after(attempt, tally)
         });
         let left: Vec<_> = attempts
             .buffer_unordered(session.overrides().concurrency())
@@ -102,20 +99,15 @@ pub(crate) async fn at_leaders(
 struct Pending<T> {
     id: u64,
     item: T,
-    attempts: usize,
-    waits_since: Option<Instant>,
+    retries: Retries,
 }
 
 impl<T> Pending<T> {
     /// Records the outcome, or returns the group for the next round.
-    fn after(mut self, attempt: Attempt, tally: &Tally, wait_max: Duration) -> Option<Self> {
-        self.attempts += 1;
-        let waited = self.waits_since.get_or_insert_with(Instant::now).elapsed();
+    fn after(mut self, attempt: Attempt, tally: &Tally) -> Option<Self> {
         match attempt {
-            Err(miss)
-                if miss.is_transient() && (waited < wait_max || self.attempts < ATTEMPTS_MIN) =>
-            {
-                if waited >= TELL_AFTER {
+            Err(miss) if miss.is_transient() && self.retries.admit_next() => {
+                if self.retries.waited() >= TELL_AFTER {
                     tally.waits(self.id, &miss.failure().to_string());
                 }
                 Some(self)
@@ -130,6 +122,8 @@ impl<T> Pending<T> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
     use crate::cli::online::client::{AdminClient, ClientProof};
 

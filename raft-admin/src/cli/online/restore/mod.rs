@@ -12,6 +12,7 @@ mod readiness;
 mod reservations;
 mod stopped;
 mod unreserved;
+mod upload;
 mod work;
 
 use std::io::{self, BufReader};
@@ -84,8 +85,15 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let stream = BackupStream::new(&header, None, data).or_fail(cannot)?;
 
     let bar = progress_of_bytes("sending the backup", stream.length);
-    let body = body_of(stream.pieces, &bar);
+    let mut unsent = Some(body_of(stream.pieces, &bar));
     let read_again = || {
+        if !is_regular_file(file) {
+            return Err(Failure::new(format!(
+                "{}: its leader has changed, and a pipe cannot be read again. Repeat the command",
+                cannot()
+            )));
+        }
+
         let mut data = BufReader::new(BackupInput::open(file).or_fail(cannot)?);
         if raw_above.is_none() {
             Header::read(&mut data).or_fail(cannot)?;
@@ -96,14 +104,24 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
 
     let upload = Box::pin(async {
         // A group is replaced only for a file that has been verified.
-        if file.is_file()
+        if is_regular_file(file)
             && let Some(group) = stopped::find(session).await
         {
             return stopped::replace(session, &group, file, &read_again).await;
         }
-        session.upload("/restore", body).await
+
+        let read = async || match unsent.take() {
+            Some(body) => Ok(body),
+            None => read_again(),
+        };
+        upload::to_leader(session, read).await
     });
     follow(session, &bar, upload).await
+}
+
+/// Whether the input can be read again, unlike a pipe.
+fn is_regular_file(file: &Path) -> bool {
+    !is_standard_stream(file) && file.is_file()
 }
 
 /// The index above which the log continues after a raw snapshot. `None` if the file is a backup.
@@ -160,9 +178,7 @@ async fn describe(
     };
     lines.extend(difference.map(|it| format!("warning: the backup is of a different group: {it}")));
 
-    // A pipe cannot be read again.
-    if !is_standard_stream(file)
-        && file.is_file()
+    if is_regular_file(file)
         && let Some(loader) = Loader::find(session).await
     {
         let warning = loader.warning(pieces(BackupInput::open(file)?)).await;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::dropped_fields::Loader;
 use super::progress::{body_of, follow};
-use super::readiness;
+use super::{readiness, upload};
 use crate::api::now;
 use crate::backup::catalog::{
     Backup, Catalog, Choice, Depth, History, Question, Running, Wish, choose,
@@ -63,9 +63,13 @@ pub(super) async fn restore(
         let time = in_both_zones(backup.time);
         complain(format_args!("restoring the state of {time}"));
     }
-    let file = catalog.read_as(&backup, &header).await.or_fail(cannot)?;
+
     let bar = progress_of_bytes("sending the backup", header.backup.snapshot.size);
-    let upload = Box::pin(session.upload("/restore", body_of(file, &bar)));
+    let read = async || {
+        let file = catalog.read_as(&backup, &header).await.or_fail(cannot)?;
+        Ok(body_of(file, &bar))
+    };
+    let upload = Box::pin(upload::to_leader(session, read));
     follow(session, &bar, upload).await
 }
 

@@ -5,10 +5,10 @@ use std::cell::Cell;
 use futures_util::future::join_all;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::cli::failure::Failure;
-use crate::cli::online::client::{Miss, PAUSE, Session};
+use crate::cli::online::client::{Miss, PAUSE, Retries, Session};
 use crate::cli::online::hosts::directory::DirectoryClient;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cluster::{
@@ -127,10 +127,10 @@ impl<'a> Reservations<'a> {
         &self,
         attempt: impl AsyncFn() -> Result<T, Miss>,
     ) -> Result<T, Failure> {
-        let began = Instant::now();
+        let mut retries = Retries::of_long_work(self.session.wait_max());
         loop {
             match attempt().await {
-                Err(miss) if miss.is_transient() && began.elapsed() < self.session.wait_max() => {
+                Err(miss) if miss.is_transient() && retries.admit_next() => {
                     sleep(PAUSE).await;
                 }
                 answer => return answer.map_err(Miss::failure),

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use axum::body::Body;
-use axum::extract::Request;
 
 use super::identity;
 use super::reservations::Reservations;
+use super::upload;
 use crate::api::{Changed, now};
 use crate::backup::manifest::SavedGroup;
 use crate::cli::failure::Failure;
@@ -66,9 +66,8 @@ pub(super) async fn replace(
         let successor = reservations.prepare(id, &saved.target()).await?;
         let leader = Group::of_record(&successor).leader(&hosts, &fleet).await?;
 
-        let upload = Request::post(format!("/restore?restore={id}"));
         let body = read_file().map_err(Miss::Refused)?;
-        hosts.change::<Changed>(&leader.url, upload, body).await
+        upload::attempt(&hosts, &leader.url, Some(id), body).await
     };
     let restored = reservations.retry(attempt).await.map_err(|failure| {
         Failure::new(format!(

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use axum::body::Body;
-use axum::extract::Request;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
@@ -13,7 +12,7 @@ use super::plan::Job;
 use super::readiness;
 use super::reservations::Reservations;
 use super::unreserved;
-use crate::api::Changed;
+use super::upload;
 use crate::backup::catalog::{Backup, Catalog, History, NO_BACKUP, Source};
 use crate::backup::file::Header;
 use crate::backup::manifest::SavedGroup;
@@ -170,7 +169,7 @@ impl Work<'_> {
             Err(miss) => return Err(self.release(job, miss).await),
         };
 
-        let (group, route) = match self.mode {
+        let (group, restore) = match self.mode {
             Mode::DryRun => return self.describe(fleet, job, backup, header).await,
             Mode::Unreserved => {
                 let group = match job.existing {
@@ -180,7 +179,7 @@ impl Work<'_> {
                             .await?
                     }
                 };
-                (group, "/restore".to_owned())
+                (group, None)
             }
             Mode::Reserved(reservations, id) => {
                 let record = match reservations.prepare(id, &job.saved.target()).await {
@@ -190,7 +189,7 @@ impl Work<'_> {
                 if !record.is_restoring {
                     return Ok(Outcome::Done);
                 }
-                (Group::of_record(&record), format!("/restore?restore={id}"))
+                (Group::of_record(&record), Some(id))
             }
         };
 
@@ -201,10 +200,7 @@ impl Work<'_> {
             .read_as(backup, header)
             .await
             .map_err(rejected)?;
-        match session
-            .change::<Changed>(&leader.url, Request::post(route), Body::from_stream(file))
-            .await
-        {
+        match upload::attempt(session, &leader.url, restore, Body::from_stream(file)).await {
             // After a timeout, in contrast, the backup may still become the state.
             Err(Miss::Refused(failure)) if failure.problem().is_some() => {
                 Err(self.release(job, Miss::Refused(failure)).await)

@@ -1,0 +1,65 @@
+//! Sends a backup to a group's leader, and decides whether it may be sent again.
+
+use axum::body::Body;
+use axum::extract::Request;
+
+use crate::api::Changed;
+use crate::cli::failure::Failure;
+use crate::cli::online::client::{Miss, Retries, Session};
+use crate::health::ClusterReport;
+
+/// Restores the session's group, also through a change of leader. `read` gives the backup, once for each attempt.
+pub(super) async fn to_leader(
+    session: &Session<'_>,
+    mut read: impl AsyncFnMut() -> Result<Body, Failure>,
+) -> Result<Changed, Failure> {
+    let at_node = async |node: &str| {
+        // Only the leader itself, and a node that can pass requests on to it, have its report.
+        let cluster: ClusterReport = session.get(node, "/cluster").await?;
+        if cluster.leader().is_none() {
+            let text = format!("{node} does not reach the leader");
+            return Err(Miss::Elsewhere(Failure::new(text)));
+        }
+
+        let backup = read().await.map_err(Miss::Refused)?;
+        attempt(session, node, None, backup).await
+    };
+
+    let retries = Retries::of_long_work(session.wait_max());
+    session.at_the_leader_with(retries, at_node).await
+}
+
+/// Sends the backup once. `restore` is the number of the restore that has reserved the group.
+///
+/// The error is [transient](Miss::is_transient) only if a repetition cannot erase writes that followed this attempt's success.
+/// Either the attempt has certainly changed nothing, or the reservation rejects a repetition once the group serves clients.
+pub(super) async fn attempt(
+    session: &Session<'_>,
+    node: &str,
+    restore: Option<u64>,
+    backup: Body,
+) -> Result<Changed, Miss> {
+    let route = match restore {
+        Some(id) => format!("/restore?restore={id}"),
+        None => "/restore".to_owned(),
+    };
+
+    match session.change(node, Request::post(route), backup).await {
+        Err(miss) if restore.is_none() && may_have_restored(&miss) => {
+            Err(Miss::Refused(Failure::new(format!(
+                "{}. Check the group's data before you repeat the restore, which would discard any write since",
+                miss.failure()
+            ))))
+        }
+        answer => answer,
+    }
+}
+
+fn may_have_restored(miss: &Miss) -> bool {
+    match miss {
+        Miss::Unknown(_) => true,
+        // A host up to 0.1.5 also gives this code if it has loaded the backup, and has failed to record that.
+        Miss::Elsewhere(failure) => failure.problem().is_some_and(|it| it.code == "unavailable"),
+        Miss::Down(_) | Miss::NoReplica(_) | Miss::Refused(_) => false,
+    }
+}
