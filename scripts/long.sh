@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
+steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits years rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -23,6 +23,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   rocksdb      the store's tests with RocksDB compiled from source, as in a user's default build
   versions     the lone nodes and the hosts of each release are upgraded one at a time
   edits        each edit of a service in the manual goes through an upgrade, a rollback and a wiped disk
+  years        2,000 generated years of edits and 2,000 of migrations, with the seeds of today
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
   cluster      300 tenants under load: 3, 9 and 6 hosts; a zone, the directory and all machines are lost
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
@@ -108,6 +109,12 @@ step_versions() {
 
 step_edits() {
   RAFT_LONG=1 run_tests --run-ignored all --test-threads 1 -E 'test(/^edits::/)'
+}
+
+step_years() {
+  local day=$(($(date +%s) / 86400))
+  local first=$((day * 1000000000))
+  YEAR_SEEDS="$first..$((first + 2000))" run_tests -E 'test(/(^|::)year::/)'
 }
 
 step_rolling() {

@@ -6,12 +6,16 @@
 //! input, and returns an error for invalid bytes. A type that is decoded here must not contain itself,
 //! because there is no limit for the depth.
 
+pub(crate) mod variant_sum;
+
 use std::cell::Cell;
 
 use bincode::config::{Configuration, Fixint, LittleEndian};
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, DeserializeSeed};
+
+use self::variant_sum::variant_sum;
 
 /// The size of the largest encoded control value: 1 MiB.
 pub const CONTROL_BYTES_MAX: usize = 1 << 20;
@@ -47,7 +51,9 @@ pub enum CodecError {
         source: Box<bincode::error::EncodeError>,
     },
     /// A typed command was encoded, and cannot be decoded again, so it was not proposed.
-    #[error("the command cannot be decoded from its own encoding ({source}): {UNSUPPORTED}")]
+    #[error(
+        "the command cannot be decoded from its own encoding ({source}): {UNSUPPORTED}. Also {SKIPPED}"
+    )]
     UnsupportedCommand {
         /// The error of the decoder.
         source: Box<CodecError>,
@@ -61,8 +67,13 @@ pub enum CodecError {
         /// The error of the decoder.
         source: Box<CodecError>,
     },
+    /// A typed command would be decoded with a different variant, so it was not proposed.
+    #[error("the command would be decoded as a different one: {SKIPPED}")]
+    MisreadCommand,
 }
 
+const SKIPPED: &str =
+    "move each variant that has serde's `skip` or `skip_deserializing` to the end of its enum";
 const UNSUPPORTED: &str = "its type needs a self-describing format, which the codec is not. Wrap each part that has a \
     `serde_json::Value`, or serde's `skip_serializing_if`, `flatten`, `untagged` or `tag`, in `raft_service::ByName`";
 
@@ -154,11 +165,11 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T
     decode_as(what, bytes, layout())
 }
 
-/// Encodes a typed command, and makes sure that a replica can decode it. A command above
+/// Encodes a typed command, and makes sure that a replica decodes it as itself. A command above
 /// [`CONTROL_BYTES_MAX`] needs `may_be_large`; its limit is then that of the node.
 ///
 /// # Errors
-/// [`CodecError::Unencodable`] or [`CodecError::UnsupportedCommand`].
+/// [`CodecError::Unencodable`], [`CodecError::UnsupportedCommand`] or [`CodecError::MisreadCommand`].
 #[doc(hidden)]
 pub fn encode_command<T: Serialize + DeserializeOwned>(
     command: &T,
@@ -174,10 +185,22 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
         let source = bincode::error::EncodeError::OtherString(text);
         return Err(unencodable("command", source));
     }
+
     match decode_large::<T>("command", &bytes).map_err(Box::new) {
-        Ok(_) => Ok(bytes),
+        Ok(decoded) if variant_sum(&decoded) == variant_sum(command) => Ok(bytes),
+        Ok(decoded) if is_normal_form(&decoded) => Ok(bytes),
+        Ok(_) => Err(CodecError::MisreadCommand),
         Err(source) => Err(CodecError::UnsupportedCommand { source }),
     }
+}
+
+/// A type may convert a variant on purpose when it is read, and then keeps the result. After a skipped variant, each decoding
+/// moves on to the next one.
+#[cold]
+fn is_normal_form<T: Serialize + DeserializeOwned>(decoded: &T) -> bool {
+    encode_within("command", decoded, LARGE_BYTES_MAX)
+        .and_then(|bytes| decode_large::<T>("command", &bytes))
+        .is_ok_and(|again| variant_sum(&again) == variant_sum(decoded))
 }
 
 /// As [`decode`], for a typed command or response, which may be as large as an entry. A false length in a value
@@ -326,6 +349,42 @@ mod tests {
 
         let error = encode("command", &Open::default()).unwrap_err();
         assert!(error.to_string().contains("ByName"), "{error}");
+    }
+
+    #[test]
+    fn a_command_after_a_skipped_variant_is_not_encoded() {
+        #[derive(Serialize, serde::Deserialize)]
+        enum Command {
+            Open,
+            #[serde(skip_deserializing)]
+            Expire,
+            Archive,
+            Delete,
+        }
+
+        encode_command(&vec![Some(Command::Open)], false).unwrap();
+        for command in [Command::Expire, Command::Archive, Command::Delete] {
+            let error = encode_command(&vec![Some(command)], false).unwrap_err();
+            assert!(error.to_string().contains(SKIPPED), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_command_may_convert_its_variant_on_purpose() {
+        #[derive(Serialize, serde::Deserialize)]
+        #[serde(from = "Result<u8, u8>")]
+        enum Command {
+            Former(u8),
+            Current(u8),
+        }
+
+        impl From<Result<u8, u8>> for Command {
+            fn from((Ok(amount) | Err(amount)): Result<u8, u8>) -> Self {
+                Self::Current(amount)
+            }
+        }
+
+        encode_command(&Command::Former(7), false).unwrap();
     }
 
     #[test]

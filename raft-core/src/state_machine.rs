@@ -26,7 +26,7 @@ use bytes::Bytes;
 use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::membership::Membership;
-use crate::shape::TypeShape;
+use crate::shape::TypeReader;
 use crate::snapshot::SnapshotMeta;
 use crate::time::ClusterTime;
 
@@ -304,7 +304,7 @@ pub struct CommandVersions {
     /// The kind of the machine whose versions these are. Empty until a node has asked the machine.
     kind: String,
     /// Reads the shapes of the commands and of the responses. `None` if they are bytes.
-    pub(crate) shapes: Option<fn() -> [TypeShape; 2]>,
+    pub(crate) shapes: Option<fn() -> [TypeReader; 2]>,
     /// `None` unless the machine wants its commands stamped.
     pub(crate) stamping: Option<Arc<stamp::Stamping>>,
 }
@@ -357,7 +357,7 @@ impl CommandVersions {
     }
 
     /// The same versions, of a machine whose types have these shapes.
-    pub(crate) fn with_shapes(self, shapes: Option<fn() -> [TypeShape; 2]>) -> Self {
+    pub(crate) fn with_shapes(self, shapes: Option<fn() -> [TypeReader; 2]>) -> Self {
         Self { shapes, ..self }
     }
 

@@ -14,7 +14,7 @@ use raft_core::TypedStateMachine;
 use raft_core::codec::{self, CodecError};
 use raft_core::consensus::RoleName;
 use raft_core::id::Term;
-use raft_core::internal::program::decode_response;
+use raft_core::internal::program::{decode_response, hooks_of_node};
 use raft_core::node::{
     Applied, Node, Outcome, ProposeError, ProposeOptions, ReadError, ReadMode, ReadPoint,
     StopReason,
@@ -132,7 +132,7 @@ impl Replica {
     /// [`SessionError`]. Its [outcome](SessionError::outcome) says whether the command may have been applied. An occasional
     /// command has no session, so the answer to a later one does not settle that.
     pub async fn execute(&self, command: impl Into<Bytes>) -> Result<Bytes, SessionError> {
-        let command = command.into();
+        let command = hooks_of_node(self.node()).adapt(command.into());
         gather().await;
 
         let time = || self.node().estimated_time();
@@ -286,6 +286,7 @@ impl NamedRequests<'_> {
         name: Name,
         command: Bytes,
     ) -> Result<Bytes, SessionError> {
+        let command = hooks_of_node(self.replica.node()).adapt(command);
         gather().await;
         let mut executed = self.execute_at(self.now, name, &command).await;
 
@@ -410,7 +411,9 @@ pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
 ) -> Result<Bytes, Problem> {
     let rejected = |error| {
         let status = match error {
-            CodecError::UnsupportedCommand { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+            CodecError::UnsupportedCommand { .. } | CodecError::MisreadCommand => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
             _ => StatusCode::PAYLOAD_TOO_LARGE,
         };
         Problem::new(status, "refused", &error)

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use raft_admin::server::Problem;
+use raft_core::internal::program::HookSlot;
 use raft_core::internal::stamps::{Stamper, stamper_of};
 use raft_core::node::{Node, Outcome, ProposeError};
 use raft_core::sessions::{NamedLimits, SessionError};
@@ -34,6 +35,11 @@ pub(crate) struct Failed {
 }
 
 impl Submission {
+    /// Gives the command the form that it keeps in all later attempts, at any host.
+    pub(crate) fn adapt(&mut self, hooks: &HookSlot) {
+        self.command = hooks.adapt(std::mem::take(&mut self.command));
+    }
+
     /// Retries through elections for `timeout`.
     pub(crate) async fn apply(&self, replica: Replica, timeout: Duration) -> Result<Bytes, Failed> {
         let replica = replica.into_timeout(timeout);

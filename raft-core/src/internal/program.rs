@@ -8,15 +8,16 @@ use crate::node::Node;
 use crate::node::requests::request::Request;
 use crate::state_machine::CommandVersions;
 
+pub use crate::codec::variant_sum::BY_NAME;
 pub use crate::machine_error::not_understood;
 pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};
 pub use crate::shape::{
-    Comparison, Gaps, Mismatch, RealSamples, TypeReader, TypeShape, VariantId, Variants,
+    Comparison, Gaps, Mismatch, NamedPart, RealSamples, TypeReader, TypeShape, VariantId, Variants,
 };
 pub use crate::typed::node::decode_response;
 
-/// The shapes of a typed machine's commands and responses. `None` if they are bytes.
-pub fn shapes_of(machine: &CommandVersions) -> Option<[TypeShape; 2]> {
+/// The types of a typed machine's commands and responses. `None` if they are bytes.
+pub fn types_of(machine: &CommandVersions) -> Option<[TypeReader; 2]> {
     machine.shapes.map(|read| read())
 }
 

@@ -211,7 +211,7 @@ pub enum ProposeError {
         /// Whether the command may have been appended.
         outcome: Outcome,
     },
-    /// The command contains a variant of an enum that was never used, and a member may not know it yet. Start a program
+    /// The command contains a variant, or a field in `ByName`, that was never used, and a member may not know it yet. Start a program
     /// that knows it on every member, and propose it again. Only a node that `raft-service` runs checks this.
     #[error(
         "the command uses {variant}, and node {member} may not know it: start the newer program on every member first"

@@ -18,6 +18,12 @@ pub trait ProgramHooks: Send + Sync {
     /// A member has sent an announcement. Called on the event loop.
     fn hear(&self, from: NodeId, announcement: Vec<u8>);
 
+    /// Returns the same command in a form that more programs read, if there is one. Called before [`ProgramHooks::admit_to`], on the
+    /// caller's thread. A second call changes nothing.
+    fn adapt(&self, payload: Bytes) -> Bytes {
+        payload
+    }
+
     /// Called for each command of `group` before it is proposed, on the caller's thread. `None` lets it pass at once.
     ///
     /// `version` decodes the command, and returns `None` if it is unknown. `within` is the caller's time limit.
@@ -64,6 +70,16 @@ impl HookSlot {
     /// Only the first call has an effect.
     pub fn set(&self, hooks: Arc<dyn ProgramHooks>) {
         self.0.get_or_init(|| hooks);
+    }
+
+    /// See [`ProgramHooks::adapt`]. A node does this for each attempt, and the result may change between two. So do it beforehand
+    /// for a named request, whose attempts must have the same bytes.
+    #[inline]
+    pub fn adapt(&self, payload: Bytes) -> Bytes {
+        match self.get() {
+            Some(hooks) => hooks.adapt(payload),
+            None => payload,
+        }
     }
 
     pub(crate) fn get(&self) -> Option<&dyn ProgramHooks> {

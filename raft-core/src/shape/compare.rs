@@ -4,19 +4,10 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::compare_names::NameComparer;
 use super::flatten::Flat;
-use super::form::{Definition, Form, TypeShape, Variant, VariantId, Variants};
-use super::mismatch::{Edit, Mismatch};
-
-/// The result of [`TypeShape::compare`].
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct Comparison {
-    /// Empty if the program reads every stored value as it was meant. The outermost come first.
-    pub mismatches: Vec<Mismatch>,
-    /// The program's variants that stored values may contain.
-    pub used: Variants,
-}
+use super::form::{Form, TypeShape, Variant, VariantId, Variants};
+use super::mismatch::{Comparison, Edit, Mismatch};
 
 struct Comparer<'a> {
     stored: &'a TypeShape,
@@ -65,12 +56,23 @@ impl<'a> Comparer<'a> {
             let comparable = self.align(&path, &old, &new);
 
             for (old, new) in old.values.iter().zip(&new.values).take(comparable) {
-                self.compare_value(format!("{path}{}", old.path), old.form, new.form);
+                let path = format!("{path}{}", old.path);
+                if let (Some(old), Some(new)) = (old.content, new.content) {
+                    self.compare_names(path, old, new);
+                    continue;
+                }
+
+                self.compare_value(path, old.form, new.form);
+                if let Some(content) = new.content {
+                    self.assume_used(content);
+                }
             }
             for value in new.values.iter().skip(comparable) {
-                self.assume_used(value.form);
+                self.assume_used(value.content.unwrap_or(value.form));
             }
         }
+
+        self.result.used.extend(&self.result.matched);
         self.result
     }
 
@@ -94,7 +96,13 @@ impl<'a> Comparer<'a> {
         let old_opaque = old.opaque_positions();
         let new_opaque = new.opaque_positions();
         if old_opaque != new_opaque {
-            return old_opaque.into_iter().chain(new_opaque).min().unwrap_or(0);
+            let first = *old_opaque.iter().chain(&new_opaque).min().unwrap_or(&0);
+            if let Some(value) = new.values.get(first).filter(|it| it.is_undecodable)
+                && !old_opaque.contains(&first)
+            {
+                self.report(format!("{path}{}", value.path), Edit::Undecodable);
+            }
+            return first;
         }
 
         if old.values.len() != new.values.len() {
@@ -139,6 +147,16 @@ impl<'a> Comparer<'a> {
         }
     }
 
+    fn compare_names(&mut self, path: String, old: &'a Form, new: &'a Form) {
+        let comparer = NameComparer {
+            stored: self.stored,
+            stored_used: self.stored_used,
+            program: self.program,
+            result: &mut self.result,
+        };
+        comparer.compare(path, old, new);
+    }
+
     fn compare_enum(&mut self, path: &str, old_type: usize, new_type: usize) {
         if !self.seen_enums.insert((old_type, new_type)) {
             return;
@@ -159,7 +177,7 @@ impl<'a> Comparer<'a> {
             let path = format!("{path}::{}", old.name());
             match news.get(index) {
                 Some(new) => {
-                    self.result.used.insert(id_in(new_type));
+                    self.result.matched.insert(id_in(new_type));
                     self.queue_variant(path, old, new);
                 }
                 None => self.report(path, Edit::MissingVariant { index }),
@@ -202,31 +220,7 @@ impl<'a> Comparer<'a> {
 
     /// Nothing is known about the stored values at this place, so they may contain every variant within `form`.
     fn assume_used(&mut self, form: &'a Form) {
-        let mut waiting = vec![form];
-        let mut seen = BTreeSet::new();
-
-        while let Some(form) = waiting.pop() {
-            let of_type = match form {
-                Form::Option(inner) | Form::List(inner) => {
-                    waiting.push(inner);
-                    continue;
-                }
-                Form::Tuple(elements) => {
-                    waiting.extend(elements);
-                    continue;
-                }
-                Form::Type(index) if seen.insert(*index) => *index,
-                _ => continue,
-            };
-
-            if let Definition::Struct { fields, .. } = self.program.definition(of_type) {
-                waiting.extend(fields.iter().map(|field| &field.form));
-            }
-            for (index, variant) in self.program.variants_of(of_type).iter().enumerate() {
-                self.result.used.insert(VariantId { of_type, index });
-                waiting.extend(variant.fields.iter().map(|field| &field.form));
-            }
-        }
+        self.result.used.extend(self.program.variants_within(form));
     }
 
     fn report(&mut self, path: String, edit: Edit) {

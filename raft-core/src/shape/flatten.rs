@@ -18,6 +18,9 @@ pub(super) struct Value<'a> {
     pub(super) path: String,
     /// Neither a struct nor a tuple.
     pub(super) form: &'a Form,
+    /// Set if the value is a `ByName`.
+    pub(super) content: Option<&'a Form>,
+    pub(super) is_undecodable: bool,
 }
 
 pub(super) struct Label<'a> {
@@ -105,8 +108,7 @@ impl<'a> Flat<'a> {
     fn add(&mut self, form: &'a Form, path: String, depth: usize) {
         self.forms_left = self.forms_left.saturating_sub(1);
         if self.forms_left == 0 || depth > DEPTH_MAX {
-            let form = &Form::Opaque;
-            return self.values.push(Value { path, form });
+            return self.values.push(Value::new(path, &Form::Opaque));
         }
 
         match form {
@@ -116,11 +118,20 @@ impl<'a> Flat<'a> {
                 }
             }
             Form::Type(index) => match self.shape.definition(*index) {
-                Definition::Opaque => self.add(&Form::Opaque, path, depth),
+                Definition::Opaque => self.values.push(Value {
+                    is_undecodable: self.shape.undecodable.contains(index),
+                    ..Value::new(path, &Form::Opaque)
+                }),
+                Definition::Struct { .. } if self.shape.by_name.wrappers.contains_key(index) => {
+                    self.values.push(Value {
+                        content: self.shape.by_name.wrappers.get(index),
+                        ..Value::new(path, &Form::CheckedBytes)
+                    });
+                }
                 Definition::Struct { fields, .. } => self.add_fields(fields, &path, depth + 1),
-                Definition::Enum { .. } => self.values.push(Value { path, form }),
+                Definition::Enum { .. } => self.values.push(Value::new(path, form)),
             },
-            _ => self.values.push(Value { path, form }),
+            _ => self.values.push(Value::new(path, form)),
         }
     }
 
@@ -143,6 +154,17 @@ impl<'a> Flat<'a> {
                     values: values.clone(),
                 }));
             }
+        }
+    }
+}
+
+impl<'a> Value<'a> {
+    fn new(path: String, form: &'a Form) -> Self {
+        Self {
+            path,
+            form,
+            content: None,
+            is_undecodable: false,
         }
     }
 }

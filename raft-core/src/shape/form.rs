@@ -1,6 +1,6 @@
 //! The description of a type. It is stored and sent as JSON, so the names in this file are part of a format.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +10,25 @@ pub struct TypeShape {
     pub(super) root: Form,
     /// Each struct and enum once, so that a type can contain itself.
     pub(super) types: Vec<Definition>,
+    #[serde(default, skip_serializing_if = "NamedTypes::is_empty")]
+    pub(super) by_name: NamedTypes,
+    /// The opaque types that need a self-describing format, and are not in a wrapper. No value of them decodes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) undecodable: BTreeSet<usize>,
 }
 
-/// One variant of one enum in a [`TypeShape`]. It has no meaning in a different shape.
+/// The [parts in `ByName`](super::named). Release 0.1.5 ignores them, and sees each wrapper as a newtype around bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct NamedTypes {
+    /// The content of each wrapper, by the wrapper's index among the types.
+    pub(super) wrappers: BTreeMap<usize, Form>,
+    /// The types inside wrappers.
+    pub(super) types: BTreeSet<usize>,
+    /// The fields that are known to have no default.
+    pub(super) required: Variants,
+}
+
+/// One variant of one enum in a [`TypeShape`], or one field inside `ByName`. It has no meaning in a different shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct VariantId {
     pub(super) of_type: usize,
@@ -81,20 +97,81 @@ pub(super) struct Variant {
 pub(super) const DEPTH_MAX: usize = 128;
 
 impl TypeShape {
-    /// All variants of all enums in the type.
+    /// All variants of all enums in the type, and all fields inside `ByName`.
     pub fn variants(&self) -> Variants {
-        (0..self.types.len())
-            .flat_map(|of_type| {
-                (0..self.variants_of(of_type).len()).map(move |index| VariantId { of_type, index })
-            })
-            .collect()
+        self.variants_within(&self.root)
     }
 
-    /// The name of a variant for people, such as `Command::Split`.
+    pub(super) fn variants_within(&self, form: &Form) -> Variants {
+        let mut variants = Variants::new();
+        let mut waiting = vec![form];
+        let mut seen = BTreeSet::new();
+
+        while let Some(form) = waiting.pop() {
+            waiting.extend(form.parts());
+            let of_type = match form {
+                Form::Type(index) if seen.insert(*index) => *index,
+                _ => continue,
+            };
+
+            let count = self.variants_of(of_type).len() + self.named_fields_of(of_type).len();
+            variants.extend((0..count).map(|index| VariantId { of_type, index }));
+            waiting.extend(self.forms_in(of_type));
+            waiting.extend(self.by_name.wrappers.get(&of_type));
+        }
+        variants
+    }
+
+    /// The forms of the fields of a struct, or of all variants of an enum.
+    pub(super) fn forms_in(&self, index: usize) -> impl Iterator<Item = &Form> {
+        let of_struct: &[Field] = match self.definition(index) {
+            Definition::Struct { fields, .. } => fields,
+            Definition::Opaque | Definition::Enum { .. } => &[],
+        };
+
+        self.variants_of(index)
+            .iter()
+            .flat_map(|variant| &variant.fields)
+            .chain(of_struct)
+            .map(|field| &field.form)
+    }
+
+    /// Whether the type is known to contain a `ByName`.
+    pub fn has_named_part(&self) -> bool {
+        !self.by_name.is_empty()
+    }
+
+    /// The name of a field inside `ByName`. `None` for a variant, and for a field that is known to have no default.
+    pub fn optional_field(&self, id: VariantId) -> Option<&str> {
+        let field = self.named_fields_of(id.of_type).get(id.index)?;
+        let name = field.names.first()?;
+        (!self.by_name.required.contains(&id)).then_some(name)
+    }
+
+    /// Empty unless the type is a struct with named fields inside a wrapper.
+    pub(super) fn named_fields_of(&self, index: usize) -> &[Field] {
+        match self.definition(index) {
+            Definition::Struct { fields, .. }
+                if self.by_name.types.contains(&index)
+                    && fields.first().is_some_and(|it| !it.names.is_empty()) =>
+            {
+                fields
+            }
+            Definition::Struct { .. } | Definition::Enum { .. } | Definition::Opaque => &[],
+        }
+    }
+
+    /// The name of a variant for people, such as `Command::Split` or `Booking.note`.
     pub fn name_of(&self, id: VariantId) -> String {
+        let owner = self.describe(&Form::Type(id.of_type));
+        let field = self.named_fields_of(id.of_type).get(id.index);
+        if let Some(name) = field.and_then(|it| it.names.first()) {
+            return format!("{owner}.{name}");
+        }
+
         let variant = self.variants_of(id.of_type).get(id.index);
         let name = variant.map(Variant::name).unwrap_or_default();
-        format!("{}::{name}", self.describe(&Form::Type(id.of_type)))
+        format!("{owner}::{name}")
     }
 
     /// A shape may come from a file or a peer, so an index without a definition is opaque.
@@ -132,6 +209,23 @@ impl TypeShape {
                 Definition::Opaque => "_".into(),
                 Definition::Struct { name, .. } | Definition::Enum { name, .. } => name.clone(),
             },
+        }
+    }
+}
+
+impl NamedTypes {
+    fn is_empty(&self) -> bool {
+        self.wrappers.is_empty()
+    }
+}
+
+impl Form {
+    /// The content of an option or a list, or the elements of a tuple.
+    pub(super) fn parts(&self) -> &[Self] {
+        match self {
+            Self::Option(inner) | Self::List(inner) => std::slice::from_ref(inner),
+            Self::Tuple(elements) => elements,
+            _ => &[],
         }
     }
 }

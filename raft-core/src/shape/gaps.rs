@@ -3,7 +3,7 @@
 //! Serde reaches an element of a tuple only through a value of each earlier one. If a type rejects every made-up sample, as a
 //! validated ID does, the rest of its tuple is a gap. Any encoded value that gets there contains a sample that the type accepts.
 
-use super::form::{Definition, Form, TypeShape};
+use super::form::{Form, TypeShape};
 
 /// A shape that names the type before each of its gaps. It is never stored.
 #[derive(Debug, Default)]
@@ -30,25 +30,18 @@ impl TypeShape {
         self.root != Form::Opaque && self.forms().any(|form| *form == Form::Opaque)
     }
 
-    /// Every form in the shape, at any depth.
+    /// Every form that is stored by its position, at any depth.
     fn forms(&self) -> impl Iterator<Item = &Form> {
         let mut waiting = vec![&self.root];
-        for (index, definition) in self.types.iter().enumerate() {
-            if let Definition::Struct { fields, .. } = definition {
-                waiting.extend(fields.iter().map(|field| &field.form));
-            }
-            for variant in self.variants_of(index) {
-                waiting.extend(variant.fields.iter().map(|field| &field.form));
-            }
-        }
+        waiting.extend(
+            (0..self.types.len())
+                .filter(|index| !self.by_name.types.contains(index))
+                .flat_map(|index| self.forms_in(index)),
+        );
 
         std::iter::from_fn(move || {
             let form = waiting.pop()?;
-            match form {
-                Form::Option(inner) | Form::List(inner) => waiting.push(inner),
-                Form::Tuple(elements) => waiting.extend(elements),
-                _ => {}
-            }
+            waiting.extend(form.parts());
             Some(form)
         })
     }

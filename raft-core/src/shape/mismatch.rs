@@ -2,6 +2,20 @@
 
 use std::fmt;
 
+use super::form::{TypeShape, VariantId, Variants};
+
+/// The result of [`TypeShape::compare`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// Empty if the program reads every stored value as it was meant. The outermost come first.
+    pub mismatches: Vec<Mismatch>,
+    /// The program's variants that stored values may contain.
+    pub used: Variants,
+    /// The same without those that only an opaque part of the stored shape may contain.
+    pub matched: Variants,
+}
+
 /// A difference between two shapes. Its text names the path, both forms and the safe edit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
@@ -11,16 +25,61 @@ pub struct Mismatch {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Edit {
-    MovedVariant { from: usize, to: usize },
-    MissingVariant { index: usize },
-    MovedField { from: usize, to: usize },
-    Changed { from: String, to: String },
+    MovedVariant {
+        from: usize,
+        to: usize,
+    },
+    MissingVariant {
+        index: usize,
+    },
+    MovedField {
+        from: usize,
+        to: usize,
+    },
+    Changed {
+        from: String,
+        to: String,
+    },
+    MissingName {
+        name: String,
+        is_optional_field: bool,
+    },
+    RequiredField,
+    Undecodable,
+    Shifted,
 }
 
 impl Mismatch {
-    /// Whether the program lacks a variant at the end of an enum. It fails to decode such a value, and never misreads it.
+    /// This variant of `shape` follows a skipped one.
+    pub fn shifted(shape: &TypeShape, variant: VariantId) -> Self {
+        Self {
+            path: shape.name_of(variant),
+            edit: Edit::Shifted,
+        }
+    }
+
+    /// Whether the program lacks a variant at the end of an enum, or a name inside `ByName`. It fails to decode such a value, and never misreads it.
     pub fn is_missing_variant(&self) -> bool {
-        matches!(self.edit, Edit::MissingVariant { .. })
+        matches!(
+            self.edit,
+            Edit::MissingVariant { .. } | Edit::MissingName { .. }
+        )
+    }
+
+    /// Whether the program needs a field inside `ByName` that stored values lack.
+    pub fn is_required_field(&self) -> bool {
+        self.edit == Edit::RequiredField
+    }
+
+    /// The name of a field inside `ByName` that the program lacks, unless the stored program cannot do without it.
+    pub fn missing_optional_field(&self) -> Option<&str> {
+        match &self.edit {
+            Edit::MissingName {
+                name,
+                is_optional_field: true,
+            } => Some(name),
+            _ => None,
+        }
     }
 }
 
@@ -37,6 +96,25 @@ impl fmt::Display for Mismatch {
                 f,
                 "{path} was variant {index}, and is missing now. It may have been used, so keep the variant, or start the \
                  newer program that has it"
+            ),
+            Edit::MissingName { name, .. } => write!(
+                f,
+                "{path} is missing now. It may have been used, so start the program that has it. In a new one, keep it, or \
+                 give its successor #[serde(rename = {name:?})]"
+            ),
+            Edit::RequiredField => write!(
+                f,
+                "{path} is required now. Stored values lack it, so give it #[serde(default)], or make it an Option"
+            ),
+            Edit::Shifted => write!(
+                f,
+                "{path} does not decode as itself now. Move each variant that has serde's `skip` or `skip_deserializing` to \
+                 the end of its enum"
+            ),
+            Edit::Undecodable => write!(
+                f,
+                "{path} needs a self-describing format now. Remove serde's `tag` or `untagged`, or add a variant that has \
+                 the new type in `ByName`"
             ),
             Edit::MovedField { from, to } => write!(
                 f,

@@ -5,29 +5,33 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `form` | the description of a type |
+//! | `form` | the description of a type, with `named` for the parts that are stored with their names |
 //! | `trace` | reads it from `Deserialize`, with `probe` and `sample` |
-//! | `compare` | decides whether one program reads what a different one wrote, with `flatten` and `mismatch` |
+//! | `compare` | decides whether one program reads what a different one wrote, with `compare_names`, `flatten` and `mismatch` |
 //! | `scan` | finds the variants in an encoded value |
 //! | `gaps` | finds the real values that `trace` needs to get past a validated type |
+//! | `shifted` | finds the variants that are not read as they are written |
 //!
 //! A part that cannot be read is opaque, and agrees with everything: a false alarm would keep a correct program from starting.
 
 mod compare;
+mod compare_names;
 mod flatten;
 mod form;
 mod gaps;
 mod mismatch;
+mod named;
 mod probe;
 mod sample;
 mod scan;
+mod shifted;
 #[cfg(test)]
 mod tests;
 mod trace;
 
-pub use compare::Comparison;
 pub use form::{TypeShape, VariantId, Variants};
 pub use gaps::Gaps;
-pub use mismatch::Mismatch;
+pub use mismatch::{Comparison, Mismatch};
+pub use named::NamedPart;
 pub use sample::RealSamples;
 pub use trace::TypeReader;

@@ -15,12 +15,15 @@ use serde::de::{
 
 use super::form::Form;
 use super::sample::{MAY_SAMPLE, Names, Samples, Stop};
+use crate::codec::variant_sum::BY_NAME;
 
 /// One run of a type's `Deserialize`.
 pub(super) struct Probe<'a, 'de> {
     /// The steps that are left.
     pub(super) path: &'a [Step],
     pub(super) samples: &'a mut Samples<'de>,
+    /// The fields that get a value in [`Step::Fill`].
+    pub(super) given: &'a [&'static str],
     pub(super) seen: Option<Seen>,
 }
 
@@ -30,6 +33,10 @@ pub(super) enum Step {
     Element(usize),
     /// Into a variant, or directly into a field of a struct.
     Member(u32),
+    /// The same by its name.
+    Named(&'static str),
+    /// Asks which field a struct needs besides the given ones.
+    Fill,
     /// Asks which variant or field has this index.
     IdentifyIndex(u32),
     /// Asks which variant or field has this name.
@@ -39,6 +46,11 @@ pub(super) enum Step {
 /// The finding of a probe at the end of its path.
 pub(super) enum Seen {
     Plain(Form),
+    /// The type asks the format what comes next.
+    Any,
+    /// A `ByName`.
+    Wrapper(TypeKey),
+    MissingField(&'static str),
     Option,
     List,
     Map,
@@ -79,7 +91,7 @@ impl<'a, 'de> Probe<'a, 'de> {
         if self.path.is_empty() {
             self.seen.get_or_insert(seen);
         }
-        Stop
+        Stop::Done
     }
 
     /// Takes the next step, or notes `seen` if there is none.
@@ -100,9 +112,13 @@ impl<'a, 'de> Probe<'a, 'de> {
     fn enter_fields<V: Visitor<'de>>(&mut self, seen: Seen, visitor: V) -> Result<V::Value, Stop> {
         let access = self.enter(type_name::<V>(), seen)?;
         if let Step::Element(_) = access.step {
-            visitor.visit_seq(access)
-        } else {
-            visitor.visit_map(access)
+            return visitor.visit_seq(access);
+        }
+
+        let is_filling = matches!(access.step, Step::Fill);
+        match visitor.visit_map(access) {
+            Err(Stop::MissingField(name)) if is_filling => Err(self.note(Seen::MissingField(name))),
+            Ok(_) | Err(_) => Err(Stop::Done),
         }
     }
 }
@@ -126,7 +142,6 @@ impl<'de> Deserializer<'de> for &mut Probe<'_, 'de> {
     type Error = Stop;
 
     plain! {
-        deserialize_any => Form::Opaque,
         deserialize_identifier => Form::Opaque,
         deserialize_ignored_any => Form::Opaque,
         deserialize_bool => Form::Bool,
@@ -147,6 +162,10 @@ impl<'de> Deserializer<'de> for &mut Probe<'_, 'de> {
         deserialize_string => Form::Text,
         deserialize_byte_buf => Form::Bytes,
         deserialize_unit => Form::Tuple(Vec::new()),
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+        Err(self.note(Seen::Any))
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -187,7 +206,14 @@ impl<'de> Deserializer<'de> for &mut Probe<'_, 'de> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        let seen = Seen::Struct(TypeKey::of::<V>(name), Content::Unnamed(1));
+        let key = TypeKey::of::<V>(name);
+        let seen = if name == BY_NAME {
+            self.samples.is_by_name = true;
+            Seen::Wrapper(key)
+        } else {
+            Seen::Struct(key, Content::Unnamed(1))
+        };
+
         visitor.visit_newtype_struct(self.enter(type_name::<V>(), seen)?.probe)
     }
 
@@ -221,9 +247,9 @@ impl<'de> Deserializer<'de> for &mut Probe<'_, 'de> {
         visitor.visit_enum(self.enter(type_name::<V>(), seen)?)
     }
 
-    /// As in the codec. Types such as `IpAddr` choose their encoding by this.
+    /// As in the codec, and in `ByName`. Types such as `IpAddr` choose their encoding by this.
     fn is_human_readable(&self) -> bool {
-        false
+        self.samples.is_by_name
     }
 }
 
@@ -232,9 +258,10 @@ impl<'de> Access<'_, '_, 'de> {
     fn identifier<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Stop> {
         let identifier = match self.step {
             Step::Member(index) => return seed.deserialize(U32Deserializer::new(index)),
+            Step::Named(name) => return seed.deserialize(StrDeserializer::new(name)),
             Step::IdentifyIndex(index) => seed.deserialize(U32Deserializer::<Stop>::new(index))?,
             Step::IdentifyName(name) => seed.deserialize(StrDeserializer::<Stop>::new(name))?,
-            Step::Element(_) => return Err(Stop),
+            Step::Element(_) | Step::Fill => return Err(Stop::Done),
         };
 
         // A derived identifier is a private enum without traits, so only its discriminant can be compared.
@@ -246,7 +273,7 @@ impl<'de> Access<'_, '_, 'de> {
     /// Ends the run even if the type swallows the probe's error, as one that falls back to a default does.
     fn descend<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Stop {
         drop(seed.deserialize(&mut *self.probe));
-        Stop
+        Stop::Done
     }
 }
 
@@ -273,7 +300,7 @@ impl<'de> SeqAccess<'de> for Access<'_, '_, 'de> {
     }
 }
 
-/// A struct as a map with one field, so that no other field needs a value.
+/// A struct as a map with one field, so that no other field needs a value, or with the given ones.
 impl<'de> MapAccess<'de> for Access<'_, '_, 'de> {
     type Error = Stop;
 
@@ -282,6 +309,13 @@ impl<'de> MapAccess<'de> for Access<'_, '_, 'de> {
         seed: S,
     ) -> Result<Option<S::Value>, Stop> {
         self.position += 1;
+        if let Step::Fill = self.step {
+            let name = self.probe.given.get(self.position - 1);
+            return name
+                .map(|it| seed.deserialize(StrDeserializer::new(it)))
+                .transpose();
+        }
+
         if self.position > 1 {
             return Ok(None);
         }
@@ -289,6 +323,9 @@ impl<'de> MapAccess<'de> for Access<'_, '_, 'de> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Stop> {
+        if let Step::Fill = self.step {
+            return self.probe.samples.make(self.parent, self.position, seed);
+        }
         Err(self.descend(seed))
     }
 }
@@ -307,7 +344,7 @@ impl<'de> MapAccess<'de> for MapEntry<'_, '_, 'de> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Stop> {
-        self.0.next_element_seed(seed)?.ok_or(Stop)
+        self.0.next_element_seed(seed)?.ok_or(Stop::Done)
     }
 
     /// Most maps call this, so their values are reached without a sample of the key.

@@ -12,7 +12,7 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-use crate::codec;
+use crate::codec::{self, variant_sum::BY_NAME};
 
 /// Encoded values that programs have written, by the name of their type.
 pub type RealSamples = BTreeMap<String, Vec<u8>>;
@@ -23,9 +23,16 @@ pub(super) const MAY_SAMPLE: bool = cfg!(panic = "unwind");
 /// The names of fields or variants, with their aliases among them.
 pub(super) type Names = &'static [&'static str];
 
-/// Ends a run. The reason does not matter.
+/// The variants that a value is to have, from the outside in: each as the name of its enum, and its index.
+pub(super) type Route = Vec<(String, usize)>;
+
+/// Ends a run.
 #[derive(Debug)]
-pub(super) struct Stop;
+pub(super) enum Stop {
+    /// The reason does not matter.
+    Done,
+    MissingField(&'static str),
+}
 
 /// The candidates that have been tried.
 pub(super) struct Samples<'de> {
@@ -38,6 +45,15 @@ pub(super) struct Samples<'de> {
     pub(super) has_new_candidate: bool,
     /// The type of the element for which this run has got no value.
     pub(super) obstacle: Option<&'static str>,
+    /// Whether a `ByName` gets a value of its content. Otherwise it gets bytes, which it rejects.
+    pub(super) enters_wrappers: bool,
+    /// Whether the run is inside a `ByName`, where types have their forms for people.
+    pub(super) is_by_name: bool,
+    route: Route,
+    /// The number of variants of the route that this run has taken.
+    taken: usize,
+    /// The number of options and lists that this run has filled in search of the next one.
+    detours: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +61,7 @@ struct Place {
     position: usize,
     parent: &'static str,
     value: &'static str,
+    is_by_name: bool,
 }
 
 struct Elements<'a, 'de> {
@@ -73,6 +90,7 @@ const CANDIDATES: usize = TEXTS.len();
 const NUMBERS: [u8; 3] = [1, 0, 100];
 const BYTE_LENGTHS: [usize; 6] = [16, 32, 64, 20, 12, 8];
 const NESTING_MAX: usize = 16;
+const DETOURS_MAX: usize = 8;
 
 impl<'de> Samples<'de> {
     pub(super) fn new(real: &'de RealSamples) -> Self {
@@ -83,13 +101,32 @@ impl<'de> Samples<'de> {
             depth: 0,
             has_new_candidate: false,
             obstacle: None,
+            enters_wrappers: true,
+            is_by_name: false,
+            route: Route::new(),
+            taken: 0,
+            detours: 0,
         }
+    }
+
+    pub(super) fn along(route: Route, real: &'de RealSamples) -> Self {
+        Self {
+            route,
+            ..Self::new(real)
+        }
+    }
+
+    pub(super) fn has_ended_route(&self) -> bool {
+        self.taken == self.route.len()
     }
 
     pub(super) fn begin_run(&mut self) {
         self.depth = 0;
         self.has_new_candidate = false;
         self.obstacle = None;
+        self.is_by_name = false;
+        self.taken = 0;
+        self.detours = 0;
     }
 
     /// A value for the element at `position` of the visitor `parent`.
@@ -103,14 +140,16 @@ impl<'de> Samples<'de> {
             position,
             parent,
             value: type_name::<S::Value>(),
+            is_by_name: self.is_by_name,
         };
 
         let made = match self.enter(place)? {
-            Some(real) => codec::decode_seed(seed, real).ok_or(Stop),
+            Some(real) => codec::decode_seed(seed, real).ok_or(Stop::Done),
             None => seed.deserialize(&mut *self),
         };
         self.leave(place, made.is_ok());
-        made
+        // A field that is missing within this value must not pass for one of its parent.
+        made.or(Err(Stop::Done))
     }
 
     /// Chooses the candidate. Returns it if it is a real sample.
@@ -129,7 +168,7 @@ impl<'de> Samples<'de> {
             _ => None,
         };
         if (real.is_none() && !MAY_SAMPLE) || self.depth == NESTING_MAX {
-            return Err(Stop);
+            return Err(Stop::Done);
         }
 
         self.depth += 1;
@@ -154,9 +193,25 @@ impl<'de> Samples<'de> {
         }
     }
 
+    /// Whether an option or a list gets a content, because the route may go through it.
+    fn takes_detour(&mut self) -> bool {
+        self.detours += 1;
+        !self.has_ended_route() && self.detours <= DETOURS_MAX
+    }
+
+    fn follow_route(&mut self, enum_name: &str) {
+        if let Some((name, index)) = self.route.get(self.taken)
+            && name == enum_name
+            && !self.is_by_name
+        {
+            self.candidate = *index;
+            self.taken += 1;
+        }
+    }
+
     fn choose<T: Copy>(&self, candidates: &[T]) -> Result<T, Stop> {
         let chosen = candidates.iter().cycle().nth(self.candidate);
-        chosen.copied().ok_or(Stop)
+        chosen.copied().ok_or(Stop::Done)
     }
 }
 
@@ -209,6 +264,9 @@ impl<'de> Deserializer<'de> for &mut Samples<'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        if self.takes_detour() {
+            return visitor.visit_some(self);
+        }
         visitor.visit_none()
     }
 
@@ -217,7 +275,11 @@ impl<'de> Deserializer<'de> for &mut Samples<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        let len = self.choose(&[0, 1])?;
+        let len = if self.takes_detour() {
+            1
+        } else {
+            self.choose(&[0, 1])?
+        };
         self.deserialize_tuple(len, visitor)
     }
 
@@ -243,10 +305,15 @@ impl<'de> Deserializer<'de> for &mut Samples<'de> {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Stop> {
-        visitor.visit_newtype_struct(self)
+        let was_by_name = self.is_by_name;
+        self.is_by_name |= self.enters_wrappers && name == BY_NAME;
+
+        let made = visitor.visit_newtype_struct(&mut *self);
+        self.is_by_name = was_by_name;
+        made
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -269,15 +336,16 @@ impl<'de> Deserializer<'de> for &mut Samples<'de> {
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         _: Names,
         visitor: V,
     ) -> Result<V::Value, Stop> {
+        self.follow_route(name);
         visitor.visit_enum(self)
     }
 
     fn is_human_readable(&self) -> bool {
-        false
+        self.is_by_name
     }
 }
 
@@ -303,7 +371,7 @@ impl<'de> MapAccess<'de> for EmptyMap {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, Stop> {
-        Err(Stop)
+        Err(Stop::Done)
     }
 }
 
@@ -348,6 +416,10 @@ impl std::error::Error for Stop {}
 
 impl serde::de::Error for Stop {
     fn custom<T: fmt::Display>(_: T) -> Self {
-        Self
+        Self::Done
+    }
+
+    fn missing_field(field: &'static str) -> Self {
+        Self::MissingField(field)
     }
 }

@@ -1,23 +1,41 @@
 //! Finds the variants in an encoded value, without decoding it. This follows the layout of [`crate::codec`].
 
 use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, VariantId};
+use super::named::NamedPart;
 
 struct Scanner<'a, 'f> {
     shape: &'a TypeShape,
     rest: &'a [u8],
     found: &'f mut dyn FnMut(VariantId),
+    wrapped: Option<&'f mut Wrapped<'a, 'f>>,
     /// The last element or field that was passed.
     previous: &'a [u8],
     /// The type before the gap at which the search has ended.
     before_gap: Option<&'a str>,
 }
 
+type Wrapped<'a, 'f> = dyn FnMut(NamedPart<'a>, &'a [u8]) + 'f;
+
 impl TypeShape {
-    /// Calls `found` for each variant in `encoded`. The search ends early at an opaque part, and at invalid bytes. Returns
+    /// Calls `found` for each variant in `encoded`, outside `ByName`. The search ends early at an opaque part, and at invalid bytes. Returns
     /// whether it has covered the whole value.
     pub fn scan(&self, encoded: &[u8], found: &mut dyn FnMut(VariantId)) -> bool {
         let mut scanner = Scanner::new(self, encoded, found);
         scanner.value(&self.root, 0).is_some() && scanner.rest.is_empty()
+    }
+
+    /// Calls `wrapped` with the type and the bytes of each `ByName` value that [`Self::scan`] passes.
+    pub fn scan_wrappers<'a>(
+        &'a self,
+        encoded: &'a [u8],
+        mut wrapped: impl FnMut(NamedPart<'a>, &'a [u8]),
+    ) {
+        if self.has_named_part() {
+            let mut ignore = |_: VariantId| ();
+            let mut scanner = Scanner::new(self, encoded, &mut ignore);
+            scanner.wrapped = Some(&mut wrapped);
+            scanner.value(&self.root, 0);
+        }
     }
 
     /// The name of the type before the first gap in `encoded`, and its bytes.
@@ -35,6 +53,7 @@ impl<'a, 'f> Scanner<'a, 'f> {
             shape,
             rest: encoded,
             found,
+            wrapped: None,
             previous: &[],
             before_gap: None,
         }
@@ -94,6 +113,15 @@ impl<'a, 'f> Scanner<'a, 'f> {
     fn named(&mut self, of_type: usize, depth: usize) -> Option<()> {
         if depth == DEPTH_MAX {
             return None;
+        }
+
+        if let Some(content) = self.shape.by_name.wrappers.get(&of_type) {
+            let len = self.length()?;
+            let bytes = self.rest.split_off(..len)?;
+            if let Some(wrapped) = &mut self.wrapped {
+                wrapped(NamedPart::new(self.shape, content), bytes);
+            }
+            return Some(());
         }
 
         let fields: &'a [Field] = match self.shape.definition(of_type) {

@@ -233,12 +233,54 @@ fn what_cannot_be_read_agrees_with_everything() {
         struct Nested(Vec<Nested>);
     }
 
-    assert_alike::<(u8, Any, u8), (u8, String, u64, u8)>();
+    assert_eq!(mismatch::<(u8, Any, u8), (u8, String, u64, u8)>(), None);
     assert_alike::<(Secret, (u8, Level)), (String, u8, Level)>();
     assert_alike::<Panics, (u8, Level)>();
     assert_alike::<Nested, Vec<Nested>>();
     assert_rejected::<(u8, Any), (u16, u8)>("command.0 was u8, and is u16");
     assert_eq!(appended::<(Secret, Level), (String, Level)>(), [""; 0]);
+}
+
+#[test]
+fn a_type_that_starts_to_need_names_is_rejected() {
+    types! {
+        #[serde(tag = "type")]
+        enum Tagged { Low, High }
+    }
+
+    let expected = "command.1[] needs a self-describing format";
+    assert_eq!(
+        mismatch::<(u8, Vec<Level>), (u8, Vec<Tagged>)>().unwrap(),
+        expected
+    );
+    assert!(mismatch::<Level, Tagged>().is_some());
+
+    // Such a command could never be proposed, and the others still work.
+    let reader = TypeReader::of::<Result<u8, Tagged>>();
+    let released = reader.shape_without_names();
+    let compared = reader
+        .shape(&RealSamples::new())
+        .compare(&released, &released.variants(), "");
+    assert_eq!(compared.mismatches, []);
+}
+
+#[test]
+fn the_variants_after_a_skipped_one_are_found_at_any_depth() {
+    types! {
+        enum Step { Open, #[serde(skip)] _Expire, Archive { at: Date }, Delete }
+        enum Command {
+            Grow(Tree<Level>),
+            #[serde(skip_serializing)] Retired,
+            Batch(Option<Vec<Step>>),
+            #[serde(skip)] _Last,
+        }
+    }
+
+    let shape = TypeShape::of::<Command>();
+    let shifted =
+        TypeReader::of_commands::<Command>().shifted_variants(&shape, &RealSamples::new());
+    let names = Vec::from_iter(shifted.unwrap().into_iter().map(|id| shape.name_of(id)));
+    assert_eq!(names, ["Step::Archive", "Step::Delete"]);
 }
 
 #[test]

@@ -3,25 +3,50 @@
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, Variant};
+use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, Variant, VariantId, Variants};
 use super::gaps::Gaps;
 use super::probe::{Content, Probe, Seen, Step, TypeKey};
-use super::sample::{Names, RealSamples, Samples};
+use super::sample::{MAY_SAMPLE, Names, RealSamples, Samples};
+use super::shifted::{Trial, shifted_variants, trial};
+use crate::codec;
 
 /// The `Deserialize` of one type, from which its shape can be read again.
 #[derive(Clone, Copy, Debug)]
-pub struct TypeReader(fn(&mut Probe<'_, '_>));
+pub struct TypeReader {
+    deserialize: fn(&mut Probe<'_, '_>),
+    /// `None` unless the type's `Serialize` is known too.
+    writer: Option<Writer>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Writer {
+    rewrite: fn(&[u8]) -> Option<Vec<u8>>,
+    trial: Trial,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Detail {
+    /// A wrapper is only bytes, and a type that needs one is only opaque.
+    Positions,
+    Names,
+    /// Also tells a gap from other opaque parts.
+    Gaps,
+}
 
 struct Tracer<'de> {
     deserialize: fn(&mut Probe<'_, '_>),
     path: Vec<Step>,
     samples: Samples<'de>,
-    /// Whether a gap is told from other opaque parts.
-    names_gaps: bool,
-    types: Vec<Definition>,
-    indexes: BTreeMap<(TypeKey, Content), usize>,
+    given: Vec<&'static str>,
+    detail: Detail,
+    /// Whether the path leads into a wrapper.
+    is_by_name: bool,
+    shape: TypeShape,
+    /// A type has one definition inside wrappers, and one outside.
+    indexes: BTreeMap<((TypeKey, Content), bool), usize>,
     runs_left: usize,
 }
 
@@ -41,34 +66,71 @@ impl TypeShape {
 impl TypeReader {
     /// The reader of `T`.
     pub fn of<T: DeserializeOwned>() -> Self {
-        Self(|probe| drop(T::deserialize(probe)))
+        Self {
+            deserialize: |probe| drop(T::deserialize(probe)),
+            writer: None,
+        }
+    }
+
+    /// The reader of `T`, which can also write it.
+    pub fn of_commands<T: Serialize + DeserializeOwned>() -> Self {
+        let writer = Writer {
+            rewrite: |encoded| {
+                let command: T = codec::decode_large("command", encoded).ok()?;
+                codec::encode_within("command", &command, codec::LARGE_BYTES_MAX).ok()
+            },
+            trial: trial::<T>,
+        };
+
+        Self {
+            writer: Some(writer),
+            ..Self::of::<T>()
+        }
+    }
+
+    /// A function that decodes a command, and encodes it again. `None` if the reader cannot write.
+    pub fn rewriter(self) -> Option<impl Fn(&[u8]) -> Option<Vec<u8>>> {
+        Some(self.writer?.rewrite)
+    }
+
+    /// The variants of this type's `shape` that follow a skipped one, and so cannot be proposed. `None` if the reader cannot write.
+    pub fn shifted_variants(self, shape: &TypeShape, real: &RealSamples) -> Option<Variants> {
+        Some(shifted_variants(shape, self.writer?.trial, real))
+    }
+
+    /// The shape without the contents of `ByName`, exactly as release 0.1.5 reads it.
+    pub fn shape_without_names(self) -> TypeShape {
+        self.trace(&RealSamples::new(), Detail::Positions)
     }
 
     /// The shape, as far as made-up samples and the `real` ones reach.
     pub fn shape(self, real: &RealSamples) -> TypeShape {
-        self.trace(real, false)
+        self.trace(real, Detail::Names)
     }
 
     /// The gaps that are left in that shape.
     pub fn gaps(self, real: &RealSamples) -> Gaps {
-        Gaps(self.trace(real, true))
+        Gaps(self.trace(real, Detail::Gaps))
     }
 
-    fn trace(self, real: &RealSamples, names_gaps: bool) -> TypeShape {
+    fn trace(self, real: &RealSamples, detail: Detail) -> TypeShape {
         let mut tracer = Tracer {
-            deserialize: self.0,
+            deserialize: self.deserialize,
             path: Vec::new(),
             samples: Samples::new(real),
-            names_gaps,
-            types: Vec::new(),
+            given: Vec::new(),
+            detail,
+            is_by_name: false,
+            shape: TypeShape::default(),
             indexes: BTreeMap::new(),
             runs_left: RUNS_MAX,
         };
+        tracer.samples.enters_wrappers = detail != Detail::Positions;
 
         let root = tracer.form(0);
         TypeShape {
             root,
-            types: tracer.types,
+            ..tracer.shape
         }
     }
 }
@@ -82,22 +144,22 @@ impl Tracer<'_> {
 
         match self.probe() {
             Some(Seen::Plain(form)) => form,
+            Some(Seen::Any) => self.self_describing(),
+            Some(Seen::Wrapper(key)) => self.wrapper(key),
             Some(Seen::Option) => Form::Option(Box::new(self.element(0, depth))),
             Some(Seen::List) => Form::List(Box::new(self.element(0, depth))),
             Some(Seen::Map) => Form::List(Box::new(Form::Tuple(self.elements(2, depth)))),
             Some(Seen::Tuple(len)) => Form::Tuple(self.elements(len, depth)),
-            Some(Seen::Struct(key, content)) => {
-                self.define((key, content), |tracer| Definition::Struct {
-                    name: key.name.to_owned(),
-                    fields: tracer.fields(content),
-                })
-            }
-            Some(Seen::Enum(key, names)) => self.define((key, Content::Named(names)), |tracer| {
-                tracer.enumeration(key.name, names)
+            Some(Seen::Struct(key, content)) => self.define((key, content), |tracer, index| {
+                tracer.structure(index, key.name, content)
             }),
-            Some(Seen::Variant(_) | Seen::Identity(_)) => Form::Opaque,
+            Some(Seen::Enum(key, names)) => self
+                .define((key, Content::Named(names)), |tracer, _| {
+                    tracer.enumeration(key.name, names)
+                }),
+            Some(Seen::Variant(_) | Seen::Identity(_) | Seen::MissingField(_)) => Form::Opaque,
             None => match self.samples.obstacle.take() {
-                Some(type_name) if self.names_gaps => Form::Gap(type_name.to_owned()),
+                Some(type_name) if self.detail == Detail::Gaps => Form::Gap(type_name.to_owned()),
                 _ => Form::Opaque,
             },
         }
@@ -118,23 +180,143 @@ impl Tracer<'_> {
     fn define(
         &mut self,
         key: (TypeKey, Content),
-        read: impl FnOnce(&mut Self) -> Definition,
+        read: impl FnOnce(&mut Self, usize) -> Definition,
     ) -> Form {
+        let key = (key, self.is_by_name);
         if let Some(index) = self.indexes.get(&key) {
             return Form::Type(*index);
         }
 
-        // The type may contain itself, so it needs its index first.
-        let index = self.types.len();
-        self.indexes.insert(key, index);
-        self.types.push(Definition::Opaque);
+        self.add_type(|tracer, index| {
+            tracer.indexes.insert(key, index);
+            read(tracer, index)
+        })
+    }
 
-        let definition = read(self);
-        *self.types.get_mut(index).expect("it was pushed above") = definition;
+    fn add_type(&mut self, read: impl FnOnce(&mut Self, usize) -> Definition) -> Form {
+        // The type may contain itself, so it needs its index first.
+        let index = self.shape.types.len();
+        self.shape.types.push(Definition::Opaque);
+        if self.is_by_name {
+            self.shape.by_name.types.insert(index);
+        }
+
+        let definition = read(self, index);
+        *self
+            .shape
+            .types
+            .get_mut(index)
+            .expect("it was pushed above") = definition;
         Form::Type(index)
     }
 
+    fn self_describing(&mut self) -> Form {
+        if self.is_by_name || self.detail == Detail::Positions {
+            return Form::Opaque;
+        }
+
+        self.add_type(|tracer, index| {
+            tracer.shape.undecodable.insert(index);
+            Definition::Opaque
+        })
+    }
+
+    fn wrapper(&mut self, key: TypeKey) -> Form {
+        let bytes = if MAY_SAMPLE {
+            Form::CheckedBytes
+        } else {
+            Form::Bytes
+        };
+        if self.detail == Detail::Positions {
+            return bytes;
+        }
+
+        self.define((key, Content::Unnamed(1)), |tracer, index| {
+            tracer.is_by_name = true;
+            let content = tracer.element(0, 0);
+            tracer.is_by_name = false;
+
+            tracer.shape.by_name.wrappers.insert(index, content);
+            Definition::Struct {
+                name: "ByName".to_owned(),
+                fields: vec![Field::unnamed(bytes)],
+            }
+        })
+    }
+
+    fn structure(&mut self, index: usize, name: &str, content: Content) -> Definition {
+        let fields = match content {
+            Content::Named(names) if self.is_by_name => self.fields_by_name(index, names),
+            Content::Named(_) | Content::Unnamed(_) => self.fields(content),
+        };
+
+        Definition::Struct {
+            name: name.to_owned(),
+            fields,
+        }
+    }
+
+    /// One field for each of the `names`, with that name before its aliases.
+    fn fields_by_name(&mut self, of_type: usize, names: Names) -> Vec<Field> {
+        for index in self.required_fields(names) {
+            self.shape
+                .by_name
+                .required
+                .insert(VariantId { of_type, index });
+        }
+
+        let members = self.members(names).unwrap_or_default();
+        names
+            .iter()
+            .map(|name| {
+                let member = members.iter().find(|it| it.iter().any(|it| it == name));
+                let mut names = member.cloned().unwrap_or_else(|| vec![(*name).to_owned()]);
+                names.sort_by_key(|it| it != name);
+
+                let form = self.after(Step::Named(name), |tracer| tracer.form(0));
+                Field { names, form }
+            })
+            .collect()
+    }
+
+    /// The positions in `names` of the fields without a default. A struct names only the first one that is missing, so those after
+    /// a field that rejects every sample stay unknown.
+    fn required_fields(&mut self, names: Names) -> Vec<usize> {
+        while let Some(Seen::MissingField(name)) = self.after(Step::Fill, Self::probe)
+            && !self.given.contains(&name)
+        {
+            self.given.push(name);
+        }
+
+        self.given
+            .drain(..)
+            .filter_map(|name| names.iter().position(|it| *it == name))
+            .collect()
+    }
+
+    fn variant_by_name(&mut self, name: &'static str) -> Variant {
+        let content = self.after(Step::Named(name), |tracer| match tracer.probe() {
+            Some(Seen::Variant(Content::Unnamed(0))) => Form::Tuple(Vec::new()),
+            Some(Seen::Variant(content)) => {
+                tracer.add_type(|tracer, index| tracer.structure(index, name, content))
+            }
+            _ => Form::Opaque,
+        });
+
+        Variant {
+            names: vec![name.to_owned()],
+            fields: vec![Field::unnamed(content)],
+        }
+    }
+
     fn enumeration(&mut self, name: &str, names: Names) -> Definition {
+        if self.is_by_name {
+            return Definition::Enum {
+                name: name.to_owned(),
+                variants: names.iter().map(|it| self.variant_by_name(it)).collect(),
+            };
+        }
+
         let Some(members) = self.members(names) else {
             return Definition::Opaque;
         };
@@ -229,6 +411,7 @@ impl Tracer<'_> {
             let mut probe = Probe {
                 path: &self.path,
                 samples: &mut self.samples,
+                given: &self.given,
                 seen: None,
             };
 

@@ -97,7 +97,7 @@ use crate::id::LogId;
 use crate::machine_error::not_understood;
 use crate::membership::Membership;
 use crate::sessions::{is_of_a_session, refuse_sessions};
-use crate::shape::TypeShape;
+use crate::shape::TypeReader;
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::{
     CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
@@ -270,7 +270,7 @@ impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
     }
 }
 
-fn command_versions<C: DeserializeOwned, R: DeserializeOwned>(
+fn command_versions<C: Serialize + DeserializeOwned, R: DeserializeOwned>(
     latest: u16,
     large_since: Option<u16>,
     version_of: impl Fn(&C) -> u16 + Send + Sync + 'static,
@@ -283,7 +283,9 @@ fn command_versions<C: DeserializeOwned, R: DeserializeOwned>(
         let command = codec::decode_large("command", command).ok()?;
         Some(version_of(&command).max(of_size))
     })
-    .with_shapes(Some(|| [TypeShape::of::<C>(), TypeShape::of::<R>()]))
+    .with_shapes(Some(|| {
+        [TypeReader::of_commands::<C>(), TypeReader::of::<R>()]
+    }))
 }
 
 fn decode_committed<C: DeserializeOwned>(

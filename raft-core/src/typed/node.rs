@@ -171,9 +171,11 @@ impl TypedError {
     /// Whether the command may have been applied, or may still be.
     pub fn outcome(&self) -> Outcome {
         match self {
-            Self::Codec(CodecError::Unencodable { .. } | CodecError::UnsupportedCommand { .. }) => {
-                Outcome::NeverApplied
-            }
+            Self::Codec(
+                CodecError::Unencodable { .. }
+                | CodecError::UnsupportedCommand { .. }
+                | CodecError::MisreadCommand,
+            ) => Outcome::NeverApplied,
             // There was a response, so the command was applied. But the caller cannot read the response,
             // and so does not know it.
             Self::Codec(_) | Self::UnencodableResponse => Outcome::Unknown,

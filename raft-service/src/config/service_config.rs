@@ -32,6 +32,8 @@ pub struct ServiceConfig {
     pub(crate) placement: PlacementConfig,
     /// The ID of one change of the commands or responses with which the node starts although it is unsafe.
     pub(crate) accept_shape: Option<String>,
+    /// The fields of a `Replicated` state that the node may drop, each with the ID of the program that wrote it.
+    pub(crate) accept_loss: Vec<String>,
     /// The section `[app]`, to tell whether it has changed.
     app: Table,
     has_host_section: HasSection,
@@ -187,8 +189,10 @@ impl ServiceConfig {
         let raft = file.clone().take::<Table>("raft").ok().flatten();
         let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
         let accept_shape = file.take("accept_shape")?;
-        // Only this call lists the name in the error about a misspelt key.
+        let accept_loss = file.take("accept_loss")?.unwrap_or_default();
+        // Only these calls list the names in the error about a misspelt key.
         file.take_section::<Table>("accept_shape")?;
+        file.take_section::<Table>("accept_loss")?;
         let founders: Option<Vec<Address>> = file.take("founders")?;
         let others: Option<Vec<Address>> = file.take("others")?;
 
@@ -203,6 +207,7 @@ impl ServiceConfig {
             backup,
             placement,
             accept_shape,
+            accept_loss,
             app: raw,
             has_host_section,
         };
@@ -266,6 +271,9 @@ impl ServiceConfig {
         if let Some(id) = &self.accept_shape {
             keys.insert("accept_shape".into(), id.clone().into());
         }
+        if !self.accept_loss.is_empty() {
+            keys.insert("accept_loss".into(), self.accept_loss.clone().into());
+        }
         if let Some(founders) = &self.founders {
             keys.insert("founders".into(), Value::try_from(founders)?);
             let others = keys.remove("join");
@@ -292,6 +300,7 @@ impl fmt::Debug for ServiceConfig {
             .field("backup", &self.backup)
             .field("placement", &self.placement)
             .field("accept_shape", &self.accept_shape)
+            .field("accept_loss", &self.accept_loss)
             .finish_non_exhaustive()
     }
 }

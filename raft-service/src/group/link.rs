@@ -18,10 +18,11 @@ use tokio::time::timeout;
 use super::engine::Engine;
 use super::machines::{Machines, Opener, View};
 use super::outlived::Marker;
+use crate::by_name::LostFields;
 use crate::replica::Replica;
 use crate::replicas::Replicas;
-use crate::replicated::StateType;
-use crate::shape::Program;
+use crate::replicated::{Loading, StateType};
+use crate::shape::{Exchange, Program};
 
 /// The part that all handles of one service share.
 pub(crate) struct Link {
@@ -94,19 +95,36 @@ impl Link {
 
     /// Tells the machines of a start what they need before they load or apply anything. `directory` is `None` if the node stores
     /// nothing. Writes nothing, and blocks.
-    pub(crate) fn begin(&self, build: BuildId, samples: RealSamples, directory: Option<&Path>) {
+    pub(crate) fn begin(
+        &self,
+        build: BuildId,
+        accepted_losses: Option<Vec<String>>,
+        samples: RealSamples,
+        directory: Option<&Path>,
+    ) {
         self.opener.sampler.begin(samples, directory);
-        if let Some((_, builds)) = &self.opener.replicated {
-            builds.begin(build, directory);
+        if let Some((_, loading)) = &self.opener.replicated {
+            loading.begin(build, accepted_losses);
         }
     }
 
     /// Records in that directory that this program has started. Blocks.
     pub(crate) fn record_start(&self) {
         self.opener.sampler.save();
-        if let Some((_, builds)) = &self.opener.replicated {
-            builds.save();
-        }
+    }
+
+    pub(crate) fn connect(&self, exchange: &mut Exchange) {
+        exchange.connect(&self.opener.sampler, &self.opener.lost_fields);
+    }
+
+    pub(super) fn lost_fields(&self) -> LostFields {
+        self.opener.lost_fields.clone()
+    }
+
+    /// `None` unless the state is `Replicated`.
+    pub(crate) fn loading(&self) -> Option<Arc<Loading>> {
+        let (_, loading) = self.opener.replicated.as_ref()?;
+        Some(Arc::clone(loading))
     }
 
     pub(crate) fn machines(&self, data_directory: &Path) -> Machines {

@@ -17,8 +17,9 @@ use raft_core::{
     DurableStateMachine, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
 };
 
-use crate::replicated::{Builds, InMemory, Replicated, StateType, state_type_of};
-use crate::shape::{Program, Sampler, Shape};
+use crate::by_name::LostFields;
+use crate::replicated::{InMemory, Loading, Replicated, StateType, state_type_of};
+use crate::shape::{Program, Sampler, Shape, watch};
 
 /// The replica whose machine is being opened. See [`Group::on_disk`](crate::Group::on_disk) and
 /// [`Group::of_machine`](crate::Group::of_machine).
@@ -45,8 +46,9 @@ pub(super) struct Opener {
     pub(super) is_on_disk: bool,
     pub(super) program: Program,
     pub(super) sampler: Arc<Sampler>,
+    pub(super) lost_fields: LostFields,
     /// Set if the state is `Replicated`.
-    pub(super) replicated: Option<(StateType, Arc<Builds>)>,
+    pub(super) replicated: Option<(StateType, Arc<Loading>)>,
 }
 
 type Open = dyn Fn(Opening<'_>) -> Result<Opened, StateMachineError> + Send + Sync;
@@ -119,15 +121,19 @@ impl Opener {
         initial: impl Fn(&GroupInfo) -> S + Send + Sync + 'static,
     ) -> Self {
         let state_type = state_type_of::<S>();
-        let builds = Arc::new(Builds::new(state_type.name));
-        let replicated = Some((state_type, Arc::clone(&builds)));
+        let loading = Arc::new(Loading::new(state_type.name));
+        let replicated = Some((state_type, Arc::clone(&loading)));
 
         let open: Arc<Open> = Arc::new(move |opening| {
-            let state = InMemory::of_service(initial(opening.group), Arc::clone(&builds));
+            let state = InMemory::of_service(
+                initial(opening.group),
+                Arc::clone(&loading),
+                opening.group.id,
+            );
             let view = state.view();
             Ok((Box::new(Sessions::new(TypedAdapter(state))), view))
         });
-        let shape = Shape::of::<S::Command, S::Response>();
+        let shape = Shape::of_program::<S::Command, S::Response>(S::RETIRED_FIELDS);
 
         Self {
             is_custom: false,
@@ -144,7 +150,7 @@ impl Opener {
             let machine = Sessions::new(TypedAdapter(machine));
             Ok((Box::new(machine), Arc::new(reader)))
         });
-        let shape = Shape::of::<M::Command, M::Response>();
+        let shape = Shape::of_program::<M::Command, M::Response>(&[]);
 
         Self::custom(open, shape, M::COMMAND_VERSION)
     }
@@ -156,7 +162,7 @@ impl Opener {
             let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
             Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
         });
-        let shape = Shape::of::<M::Command, M::Response>();
+        let shape = Shape::of_program::<M::Command, M::Response>(&[]);
 
         Self {
             is_on_disk: true,
@@ -170,6 +176,7 @@ impl Opener {
             is_custom: true,
             is_on_disk: false,
             sampler: Arc::new(Sampler::new(shape.clone())),
+            lost_fields: LostFields::default(),
             program: Program::new(shape, Some(command_version)),
             replicated: None,
         }
@@ -239,7 +246,7 @@ impl StateMachines for Machines {
             KeptView::State(Arc::downgrade(&view))
         };
         self.views().insert(group.id, kept);
-        Ok(opener.sampler.watch(machine))
+        Ok(watch(machine, &opener.sampler, &opener.lost_fields))
     }
 
     fn delete(&self, group: &GroupInfo) -> Result<(), StateMachineError> {

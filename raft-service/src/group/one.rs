@@ -311,7 +311,17 @@ impl<S: TypedState> Group<S> {
         held_bytes_max: u64,
     ) -> Result<Subscription<S::Command>, Problem> {
         let node = self.node().await?;
-        Ok(Subscription::new(node.subscribe(from, held_bytes_max)))
+        let lost_fields = self
+            .target
+            .link
+            .as_deref()
+            .map(Link::lost_fields)
+            .unwrap_or_default();
+
+        Ok(Subscription::new(
+            node.subscribe(from, held_bytes_max),
+            lost_fields,
+        ))
     }
 
     /// Runs a task while this node leads the group. Spawn the result on every node; it ends when the service has stopped.

@@ -8,19 +8,23 @@ use raft_core::node::{self, SubscriptionError};
 use raft_core::{EntryMeta, codec};
 use serde::de::DeserializeOwned;
 
+use crate::by_name::LostFields;
+
 /// The commands that a group has applied, in log order and without retries. See
 /// [`Group::subscribe`](crate::Group::subscribe).
 pub struct Subscription<C> {
     encoded: node::Subscription,
+    lost_fields: LostFields,
     /// The command that cannot be decoded, which must not be skipped.
     failed: Option<(LogIndex, SubscriptionError)>,
     commands: PhantomData<fn() -> C>,
 }
 
 impl<C: DeserializeOwned> Subscription<C> {
-    pub(super) fn new(encoded: node::Subscription) -> Self {
+    pub(super) fn new(encoded: node::Subscription, lost_fields: LostFields) -> Self {
         Self {
             encoded,
+            lost_fields,
             failed: None,
             commands: PhantomData,
         }
@@ -39,7 +43,9 @@ impl<C: DeserializeOwned> Subscription<C> {
             id: committed.id,
             time: committed.time,
         };
-        match codec::decode_large("command", &committed.command) {
+
+        let decode = || codec::decode_large("command", &committed.command);
+        match self.lost_fields.dropped_in(decode) {
             Ok(command) => Ok((entry, command)),
             Err(error) => {
                 let error = SubscriptionError::Unreadable(format!("entry {}: {error}", entry.id));

@@ -10,6 +10,7 @@ use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
+use raft_core::internal::program::{hooks_of_host, hooks_of_node};
 use raft_core::node::{Node, ReadError, ReadMode, ReadPoint};
 use raft_core::sessions::{NamedLimits, Proposer as _};
 use tokio::time::{Instant, sleep};
@@ -111,9 +112,11 @@ impl Target {
                 // A reader may keep a database from opening again.
                 drop(view);
                 self.check_fence()?;
+                submission.adapt(hooks_of_node(replica.node()));
                 submission.apply(replica, left).await
             }
             Place::Elsewhere(replicas) => {
+                submission.adapt(hooks_of_host(replicas.host()));
                 Box::pin(remote::submit(&replicas, self.group, submission, left)).await
             }
         }

@@ -13,33 +13,44 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use rmp::Marker;
 use rmp::decode::read_map_len;
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::message_pack::{add_maps, entries, is_empty, text};
+use super::keys::{ChangedKeys, Nested, hash_of_keys};
+use crate::message_pack::{add_maps, entries, is_reordering, is_zero, offset_in, text};
 
-/// A stored field that is neither null nor empty, and that the program skips.
+/// A stored field that the program skips, and whose loss is not harmless.
 #[derive(Debug)]
 pub(crate) struct DroppedField {
-    /// The keys that lead to its first occurrence, such as `orders.*.note`.
+    /// The keys that lead to its first occurrence, such as `orders.*.note`. Unless it is allowed, each key of a real map is `*`.
     pub(super) path: String,
     pub(crate) name: String,
-    pub(super) is_allowed: bool,
+    pub(crate) is_allowed: bool,
 }
 
 /// One occurrence of a field that is not written again.
 pub(crate) struct Occurrence<'a> {
     /// The keys that lead to its struct. One that is not a string is `*`.
     pub(super) parents: &'a [&'a str],
-    pub(super) name: &'a str,
-    pub(super) value: &'a [u8],
-    /// The fields of that struct that only the program has, with their encoded defaults.
-    pub(super) unstored: &'a [(&'a str, &'a [u8])],
+    pub(crate) name: &'a str,
+    pub(crate) value: &'a [u8],
+    /// The encoded defaults of the fields that only the program has at this path.
+    pub(super) unstored: &'a [&'a [u8]],
+    /// Whether the value is zero, and the program has filled no field of that struct with anything else.
+    pub(super) is_blank: bool,
+}
+
+/// The result if the program skips an [`Occurrence`].
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Loss {
+    Harmless,
+    Allowed,
+    Forbidden,
 }
 
 struct Search<'a> {
     stored: &'a [u8],
+    rewritten: &'a [u8],
     loads: &'a dyn Fn(&mut dyn Read) -> bool,
-    is_allowed: &'a dyn Fn(&Occurrence<'_>) -> bool,
+    judge: &'a dyn Fn(&Occurrence<'_>) -> Loss,
     path: Vec<&'a str>,
     /// Whether the program skips a key in a kind of struct.
     trials: BTreeMap<(Kind, &'a [u8]), bool>,
@@ -47,18 +58,29 @@ struct Search<'a> {
     has_reached_limit: bool,
 }
 
+/// A stored map, and the rewritten one at the same position. That is a different element if the order has changed, so only a trial
+/// shows that a field is dropped.
+#[derive(Clone, Copy)]
+struct Pair<'a> {
+    map: &'a [u8],
+    counterpart: &'a [u8],
+}
+
+/// A field that the program may have skipped.
+struct Suspect<'a> {
+    key: &'a [u8],
+    name: &'a str,
+    is_allowed: bool,
+}
+
 /// Hashes of the keys that a map has before and after. They stand for its type, which the bytes do not name.
 type Kind = [u64; 2];
 
-/// The values that some maps have under one key.
-#[derive(Default)]
-struct Values<'a> {
-    count: usize,
-    maps: Vec<&'a [u8]>,
-}
+/// An encoded key, and its value.
+type Entry<'a> = (&'a [u8], &'a [u8]);
 
-type ByKey<'a> = BTreeMap<&'a [u8], Values<'a>>;
-
+/// A smaller map is compared faster than it is hashed.
+const HASHED_BYTES_MIN: usize = 64 << 10;
 /// An extension of MessagePack. Serde can skip it and buffer it, but makes no number, text, collection or variant of it.
 const UNACCEPTABLE: &[u8] = b"\xd4\x00\x00";
 /// A key that no struct has.
@@ -69,12 +91,12 @@ const DEPTH_MAX: usize = 128;
 const TRIALS_MAX: usize = 64;
 
 /// Compares the `stored` bytes with those that the program has `rewritten` after decoding them. `loads` tells whether it decodes
-/// some bytes. Each name is listed once for each answer of `is_allowed`.
+/// some bytes. An allowed loss is listed once for each name, and a forbidden one for each path.
 pub(crate) fn dropped_fields(
     stored: &[u8],
     rewritten: &[u8],
     loads: &dyn Fn(&mut dyn Read) -> bool,
-    is_allowed: &dyn Fn(&Occurrence<'_>) -> bool,
+    judge: &dyn Fn(&Occurrence<'_>) -> Loss,
 ) -> Vec<DroppedField> {
     if stored == rewritten {
         return Vec::new();
@@ -87,14 +109,15 @@ pub(crate) fn dropped_fields(
 
     let mut search = Search {
         stored,
+        rewritten,
         loads,
-        is_allowed,
+        judge,
         path: Vec::new(),
         trials: BTreeMap::new(),
         found: Vec::new(),
         has_reached_limit: false,
     };
-    search.compare(&old, &new);
+    search.compare(old, new);
 
     if search.has_reached_limit {
         tracing::warn!(
@@ -105,43 +128,77 @@ pub(crate) fn dropped_fields(
     search.found
 }
 
+/// Whether `pattern`, such as `orders.*.note`, is the end of the path to a field.
+pub(super) fn ends_path(pattern: &str, parents: &[&str], name: &str) -> bool {
+    let Some(outer) = pattern.strip_suffix(name) else {
+        return false;
+    };
+    let Some(outer) = outer.strip_suffix('.') else {
+        return outer.is_empty();
+    };
+
+    let mut parents = parents.iter().rev();
+    outer
+        .rsplit('.')
+        .all(|step| parents.next().is_some_and(|it| step == "*" || step == *it))
+}
+
+/// Whether `pattern` is the whole path to a field.
+pub(super) fn is_path(pattern: &str, parents: &[&str], name: &str) -> bool {
+    let dots = parents.len() + name.matches('.').count();
+    ends_path(pattern, parents, name) && pattern.matches('.').count() == dots
+}
+
 impl<'a> Search<'a> {
     /// Compares all maps that the two values have at the current path.
-    fn compare(&mut self, stored: &[&'a [u8]], rewritten: &[&'a [u8]]) {
-        let old = by_key(stored);
-        let mut new = by_key(rewritten);
-
-        let lost: BTreeSet<_> = old
-            .iter()
-            .filter(|(key, values)| values.count > new.get(*key).map_or(0, |it| it.count))
-            .map(|(key, _)| *key)
-            .collect();
-        let mut dropped = BTreeSet::new();
-        if !lost.is_empty() {
-            for (position, map) in stored.iter().copied().enumerate() {
-                let counterpart = rewritten.get(position).copied().unwrap_or_default();
-                dropped.extend(self.dropped_keys(map, counterpart, &lost, &old));
+    fn compare(&mut self, mut stored: Vec<&'a [u8]>, mut rewritten: Vec<&'a [u8]>) {
+        for (old, new) in stored.iter_mut().zip(&mut rewritten) {
+            if old.len() >= HASHED_BYTES_MIN && is_reordering(old, new) {
+                *old = &[];
+                *new = &[];
             }
         }
+
+        let changed = ChangedKeys::between(&stored, &rewritten);
+        let mut dropped = BTreeSet::new();
+        if changed.is_any_rarer() {
+            for (position, map) in stored.iter().copied().enumerate() {
+                let counterpart = rewritten.get(position).copied().unwrap_or_default();
+                dropped.extend(self.dropped_keys(Pair { map, counterpart }, &changed));
+            }
+        }
+
+        let old = Nested::new(self.stored, &stored);
+        let new = Nested::new(self.rewritten, &rewritten);
 
         // The values of keys that have changed, as by an alias, can only be compared all together.
         let mut old_rest = Vec::new();
-        for (key, values) in old {
-            match new.remove(key) {
-                _ if dropped.contains(key) => {}
-                Some(kept) => self.descend(text(key).unwrap_or("*"), &values.maps, &kept.maps),
-                None => add_entry(key, values, &mut old_rest),
+        for key in old.keys().filter(|key| !dropped.contains(key)) {
+            if changed.is_gone(key) {
+                add_entries(&old, key, &mut old_rest);
+            } else {
+                self.descend(
+                    text(key).unwrap_or("*"),
+                    old.maps_under(key),
+                    new.maps_under(key),
+                );
             }
         }
 
-        let mut new_rest = Vec::new();
-        for (key, values) in new {
-            add_entry(key, values, &mut new_rest);
+        if !old_rest.is_empty() {
+            let mut new_rest = Vec::new();
+            for key in new.keys().filter(|key| changed.is_new(key)) {
+                add_entries(&new, key, &mut new_rest);
+            }
+
+            // The order of the bytes is the most likely to pair each map with its own counterpart.
+            old_rest.sort_unstable_by_key(|map| map.as_ptr());
+            new_rest.sort_unstable_by_key(|map| map.as_ptr());
+            self.descend("*", old_rest, new_rest);
         }
-        self.descend("*", &old_rest, &new_rest);
     }
 
-    fn descend(&mut self, key: &'a str, stored: &[&'a [u8]], rewritten: &[&'a [u8]]) {
+    fn descend(&mut self, key: &'a str, stored: Vec<&'a [u8]>, rewritten: Vec<&'a [u8]>) {
         if stored.is_empty() || stored == rewritten {
             return;
         }
@@ -155,63 +212,134 @@ impl<'a> Search<'a> {
         self.path.pop();
     }
 
-    /// Records and returns those of the `lost` keys that the program skips in one `map`. Its `counterpart` is the rewritten map at
-    /// the same position, which is a different element if the order has changed. So only a trial decides.
-    fn dropped_keys(
-        &mut self,
-        map: &'a [u8],
-        counterpart: &'a [u8],
-        lost: &BTreeSet<&'a [u8]>,
-        all_stored: &ByKey<'a>,
-    ) -> Vec<&'a [u8]> {
-        let kept: BTreeSet<_> = entries(counterpart).map(|(key, _)| key).collect();
-        let suspects: Vec<_> = entries(map)
-            .filter(|(key, value)| lost.contains(key) && !kept.contains(key) && !is_empty(value))
-            .filter_map(|(key, value)| Some((key, text(key)?, value)))
-            .collect();
-        if suspects.is_empty() {
-            return Vec::new();
-        }
+    /// Records and returns the keys that the program skips in one map.
+    fn dropped_keys(&mut self, pair: Pair<'a>, changed: &ChangedKeys<'a>) -> Vec<&'a [u8]> {
+        let (known, mut new): (Vec<_>, Vec<_>) = self
+            .suspects(pair, changed)
+            .into_iter()
+            .partition(|suspect| self.has_found(suspect));
 
         // A real map reads every key. One trial shows that, however many of its keys the program has normalized.
-        let kind = [map, counterpart].map(hash_of_keys);
-        let is_new = |name: &str| self.found.iter().all(|field| field.name != name);
-        let new_names = suspects.iter().filter(|(_, name, _)| is_new(name)).count();
-        if new_names > 1 && !self.skips(map, kind, UNKNOWN_KEY) {
+        if new.len() > 1 && !self.skips(pair, UNKNOWN_KEY) {
+            return Vec::new();
+        }
+        new.retain(|suspect| self.skips(pair, suspect.key));
+
+        for suspect in &new {
+            let mut path = if suspect.is_allowed {
+                self.path.clone()
+            } else {
+                self.pattern_of(pair.map)
+            };
+            path.push(suspect.name);
+
+            self.found.push(DroppedField {
+                path: path.join("."),
+                name: suspect.name.to_owned(),
+                is_allowed: suspect.is_allowed,
+            });
+        }
+        known.iter().chain(&new).map(|it| it.key).collect()
+    }
+
+    fn suspects(&mut self, pair: Pair<'a>, changed: &ChangedKeys<'a>) -> Vec<Suspect<'a>> {
+        let missing = entries_only_in(pair.map, pair.counterpart, &|key| changed.is_rarer(key));
+        if missing.is_empty() {
             return Vec::new();
         }
 
-        let unstored: Vec<_> = entries(counterpart)
-            .filter(|(key, _)| !all_stored.contains_key(key))
-            .filter_map(|(key, default)| Some((text(key)?, default)))
+        let added = entries_only_in(pair.counterpart, pair.map, &|key| {
+            changed.is_more_frequent(key)
+        });
+        let unstored: Vec<_> = added
+            .iter()
+            .filter(|(key, _)| changed.is_new(key))
+            .map(|(_, default)| *default)
             .collect();
+        let has_zero = missing.iter().any(|(_, value)| is_zero(value));
+        let keeps_zeros = has_zero && !self.has_filled(pair, &missing, &added);
 
-        let mut dropped = Vec::new();
-        for (key, name, value) in suspects {
-            let is_allowed = (self.is_allowed)(&Occurrence {
-                parents: &self.path,
-                name,
-                value,
-                unstored: &unstored,
-            });
-
-            let is_same = |it: &DroppedField| it.name == name && it.is_allowed == is_allowed;
-            if self.found.iter().any(is_same) {
-                dropped.push(key);
-            } else if self.skips(map, kind, key) {
-                dropped.push(key);
-                self.found.push(DroppedField {
-                    path: [self.path.as_slice(), &[name]].concat().join("."),
-                    name: name.to_owned(),
-                    is_allowed,
+        missing
+            .into_iter()
+            .filter_map(|(key, value)| {
+                let name = text(key)?;
+                let loss = (self.judge)(&Occurrence {
+                    parents: &self.path,
+                    name,
+                    value,
+                    unstored: &unstored,
+                    is_blank: keeps_zeros && is_zero(value),
                 });
-            }
-        }
-        dropped
+
+                let is_allowed = loss == Loss::Allowed;
+                (loss != Loss::Harmless).then_some(Suspect {
+                    key,
+                    name,
+                    is_allowed,
+                })
+            })
+            .collect()
     }
 
-    /// Whether the stored bytes still decode if `map` begins with an unacceptable value for `key`.
-    fn skips(&mut self, map: &[u8], kind: Kind, key: &'a [u8]) -> bool {
+    /// Whether an `added` field has a value that is not zero, and that it has not got from a `missing` one through an alias.
+    fn has_filled(&mut self, pair: Pair<'a>, missing: &[Entry<'a>], added: &[Entry<'a>]) -> bool {
+        let values = added.iter().filter(|(_, value)| !is_zero(value)).count();
+        let sources: Vec<_> = missing
+            .iter()
+            .filter(|(_, value)| !is_zero(value))
+            .collect();
+        if values == 0 || values > sources.len() {
+            return values > 0;
+        }
+
+        // The first trial spares one for each key of a real map.
+        self.skips(pair, UNKNOWN_KEY)
+            && values
+                > sources
+                    .iter()
+                    .filter(|(key, _)| !self.skips(pair, key))
+                    .count()
+    }
+
+    fn has_found(&self, suspect: &Suspect<'_>) -> bool {
+        self.found
+            .iter()
+            .filter(|it| it.name == suspect.name && it.is_allowed == suspect.is_allowed)
+            .any(|it| it.is_allowed || is_path(&it.path, &self.path, suspect.name))
+    }
+
+    /// The current path, which leads to `target`, with `*` for each key that is not the field of a struct.
+    fn pattern_of(&mut self, target: &[u8]) -> Vec<&'a str> {
+        let has_target = |part: &&[u8]| part.as_ptr_range().contains(&target.as_ptr());
+        let mut pattern = self.path.clone();
+        let mut value = self.stored;
+
+        for step in &mut pattern {
+            let mut maps = Vec::new();
+            add_maps(value, &mut maps);
+            let map = maps
+                .into_iter()
+                .find(has_target)
+                .expect("the search came this way");
+
+            let pair = Pair {
+                map,
+                counterpart: map,
+            };
+            if *step != "*" && (step.contains('.') || !self.skips(pair, UNKNOWN_KEY)) {
+                *step = "*";
+            }
+            value = entries(map)
+                .flat_map(<[_; 2]>::from)
+                .find(has_target)
+                .expect("the map has it");
+        }
+        pattern
+    }
+
+    /// Whether the stored bytes still decode if the map begins with an unacceptable value for `key`.
+    fn skips(&mut self, pair: Pair<'_>, key: &'a [u8]) -> bool {
+        let kind = [pair.map, pair.counterpart].map(|map| hash_of_keys(&[map]));
         if let Some(is_skipped) = self.trials.get(&(kind, key)) {
             return *is_skipped;
         }
@@ -220,7 +348,7 @@ impl<'a> Search<'a> {
             return false;
         }
 
-        let offset = map.as_ptr().addr() - self.stored.as_ptr().addr();
+        let offset = offset_in(self.stored, pair.map);
         let (before, mut after) = self.stored.split_at(offset);
         let length = read_map_len(&mut after).expect("it was read as a map");
 
@@ -237,30 +365,32 @@ impl<'a> Search<'a> {
     }
 }
 
-fn by_key<'a>(maps: &[&'a [u8]]) -> ByKey<'a> {
-    let mut by_key = ByKey::new();
-    for (key, value) in maps.iter().copied().flat_map(entries) {
-        let values = by_key.entry(key).or_default();
-        values.count += 1;
-        add_maps(value, &mut values.maps);
-    }
-    by_key
+/// The entries of `map` that the `other` one lacks, among those whose key `has_changed`.
+fn entries_only_in<'a>(
+    map: &'a [u8],
+    other: &[u8],
+    has_changed: &dyn Fn(&[u8]) -> bool,
+) -> Vec<Entry<'a>> {
+    let shared: BTreeSet<_> = entries(other)
+        .map(|(key, _)| key)
+        .filter(|key| has_changed(key))
+        .collect();
+
+    entries(map)
+        .filter(|(key, _)| has_changed(key) && !shared.contains(key))
+        .collect()
 }
 
 /// A key may be a struct too.
-fn add_entry<'a>(key: &'a [u8], values: Values<'a>, maps: &mut Vec<&'a [u8]>) {
+fn add_entries<'a>(nested: &Nested<'a>, key: &'a [u8], maps: &mut Vec<&'a [u8]>) {
     add_maps(key, maps);
-    maps.extend(values.maps);
-}
-
-fn hash_of_keys(map: &[u8]) -> u64 {
-    entries(map)
-        .map(|(key, _)| xxh3_64(key))
-        .fold(0, u64::wrapping_add)
+    maps.extend(nested.maps_under(key));
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cmp::Reverse;
+
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Serialize};
     use serde_json::{Value, json};
@@ -294,20 +424,79 @@ mod tests {
         let rewritten = rmp_serde::to_vec_named(&state).unwrap();
 
         let loads = |from: &mut dyn Read| rmp_serde::from_read::<_, S>(from).is_ok();
-        let found = dropped_fields(&stored, &rewritten, &loads, &|_| false);
+        let judge = |field: &Occurrence<'_>| {
+            if field.is_blank {
+                Loss::Harmless
+            } else {
+                Loss::Forbidden
+            }
+        };
+        let found = dropped_fields(&stored, &rewritten, &loads, &judge);
         found.into_iter().map(|field| field.path).collect()
     }
 
     #[test]
-    fn a_field_is_found_once_unless_it_is_always_null_or_empty() {
+    fn a_field_is_found_once_unless_it_is_always_zero() {
         let stored = json!({"mail": [{"label": ""}, {"label": "a"}, {"label": "b"}]});
-        assert_eq!(
-            dropped::<BTreeMap<String, Vec<Job>>>(&stored),
-            ["mail.label"]
-        );
+        assert_eq!(dropped::<BTreeMap<String, Vec<Job>>>(&stored), ["*.label"]);
 
-        let stored = json!({"a": null, "b": "", "c": [], "d": {}, "e": false, "f": 0});
-        assert_eq!(dropped::<Job>(&stored), ["e", "f"]);
+        let stored =
+            json!({"a": null, "b": "", "c": [], "d": {}, "e": false, "f": 0, "g": 0.0, "h": [0]});
+        assert_eq!(dropped::<Job>(&stored), ["h"]);
+    }
+
+    #[test]
+    fn a_pattern_names_the_end_of_a_path() {
+        let is_named = |pattern| ends_path(pattern, &["orders", "17", "details"], "note");
+
+        for pattern in ["note", "details.note", "orders.*.details.note"] {
+            assert!(is_named(pattern), "{pattern}");
+        }
+        for pattern in ["footnote", "details", "orders.note", "*.*.*.*.note"] {
+            assert!(!is_named(pattern), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn a_value_under_an_alias_is_not_a_default_that_may_have_replaced_a_zero() {
+        assert_eq!(dropped::<Job>(&json!({"title": "a", "tries": 0})), [""; 0]);
+    }
+
+    #[test]
+    fn one_renamed_value_is_found_in_a_large_map_whose_order_changes() {
+        #[derive(Serialize, Deserialize)]
+        struct User {
+            new: Option<bool>,
+        }
+
+        let users = (0..HASHED_BYTES_MIN / 8).map(|it| (it.to_string(), json!({"new": true})));
+        let mut stored = Value::from_iter(users);
+        type Users = BTreeMap<Reverse<String>, User>;
+        assert_eq!(dropped::<Users>(&stored), [""; 0]);
+
+        stored["77"] = json!({"old": true});
+        assert_eq!(dropped::<Users>(&stored), ["*.old"]);
+    }
+
+    #[test]
+    fn a_large_map_costs_no_memory_unless_its_records_change_and_then_little() {
+        const RECORDS: u64 = 1 << 13;
+
+        let stored = BTreeMap::from_iter((0..RECORDS).map(|id| (id, json!({"balance": 7}))));
+        let stored = rmp_serde::to_vec(&stored).unwrap();
+        let peak_bytes = |record: Value| {
+            let reversed = (0..RECORDS).map(|id| (Reverse(id), &record));
+            let rewritten = rmp_serde::to_vec(&BTreeMap::from_iter(reversed)).unwrap();
+            let search = || {
+                drop(dropped_fields(&stored, &rewritten, &|_| true, &|_| {
+                    Loss::Forbidden
+                }))
+            };
+            allocation_counter::measure(search).bytes_max
+        };
+
+        assert!(peak_bytes(json!({"balance": 7})) < 1024);
+        assert!(peak_bytes(json!({"balance": 7, "note": ""})) < 48 * RECORDS);
     }
 
     #[test]

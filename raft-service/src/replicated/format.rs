@@ -12,24 +12,20 @@ use raft_core::internal::cluster::BuildId;
 use raft_core::{StateMachineError, codec};
 use serde::{Deserialize, Serialize};
 
-use super::builds::{Builds, encoded};
+use super::loading::{Loading, encoded};
 use super::state_type::{Decoded, Encoding, Input, State, StateType, output};
 
 /// The program that has written a state, as far as the state tells.
-pub(super) enum Writer {
-    /// Release 0.1.3 or an earlier one.
-    BeforeRevisions,
-    /// Release 0.1.4.
-    Revision1,
-    /// `None` if a later release has written an origin that this one cannot read.
-    Known(Option<Origin>),
+pub(super) struct Writer {
+    /// 0 before release 0.1.4, 1 in that release, and 2 in release 0.1.5.
+    pub(super) revision: u8,
+    /// `None` before revision 2, and if a later release has written one that this one cannot read.
+    pub(super) origin: Option<Origin>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Origin {
     pub(super) retired_fields: Vec<String>,
-    /// The builds that have run before the writer, the newest first.
-    pub(super) earlier: Vec<BuildId>,
     /// It is last, so that a reader finds it before it decodes the state.
     pub(super) build: BuildId,
 }
@@ -37,18 +33,44 @@ pub(super) struct Origin {
 /// No UTF-8 text has this byte.
 const MARK: u8 = 0xc1;
 const FORMAT: u8 = 1;
-const REVISION: u8 = 2;
+const REVISION: u8 = 3;
 /// Begins a state that is not JSON.
 pub(super) const HEADER: &[u8] = &[MARK, FORMAT];
 
 impl Writer {
     /// Reads the bytes after a state.
     pub(super) fn of(trailer: &[u8]) -> Self {
-        match trailer {
-            [MARK, 1, ..] => Self::Revision1,
-            [MARK, _, origin @ ..] => Self::Known(codec::decode("origin", origin).ok()),
-            _ => Self::BeforeRevisions,
-        }
+        let (revision, origin) = match trailer {
+            [MARK, 2, origin @ ..] => (2, Origin::of_revision_2(origin)),
+            [MARK, revision, origin @ ..] => (*revision, codec::decode("origin", origin).ok()),
+            _ => (0, None),
+        };
+        Self { revision, origin }
+    }
+
+    /// Tells it from other programs, in the key `accept_loss`.
+    pub(super) fn id(&self) -> String {
+        let build = self.origin.as_ref().map(|it| encoded(it.build));
+        format!("{:08x}", crc32c::crc32c(&build.unwrap_or_default()))
+    }
+
+    pub(super) fn has_retired(&self, entry: &str) -> bool {
+        self.origin
+            .iter()
+            .flat_map(|it| &it.retired_fields)
+            .any(|it| it == entry)
+    }
+}
+
+impl Origin {
+    /// That revision also lists the builds that ran before the writer.
+    fn of_revision_2(bytes: &[u8]) -> Option<Self> {
+        let (retired_fields, _, build): (_, Vec<BuildId>, _) =
+            codec::decode("origin", bytes).ok()?;
+        Some(Self {
+            retired_fields,
+            build,
+        })
     }
 }
 
@@ -70,7 +92,7 @@ pub(super) fn encode(
 /// The bytes after a state that this build writes.
 pub(super) fn trailer(
     state_type: StateType,
-    builds: &Builds,
+    loading: &Loading,
 ) -> Result<Vec<u8>, StateMachineError> {
     if let Encoding::Json = state_type.encoding {
         return Ok(Vec::new());
@@ -79,8 +101,7 @@ pub(super) fn trailer(
     let retired_fields = state_type.retired_fields.iter();
     let origin = Origin {
         retired_fields: retired_fields.map(|it| (*it).to_owned()).collect(),
-        earlier: builds.earlier(),
-        build: builds.own(),
+        build: loading.build(),
     };
     let origin = codec::encode("RETIRED_FIELDS", &origin).map_err(StateMachineError::new)?;
     Ok([&[MARK, REVISION][..], &origin].concat())

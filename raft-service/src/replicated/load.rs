@@ -1,41 +1,75 @@
 //! Loads a state that a different build may have written.
 
+use std::cell::Cell;
 use std::io::{self, Read};
 
 use raft_core::StateMachineError;
+use raft_core::id::GroupId;
 use raft_core::internal::program::not_understood;
 use raft_core::internal::states::skip_sessions;
 
-use super::builds::Builds;
 use super::draining::Draining;
-use super::dropped_fields::{DroppedField, Occurrence, dropped_fields};
+use super::dropped_fields::{DroppedField, Loss, Occurrence, dropped_fields};
 use super::format::{HEADER, Writer, decode, encode, is_written_by, trailer};
-use super::message_pack::take_value;
-use super::permission::may_drop;
+use super::loading::Loading;
+use super::permission::Permission;
 use super::state_type::{Decoded, Encoding, State, StateType, input};
+use crate::message_pack::take_value;
 
 impl StateType {
     /// Fails if a stored value would be dropped without [permission](super::permission). A replica that has received such a
-    /// state, or one that it cannot decode, waits for an upgrade.
-    pub(super) fn load(self, builds: &Builds, from: &mut dyn Read) -> Decoded {
+    /// state, or one that it cannot decode, waits for an upgrade. `group` is `None` if the state is only tried.
+    pub(crate) fn load(
+        self,
+        loading: &Loading,
+        group: Option<GroupId>,
+        from: &mut dyn Read,
+    ) -> Decoded {
         let mut stored = Vec::new();
         from.read_to_end(&mut stored)?;
 
-        let (state, writer) = if is_written_by(&stored, builds.own()) {
-            self.load_unchecked(&mut Draining::new(stored))?
+        let kept = if is_written_by(&stored, loading.build()) {
+            None
         } else {
-            let (state, writer) = self.load_unchecked(&mut stored.as_slice())?;
-            let own = builds.own();
-            let dropped = self.dropped(&stored, &*state, &|field| {
-                may_drop(field, self.retired_fields, &writer, own)
-            });
-
-            accept(&dropped)?;
-            (state, writer)
+            self.check_losses(loading, group, &stored)
+                .inspect_err(|_| {
+                    if group.is_some() {
+                        loading.note_rejection();
+                    }
+                })?
         };
 
-        if let Writer::Known(Some(origin)) = writer {
-            builds.learn(origin.build, &origin.earlier);
+        match kept {
+            Some(state) => Ok(state),
+            None => Ok(self.load_unchecked(&mut Draining::new(stored))?.0),
+        }
+    }
+
+    /// Returns the state too, if the check still has it.
+    fn check_losses(
+        self,
+        loading: &Loading,
+        group: Option<GroupId>,
+        stored: &[u8],
+    ) -> Result<Option<Box<dyn State>>, StateMachineError> {
+        let (state, writer) = self.load_unchecked(&mut &*stored)?;
+        let permission = Permission::new(&writer, self.retired_fields, loading.accepted());
+
+        let has_dropped_blank = Cell::new(false);
+        let (dropped, state) = self.dropped(stored, state, &|field| {
+            let loss = permission.judge(field);
+            has_dropped_blank.update(|it| it || loss == Loss::Harmless);
+            loss
+        });
+        if let Some(rejection) = permission.rejection(&dropped) {
+            return Err(not_understood(rejection));
+        }
+
+        if let Some(group) = group.filter(|_| has_dropped_blank.get() || !dropped.is_empty()) {
+            loading.note_outdated(group);
+        }
+        for field in dropped {
+            tracing::warn!(field = ?field.path, "dropped a field of the stored state that this program does not have");
         }
         Ok(state)
     }
@@ -43,7 +77,7 @@ impl StateType {
     /// Loads and drops a snapshot with its sessions. Passes over one that is not MessagePack, unless it `must_be_state`.
     pub(crate) fn check_snapshot(
         self,
-        builds: &Builds,
+        loading: &Loading,
         snapshot: &mut dyn Read,
         must_be_state: bool,
     ) -> Result<(), StateMachineError> {
@@ -54,7 +88,7 @@ impl StateType {
             .read_to_end(&mut header)?;
 
         if must_be_state || header == HEADER {
-            self.load(builds, &mut header.as_slice().chain(rest))?;
+            self.load(loading, None, &mut header.as_slice().chain(rest))?;
         }
         Ok(())
     }
@@ -67,27 +101,28 @@ impl StateType {
         let (_, stored) = split_sessions(backup)?;
         let (state, _) = self.load_unchecked(&mut &*stored)?;
 
-        let dropped = self.dropped(stored, &*state, &|_| true);
+        let (dropped, _) = self.dropped(stored, state, &loss_in_restore);
         Ok(dropped.into_iter().map(|field| field.name).collect())
     }
 
     /// The same backup without the fields that this program lacks: the operator has asked for it. `None` if it has no such field.
     /// Also if it does not load, which the check of the restore then reports.
-    pub(super) fn convert_backup(self, builds: &Builds, backup: &[u8]) -> Option<Vec<u8>> {
-        if is_written_by(backup, builds.own()) {
+    pub(crate) fn convert_backup(self, loading: &Loading, backup: &[u8]) -> Option<Vec<u8>> {
+        if is_written_by(backup, loading.build()) {
             return None;
         }
 
         let (sessions, stored) = split_sessions(backup).ok()?;
         let (state, _) = self.load_unchecked(&mut &*stored).ok()?;
-        let dropped = self.dropped(stored, &*state, &|_| true);
+        let (dropped, _) = self.dropped(stored, state, &loss_in_restore);
         if dropped.is_empty() {
             return None;
         }
 
+        let (state, _) = self.load_unchecked(&mut &*stored).ok()?;
         let mut converted = sessions.to_vec();
         encode(&*state, self.encoding, &mut converted).ok()?;
-        converted.extend(trailer(self, builds).ok()?);
+        converted.extend(trailer(self, loading).ok()?);
 
         for field in dropped {
             tracing::warn!(field = ?field.path, "the restore drops a field of the backup that this program does not have");
@@ -108,26 +143,33 @@ impl StateType {
     }
 
     /// Compares the `stored` bytes with the `state` that was loaded from them. JSON names no writer, and is not compared.
+    ///
+    /// Gives the state back, unless it was freed to make room for a trial.
     fn dropped(
         self,
         stored: &[u8],
-        state: &dyn State,
-        is_allowed: &dyn Fn(&Occurrence<'_>) -> bool,
-    ) -> Vec<DroppedField> {
-        let Some(stored) = body_of(stored) else {
-            return Vec::new();
+        state: Box<dyn State>,
+        judge: &dyn Fn(&Occurrence<'_>) -> Loss,
+    ) -> (Vec<DroppedField>, Option<Box<dyn State>>) {
+        let Some(body) = body_of(stored) else {
+            return (Vec::new(), Some(state));
         };
 
         // A state that cannot be written is reported at its next snapshot.
-        let mut rewritten = Vec::new();
-        if encode(state, Encoding::MessagePack, &mut rewritten).is_err() {
-            return Vec::new();
+        let mut rewritten = Vec::with_capacity(stored.len());
+        if encode(&*state, Encoding::MessagePack, &mut rewritten).is_err() {
+            return (Vec::new(), Some(state));
         }
 
+        let state = Cell::new(Some(state));
+        let loads = |from: &mut dyn Read| {
+            drop(state.take());
+            (self.decode)(Encoding::MessagePack, &mut input(from)).is_ok()
+        };
+
         let rewritten = rewritten.strip_prefix(HEADER).unwrap_or_default();
-        let loads =
-            |from: &mut dyn Read| (self.decode)(Encoding::MessagePack, &mut input(from)).is_ok();
-        dropped_fields(stored, rewritten, &loads, is_allowed)
+        let dropped = dropped_fields(body, rewritten, &loads, judge);
+        (dropped, state.take())
     }
 }
 
@@ -144,19 +186,13 @@ fn split_sessions(backup: &[u8]) -> Result<(&[u8], &[u8]), StateMachineError> {
     Ok(backup.split_at(backup.len() - state_bytes))
 }
 
-fn accept(dropped: &[DroppedField]) -> Result<(), StateMachineError> {
-    if let Some(DroppedField { path, name, .. }) = dropped.iter().find(|it| !it.is_allowed) {
-        return Err(not_understood(format!(
-            "this program would lose the data in `{}` of the stored state. Start the program that wrote it. To rename the field, \
-             give it #[serde(rename = {name:?})]. To delete its data, add {name:?} to Replicated::RETIRED_FIELDS",
-            path.escape_debug()
-        )));
+/// The operator has asked for the restore, and its plan lists the fields.
+fn loss_in_restore(field: &Occurrence<'_>) -> Loss {
+    if field.is_blank {
+        Loss::Harmless
+    } else {
+        Loss::Allowed
     }
-
-    for field in dropped {
-        tracing::warn!(field = ?field.path, "dropped a field of the stored state that this program does not have");
-    }
-    Ok(())
 }
 
 fn unreadable(error: &StateMachineError) -> StateMachineError {
@@ -169,6 +205,8 @@ fn unreadable(error: &StateMachineError) -> StateMachineError {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use raft_core::internal::cluster::BuildId;
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Serialize};
@@ -195,19 +233,29 @@ mod tests {
         mobile: Option<u16>,
     }
 
+    #[derive(Serialize, Deserialize)]
+    struct Hotline {
+        #[serde(default = "emergency")]
+        hotline: u16,
+    }
+
+    fn emergency() -> u16 {
+        112
+    }
+
     const PHONE: Phone = Phone { phone: Some(555) };
 
-    struct Program(StateType, Builds);
+    struct Program(StateType, Loading);
 
     impl Program {
         fn new<S: Serialize + DeserializeOwned + Send + 'static>(
             build: &str,
             retired_fields: &'static [&'static str],
         ) -> Self {
-            let builds = Builds::new("State");
-            builds.begin(BuildId::of(build.as_bytes()), None);
+            let loading = Loading::new("State");
+            loading.begin(BuildId::of(build.as_bytes()), Some(Vec::new()));
             let state_type = StateType::of::<S>(Encoding::MessagePack, retired_fields);
-            Self(state_type, builds)
+            Self(state_type, loading)
         }
 
         fn write(&self, state: &dyn State) -> Vec<u8> {
@@ -218,7 +266,7 @@ mod tests {
         }
 
         fn load(&self, mut stored: &[u8]) -> Result<(), String> {
-            let loaded = self.0.load(&self.1, &mut stored);
+            let loaded = self.0.load(&self.1, None, &mut stored);
             loaded.map(drop).map_err(|error| error.to_string())
         }
     }
@@ -239,19 +287,58 @@ mod tests {
     }
 
     #[test]
-    fn a_rollback_drops_an_added_field_and_a_different_build_does_not() {
-        let old = Program::new::<Phone>("old", &[]);
-        let new = Program::new::<Mobile>("new", &["phone"]);
-        new.load(&old.write(&PHONE)).unwrap();
+    fn a_loss_is_accepted_for_one_path_and_one_writer() {
+        let stored = Program::new::<Phone>("new", &[]).write(&PHONE);
+        let old = Program::new::<Plain>("old", &[]);
 
-        // The restarted build learns its predecessors from its own snapshot.
-        let state = Mobile { mobile: Some(7) };
-        let restarted = Program::new::<Mobile>("new", &["phone"]);
-        restarted.load(&new.write(&state)).unwrap();
-
-        let stored = restarted.write(&state);
+        let error = old.load(&stored).unwrap_err();
+        let (_, advice) = error.split_once("accept_loss = ").unwrap();
+        old.1
+            .begin(BuildId::of(b"old"), serde_json::from_str(advice).unwrap());
         old.load(&stored).unwrap();
-        assert!(Program::new::<Phone>("third", &[]).load(&stored).is_err());
+
+        let other_field = Program::new::<Mobile>("new", &[]).write(&Mobile { mobile: Some(7) });
+        let other_writer = Program::new::<Phone>("newer", &[]).write(&PHONE);
+        assert!(old.load(&other_field).is_err());
+        assert!(old.load(&other_writer).is_err());
+    }
+
+    #[test]
+    fn an_entry_that_the_writer_had_already_covers_nothing() {
+        let stored = Program::new::<Phone>("old", &["phone"]).write(&PHONE);
+        let error = Program::new::<Mobile>("new", &["phone"])
+            .load(&stored)
+            .unwrap_err();
+        assert!(error.contains("had it already"), "{error}");
+    }
+
+    #[test]
+    fn a_zero_is_dropped_unless_a_different_default_may_take_its_place() {
+        for phone in [None, Some(0)] {
+            let stored = Program::new::<Phone>("old", &[]).write(&Phone { phone });
+            Program::new::<Mobile>("new", &[]).load(&stored).unwrap();
+            assert!(Program::new::<Hotline>("new", &[]).load(&stored).is_err());
+        }
+    }
+
+    #[test]
+    fn a_trial_does_not_hold_a_second_state() {
+        thread_local!(static STATES: Arc<()> = Arc::default());
+
+        #[derive(Serialize, Deserialize)]
+        struct Counted {
+            #[serde(skip, default = "only_one")]
+            _token: Arc<()>,
+        }
+
+        fn only_one() -> Arc<()> {
+            assert_eq!(STATES.with(Arc::strong_count), 1);
+            STATES.with(Arc::clone)
+        }
+
+        // A trial that panics finds nothing.
+        let stored = Program::new::<Phone>("old", &[]).write(&PHONE);
+        assert!(Program::new::<Counted>("new", &[]).load(&stored).is_err());
     }
 
     #[test]
@@ -282,41 +369,49 @@ mod tests {
         renamed.load(without_revision).unwrap();
         assert!(renamed.load(&revision_1).is_err());
         Program::new::<Plain>("new", &[]).load(&revision_1).unwrap();
+
+        let revision_2 = [b"\xc1\x01\x81\xa4note\xc0\xc1\x02".as_slice(), &[0; 24]].concat();
+        Program::new::<Hotline>("new", &[])
+            .load(&revision_2)
+            .unwrap();
     }
 
     #[test]
     fn a_restore_lists_and_removes_the_fields_that_the_program_lacks() {
         let backup = Program::new::<Phone>("old", &[]).write(&PHONE);
-        let Program(state_type, builds) = Program::new::<Mobile>("new", &[]);
+        let Program(state_type, loading) = Program::new::<Mobile>("new", &[]);
         assert_eq!(state_type.dropped_by_restore(&backup).unwrap(), ["phone"]);
 
-        let converted = state_type.convert_backup(&builds, &backup).unwrap();
+        let converted = state_type.convert_backup(&loading, &backup).unwrap();
         Program::new::<Mobile>("rebuilt", &[])
             .load(&converted)
             .unwrap();
 
-        let Program(state_type, builds) = Program::new::<Aliased>("new", &[]);
-        assert_eq!(state_type.convert_backup(&builds, &backup), None);
+        let Program(state_type, loading) = Program::new::<Aliased>("new", &[]);
+        assert_eq!(state_type.convert_backup(&loading, &backup), None);
     }
 
     #[test]
-    fn revision_2_is_pinned() {
+    fn revisions_2_and_3_are_pinned() {
         let number = |byte| [byte, 0, 0, 0, 0, 0, 0, 0];
-        let origin = [
-            &number(1)[..],
-            &number(1),
-            b"a",
+        let retired = [&number(1)[..], &number(1), b"a"].concat();
+        let second = [
+            &b"\xc1\x02"[..],
+            &retired,
             &number(1),
             &number(7),
             &number(9),
-        ];
-        let stored = [b"\xc1\x02".to_vec(), origin.concat()].concat();
+        ]
+        .concat();
+        let third = [&b"\xc1\x03"[..], &retired, &number(9)].concat();
 
-        let Writer::Known(Some(origin)) = Writer::of(&stored) else {
-            panic!("the origin is not read");
-        };
-        assert_eq!(origin.retired_fields, ["a"]);
-        assert!(is_written_by(&number(7), origin.earlier[0]));
-        assert!(is_written_by(&stored, origin.build));
+        for stored in [&second, &third] {
+            let origin = Writer::of(stored).origin.unwrap();
+            assert_eq!(origin.retired_fields, ["a"]);
+            assert!(is_written_by(stored, origin.build));
+        }
+
+        let written = Program::new::<Plain>("any", &["a"]).write(&Plain {});
+        assert_eq!(written[3..written.len() - 8], third[..third.len() - 8]);
     }
 }

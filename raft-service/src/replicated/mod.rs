@@ -6,25 +6,26 @@
 //! | `format` | the bytes of a state |
 //! | `snapshot` | writes them, with `draining` |
 //! | `load` | reads them, and converts backups |
-//! | `dropped_fields` | finds the values that a program drops, with `message_pack` |
-//! | `permission` | decides whether it may, with `builds` |
+//! | `dropped_fields` | finds the values that a program drops, with `keys` |
+//! | `permission` | decides whether it may |
+//! | `loading` | the build and the settings of the running program |
 //! | `digest` | hashes a state, with `order` |
 
-mod builds;
 mod digest;
 mod draining;
 mod dropped_fields;
 mod format;
+mod keys;
 mod load;
-mod message_pack;
+mod loading;
 mod order;
 mod permission;
 mod snapshot;
 mod state_type;
 
-pub(crate) use builds::Builds;
-pub(crate) use dropped_fields::dropped_fields;
-pub(crate) use message_pack::is_within_depth;
+pub(crate) use dropped_fields::{Loss, Occurrence, dropped_fields};
+pub(crate) use loading::Loading;
+pub(crate) use snapshot::encoded_view;
 pub(crate) use state_type::StateType;
 
 use std::any::{Any, type_name};
@@ -32,6 +33,7 @@ use std::io::Read;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
+use raft_core::id::GroupId;
 use raft_core::internal::states::with_conversion;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
@@ -39,7 +41,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::digest::{digest_of, digest_version};
-use self::snapshot::{encoded_view, streamed_view};
+use self::snapshot::streamed_view;
 use self::state_type::Encoding;
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
@@ -131,27 +133,32 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The stored names of the fields that you have removed from the state, and whose values may be dropped. A program that lacks
     /// any other field with a value does not load the state.
     ///
-    /// `"note"` stands for that field in every struct. To narrow it, put the keys that lead to it in front, with `*` for any one:
-    /// `"details.note"`, `"orders.*.note"`. Keep an entry as long as a snapshot may have the field, which an idle group never rewrites.
+    /// An entry is the path that the rejection prints, such as `"orders.*.note"`, with `*` for any key. Its beginning may be left out, so
+    /// `"note"` stands for that field in every struct. An entry covers only the states of programs that did not have it, so it hides no
+    /// later edit. Keep it as long as a snapshot may have the field.
+    ///
+    /// The release that adds an entry may also remove optional fields of that name from [`ByName`](crate::ByName) in its commands.
+    /// Commands are then applied without them, so they must affect nothing but the retired field.
     ///
     /// # Dropped values
     ///
     /// Serde skips a stored field that the program lacks. So a replica encodes each state that a different build has written again, and
-    /// compares: every stored field must have been read, unless it is null or empty. `false` and `0` are values. Order, aliases, wider
-    /// numbers, added fields, and values that `from` or `try_from` normalizes make no difference.
+    /// compares. Order, aliases, wider numbers, added fields, and values that `from`, `try_from` or `#[serde(other)]` converts make
+    /// no difference. The rule is the same in an upgrade and a rollback, and for a local snapshot and a received one:
     ///
-    /// | the field is dropped by | result |
+    /// | a stored field that the program lacks | result |
     /// |---|---|
-    /// | a program that has retired it | The state loads, with a warning in the log. |
-    /// | a rollback, to one of the 16 executables that ran on this data before the writer | The same. It is rejected if that struct also lacks a field of a similar type that the writer has not retired, as after a rename with `alias`. |
-    /// | a restore | The backup loads. Without `--yes`, `raftctl restore` lists the fields. |
-    /// | any other program, including an old version that was built again | The state is rejected. |
-    /// | any program, from a state of release 0.1.4 | The state loads, unless the struct has a new field of a similar type. |
-    /// | any program, from an older state or one in JSON | The state loads. |
+    /// | is always null, empty, zero or `false` | The state loads, unless the program fills a missing field of that struct with any other default. |
+    /// | is retired, or the configuration key `accept_loss` names it | The state loads, with a warning in the log. |
+    /// | is in a backup | The backup loads. Without `--yes`, `raftctl restore` lists the fields. |
+    /// | is in a state of release 0.1.4 | The state loads, unless the struct has a new field of a similar type. |
+    /// | is in an older state, or in JSON | The state loads. |
+    /// | in any other case | The state is rejected. A running member waits for an upgrade. |
     ///
-    /// The comparison needs the memory for two encoded states beside the loaded one, and loads the state again for each changed field.
-    /// It covers 64 changed fields and 128 levels, and logs a warning beyond that. It tries a name once for all structs that have the
-    /// same set of fields. The build that wrote a snapshot skips it, and frees the encoded state while it decodes it.
+    /// The comparison needs the memory for two encoded states beside the loaded one, and 32 bytes for each record whose type has changed.
+    /// It loads the state again for each changed field. It covers 64 changed fields and 128 levels, and logs a warning beyond that. It
+    /// tries a name once for all structs that have the same set of fields. The build that wrote a snapshot skips it, and frees the
+    /// encoded state while it decodes it.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
 
     /// Whether snapshots are written as JSON, for a group with members that read nothing else. Both formats are always
@@ -249,19 +256,28 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct InMemory<S> {
     state: Arc<RwLock<S>>,
-    builds: Arc<Builds>,
+    loading: Arc<Loading>,
+    group: GroupId,
 }
 
 impl<S> InMemory<S> {
     /// A machine with this initial state.
     pub fn new(state: S) -> Self {
-        Self::of_service(state, Arc::new(Builds::new(type_name::<S>())))
+        Self::of_service(
+            state,
+            Arc::new(Loading::new(type_name::<S>())),
+            GroupId::default(),
+        )
     }
 
     /// A machine whose service names its build.
-    pub(crate) fn of_service(state: S, builds: Arc<Builds>) -> Self {
+    pub(crate) fn of_service(state: S, loading: Arc<Loading>, group: GroupId) -> Self {
         let state = Arc::new(RwLock::new(state));
-        Self { state, builds }
+        Self {
+            state,
+            loading,
+            group,
+        }
     }
 
     /// A second handle to the same state, not a copy. Give one to the node, and the other to [`Group::of_node`](crate::Group::of_node).
@@ -269,7 +285,8 @@ impl<S> InMemory<S> {
     pub fn share(&self) -> Self {
         Self {
             state: Arc::clone(&self.state),
-            builds: Arc::clone(&self.builds),
+            loading: Arc::clone(&self.loading),
+            group: self.group,
         }
     }
 
@@ -315,16 +332,18 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        let builds = Arc::clone(&self.builds);
+        self.loading.note_snapshot(self.group);
+
+        let loading = Arc::clone(&self.loading);
         let state = self.read();
 
         match state.frozen_copy() {
             Some(frozen) => Ok(streamed_view(
                 Box::new(frozen),
                 state_type_of::<S>(),
-                builds,
+                loading,
             )),
-            None => encoded_view(&*state, state_type_of::<S>(), builds),
+            None => encoded_view(&*state, state_type_of::<S>(), loading),
         }
     }
 
@@ -342,13 +361,14 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let state: Box<dyn Any> = state_type_of::<S>().load(&self.builds, from)?;
+        let state: Box<dyn Any> =
+            state_type_of::<S>().load(&self.loading, Some(self.group), from)?;
         *self.write() = *state.downcast::<S>().expect("it was decoded as this type");
         Ok(())
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        Some(restore_check(state_type_of::<S>(), &self.builds))
+        Some(restore_check(state_type_of::<S>(), &self.loading))
     }
 
     fn backup_kind(&self) -> String {
@@ -365,13 +385,13 @@ pub(crate) fn state_type_of<S: Replicated>() -> StateType {
     StateType::of::<S>(encoding, S::RETIRED_FIELDS)
 }
 
-fn restore_check(state_type: StateType, builds: &Arc<Builds>) -> RestoreCheck {
-    let for_check = Arc::clone(builds);
-    let check = RestoreCheck::new(move |_, from| state_type.load(&for_check, from).map(drop));
+fn restore_check(state_type: StateType, loading: &Arc<Loading>) -> RestoreCheck {
+    let for_check = Arc::clone(loading);
+    let check = RestoreCheck::new(move |_, from| state_type.load(&for_check, None, from).map(drop));
 
-    let builds = Arc::clone(builds);
+    let loading = Arc::clone(loading);
     with_conversion(check, move |backup| {
-        state_type.convert_backup(&builds, backup)
+        state_type.convert_backup(&loading, backup)
     })
 }
 
@@ -476,7 +496,7 @@ mod tests {
         machine.write().number = 7;
         let mut bytes = Vec::new();
         snapshot.write(&mut bytes).unwrap();
-        assert!(bytes.starts_with(b"\xc1\x01\x00\xc1\x02"));
+        assert!(bytes.starts_with(b"\xc1\x01\x00\xc1\x03"));
 
         let mut plain = InMemory::new(Watched::<false>::default());
         let expected = plain.digest_view().unwrap().unwrap();
@@ -499,7 +519,7 @@ mod tests {
     #[test]
     fn both_formats_are_pinned_and_read_without_a_field_that_was_added() {
         let (packed, json) = (snapshot::<u8, false>(7), snapshot::<u8, true>(7));
-        assert!(packed.starts_with(b"\xc1\x01\x81\xa5value\x07\xc1\x02"));
+        assert!(packed.starts_with(b"\xc1\x01\x81\xa5value\x07\xc1\x03"));
         assert_eq!(json, br#"{"value":7}"#);
 
         let without_revision = b"\xc1\x01\x81\xa5value\x07".to_vec();

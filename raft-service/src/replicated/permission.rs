@@ -1,59 +1,100 @@
 //! Decides whether a program may drop a stored field (rule 266).
 //!
-//! | the state was written by | the field may be dropped |
-//! |---|---|
-//! | any build | if the program has retired it |
-//! | a build that has run after this one: a rollback | unless the writer has moved a field of this program into it |
-//! | release 0.1.4 | if that release dropped it |
-//! | release 0.1.3 or an earlier one | always |
+//! Only the data counts. A rollback and a replaced machine with an old image look alike, so neither may drop more than any other
+//! program. [`Replicated::RETIRED_FIELDS`](super::Replicated::RETIRED_FIELDS) has the rule for users.
 
-use raft_core::internal::cluster::BuildId;
 use rmp::Marker;
 
-use super::dropped_fields::Occurrence;
+use super::dropped_fields::{DroppedField, Loss, Occurrence, ends_path, is_path};
 use super::format::Writer;
-use super::message_pack::marker;
+use crate::message_pack::{is_empty, marker};
 
-pub(super) fn may_drop(
-    field: &Occurrence<'_>,
-    retired_fields: &[&str],
-    writer: &Writer,
-    own: BuildId,
-) -> bool {
-    let is_retired = |entry: &&str| names(entry, field.parents, field.name);
-    if retired_fields.iter().any(is_retired) {
-        return true;
-    }
+/// The losses that one program may cause in one stored state.
+pub(super) struct Permission<'a> {
+    writer: &'a Writer,
+    /// The entries of `RETIRED_FIELDS` that the writer did not have. It had no field left for which its own were meant.
+    retired: Vec<&'a str>,
+    /// The key `accept_loss`. `None` if the program reads no configuration.
+    accepted: Option<Vec<String>>,
+    /// Ends the entries of that key that count for this state, so that a forgotten one permits no loss of a later release's data.
+    suffix: String,
+}
 
-    match writer {
-        Writer::BeforeRevisions => true,
-        Writer::Revision1 => !has_successor(field, &[]),
-        // The writer has dropped only what it has retired. If a different field is missing, it has that data under a new name.
-        Writer::Known(Some(origin)) if origin.earlier.contains(&own) => {
-            !has_successor(field, &origin.retired_fields)
+impl<'a> Permission<'a> {
+    pub(super) fn new(
+        writer: &'a Writer,
+        retired: &[&'a str],
+        accepted: Option<Vec<String>>,
+    ) -> Self {
+        Self {
+            writer,
+            retired: retired
+                .iter()
+                .copied()
+                .filter(|it| !writer.has_retired(it))
+                .collect(),
+            accepted,
+            suffix: format!("@{}", writer.id()),
         }
-        Writer::Known(_) => false,
+    }
+
+    pub(super) fn judge(&self, field: &Occurrence<'_>) -> Loss {
+        // A state must load if its own release loaded it with the same types.
+        let revision = self.writer.revision;
+        if field.is_blank || (revision <= 2 && is_empty(field.value)) {
+            return Loss::Harmless;
+        }
+        let did_load = revision == 0 || (revision == 1 && !has_successor(field));
+
+        let is_retired = self
+            .retired
+            .iter()
+            .any(|entry| ends_path(entry, field.parents, field.name));
+        let is_accepted = self
+            .accepted
+            .iter()
+            .flatten()
+            .filter_map(|entry| entry.strip_suffix(&self.suffix))
+            .any(|path| is_path(path, field.parents, field.name));
+
+        if did_load || is_retired || is_accepted {
+            Loss::Allowed
+        } else {
+            Loss::Forbidden
+        }
+    }
+
+    /// The message for a program that drops these fields. `None` if it may.
+    pub(super) fn rejection(&self, dropped: &[DroppedField]) -> Option<String> {
+        let forbidden = dropped.iter().filter(|it| !it.is_allowed);
+        let DroppedField { path, name, .. } = forbidden.clone().next()?;
+
+        let mut message = format!(
+            "this program would lose the data in `{}` of the stored state. Start the program that wrote it. To rename the field, \
+             give it #[serde(rename = {name:?})]. ",
+            path.escape_debug()
+        );
+        message += &if self.writer.has_retired(path) {
+            format!(
+                "The entry {path:?} of Replicated::RETIRED_FIELDS does not count, because the writer had it already"
+            )
+        } else {
+            format!("To delete its data, add {path:?} to Replicated::RETIRED_FIELDS")
+        };
+
+        if let Some(mut entries) = self.accepted.clone() {
+            entries.extend(forbidden.map(|it| format!("{}{}", it.path, self.suffix)));
+            message += &format!(
+                ". To delete it in a rollback, take a backup and set accept_loss = {entries:?}"
+            );
+        }
+        Some(message)
     }
 }
 
-/// Whether an entry of `RETIRED_FIELDS` is the end of this path.
-fn names(entry: &str, parents: &[&str], name: &str) -> bool {
-    let Some(outer) = entry.strip_suffix(name) else {
-        return false;
-    };
-    let Some(outer) = outer.strip_suffix('.') else {
-        return outer.is_empty();
-    };
-
-    let mut parents = parents.iter().rev();
-    outer
-        .rsplit('.')
-        .all(|step| parents.next().is_some_and(|it| step == "*" || step == *it))
-}
-
-/// Whether the program has a field in the same struct that is neither stored nor `retired`, and whose type may be that of `field`.
+/// Whether the program has a field in the same struct that is not stored, and whose type may be that of `field`.
 /// Release 0.1.4 rejects a state by this rule, so it must not become stricter.
-fn has_successor(field: &Occurrence<'_>, retired: &[String]) -> bool {
+fn has_successor(field: &Occurrence<'_>) -> bool {
     #[derive(PartialEq)]
     enum Kind {
         /// The variants of one enum can be either.
@@ -82,23 +123,5 @@ fn has_successor(field: &Occurrence<'_>, retired: &[String]) -> bool {
     field
         .unstored
         .iter()
-        .filter(|(name, _)| !retired.iter().any(|it| names(it, field.parents, name)))
-        .any(|(_, default)| marker(default) == Marker::Null || kind(default) == kind(field.value))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_entry_names_the_end_of_a_path() {
-        let is_named = |entry| names(entry, &["orders", "17", "details"], "note");
-
-        for entry in ["note", "details.note", "orders.*.details.note"] {
-            assert!(is_named(entry), "{entry}");
-        }
-        for entry in ["footnote", "details", "orders.note", "*.*.*.*.note"] {
-            assert!(!is_named(entry), "{entry}");
-        }
-    }
+        .any(|default| marker(default) == Marker::Null || kind(default) == kind(field.value))
 }

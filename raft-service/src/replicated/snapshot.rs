@@ -10,16 +10,16 @@ use std::thread;
 
 use raft_core::{SnapshotView, StateMachineError};
 
-use super::builds::Builds;
 use super::draining::Draining;
 use super::format::{decode, encode, trailer};
+use super::loading::Loading;
 use super::state_type::{State, StateType, input};
 
 /// Encodes `state` now. The thread that writes the view loads the bytes, and frees them meanwhile.
-pub(super) fn encoded_view(
+pub(crate) fn encoded_view(
     state: &dyn State,
     state_type: StateType,
-    builds: Arc<Builds>,
+    loading: Arc<Loading>,
 ) -> Result<SnapshotView, StateMachineError> {
     let mut bytes = Vec::new();
     encode(state, state_type.encoding, &mut bytes)?;
@@ -27,7 +27,7 @@ pub(super) fn encoded_view(
     Ok(SnapshotView::new(move |out| {
         out.write_all(&bytes)?;
         check_loads(state_type, &mut Draining::new(bytes))?;
-        Ok(out.write_all(&trailer(state_type, &builds)?)?)
+        Ok(out.write_all(&trailer(state_type, &loading)?)?)
     }))
 }
 
@@ -36,7 +36,7 @@ pub(super) fn encoded_view(
 pub(super) fn streamed_view(
     frozen: Box<dyn State>,
     state_type: StateType,
-    builds: Arc<Builds>,
+    loading: Arc<Loading>,
 ) -> SnapshotView {
     SnapshotView::new(move |out| {
         thread::scope(|scope| {
@@ -52,7 +52,7 @@ pub(super) fn streamed_view(
 
             let mut both = Tee { out, to_loader };
             encode(&*frozen, state_type.encoding, &mut both)?;
-            both.write_all(&trailer(state_type, &builds)?)?;
+            both.write_all(&trailer(state_type, &loading)?)?;
 
             // This ends the loader's input.
             drop(both);
@@ -104,10 +104,10 @@ mod tests {
         paused: Vec<u8>,
     }
 
-    fn builds() -> Arc<Builds> {
-        let builds = Builds::new("State");
-        builds.begin(BuildId::of(b"any"), None);
-        Arc::new(builds)
+    fn loading() -> Arc<Loading> {
+        let loading = Loading::new("State");
+        loading.begin(BuildId::of(b"any"), None);
+        Arc::new(loading)
     }
 
     /// The results of writing both kinds of view.
@@ -116,8 +116,8 @@ mod tests {
         S: Serialize + DeserializeOwned + Send + 'static,
     {
         let state_type = StateType::of::<S>(encoding, &[]);
-        let encoded = encoded_view(&state, state_type, builds()).unwrap();
-        let streamed = streamed_view(Box::new(state), state_type, builds());
+        let encoded = encoded_view(&state, state_type, loading()).unwrap();
+        let streamed = streamed_view(Box::new(state), state_type, loading());
 
         [encoded, streamed].map(|view| {
             let mut bytes = Vec::new();
@@ -177,7 +177,7 @@ mod tests {
         let expected = small_disk.as_mut_slice().write_all(&[0; 101]).unwrap_err();
 
         let state_type = StateType::of::<String>(Encoding::MessagePack, &[]);
-        let view = streamed_view(Box::new(long_text()), state_type, builds());
+        let view = streamed_view(Box::new(long_text()), state_type, loading());
         let error = view.write(&mut small_disk.as_mut_slice()).unwrap_err();
         assert_eq!(error.to_string(), expected.to_string());
     }

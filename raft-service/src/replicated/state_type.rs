@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 /// The encoding in which a state is written. Both are always read.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Encoding {
+pub(crate) enum Encoding {
     MessagePack,
     Json,
 }
@@ -19,17 +19,17 @@ pub(super) enum Encoding {
 pub(crate) struct StateType {
     pub(crate) name: &'static str,
     pub(super) encoding: Encoding,
-    pub(super) retired_fields: &'static [&'static str],
+    pub(crate) retired_fields: &'static [&'static str],
     /// The error has the path of the value that cannot be read. The bytes after a MessagePack value stay in the input.
     pub(super) decode: fn(Encoding, &mut Input<'_>) -> Decoded,
 }
 
 /// A state of any type.
-pub(super) trait State: Any + Send {
+pub(crate) trait State: Any + Send {
     fn encode(&self, encoding: Encoding, out: &mut Output<'_>) -> Result<(), StateMachineError>;
 }
 
-pub(super) type Decoded = Result<Box<dyn State>, StateMachineError>;
+pub(crate) type Decoded = Result<Box<dyn State>, StateMachineError>;
 
 /// Serde reads and writes a few bytes at a time, which must not cost a dynamic call.
 pub(super) type Input<'a> = BufReader<&'a mut dyn Read>;

@@ -258,13 +258,14 @@ impl<'a> Runtime<'a> {
             instance: &instance,
             api: api.clone(),
         };
+        let loading = lasting.handles.as_ref().and_then(|it| it.link().loading());
         let mut cause = Cause::Stop;
         let stop = async {
             tokio::select! {
                 ended = instance.run(exchange.as_mut()) => cause = ended,
                 () = told_to_stop => {}
                 () = Box::pin(reload.at_each(&mut lasting.reloads)) => {} // It never ends.
-                () = Box::pin(watch_builds(&instance, &builds)) => {} // Nor does this.
+                () = Box::pin(watch_builds(&instance, &builds, loading.as_deref())) => {} // Nor does this.
             }
         };
 
@@ -282,7 +283,13 @@ impl<'a> Runtime<'a> {
 
         if matches!(cause, Cause::Stop) {
             let tuning = &config.raft.tuning;
-            Box::pin(snapshot_before_stop(&instance, &builds.ledger, tuning)).await;
+            Box::pin(snapshot_before_stop(
+                &instance,
+                &builds.ledger,
+                loading.as_deref(),
+                tuning,
+            ))
+            .await;
         }
         builds.save().await;
         if let Some(exchange) = exchange {

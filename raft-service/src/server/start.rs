@@ -111,7 +111,17 @@ impl Start<'_> {
             let is_durable = self.parts.is_durable(self.config);
             let directory = is_durable.then_some(self.config.raft.directory.as_path());
             let link = handles.link();
-            link.begin(identify(self.parts), self.history.samples(), directory);
+            let accepted = self
+                .parts
+                .dev_config
+                .is_none()
+                .then(|| self.config.accept_loss.clone());
+            link.begin(
+                identify(self.parts),
+                accepted,
+                self.history.samples(),
+                directory,
+            );
         }
 
         if let Some(handles) = self.handles
@@ -166,9 +176,11 @@ impl Start<'_> {
         let mut exchange = None;
         // The handles wait for the application's next start.
         if !app.machine.is_stand_in() {
+            let of_handle = app.link.as_ref().map(|link| link.program().shape);
             self.attach(app.link)?;
+
             let versions = app.machine.command_versions();
-            let program = Program::of_machine(&versions, self.parts.shape.clone());
+            let program = Program::of_machine(&versions, self.parts.shape.clone().or(of_handle));
             exchange = self.compare(program, false)?;
         }
 
@@ -262,9 +274,15 @@ impl Start<'_> {
         program: Option<Program>,
         is_host: bool,
     ) -> Result<Option<Exchange>, Failure> {
-        program
-            .map(|program| Exchange::new(&self.history, program, is_host))
-            .transpose()
+        let Some(program) = program else {
+            return Ok(None);
+        };
+
+        let mut exchange = Exchange::new(&self.history, &program, is_host)?;
+        if let Some(handles) = self.handles.as_ref() {
+            handles.link().connect(&mut exchange);
+        }
+        Ok(Some(exchange))
     }
 
     fn started(

@@ -19,13 +19,13 @@ use serde_json::{Value, json};
 
 use super::build_file::identify;
 use crate::config::ServiceConfig;
-use crate::replicated::{Builds, StateType};
+use crate::replicated::{Loading, StateType};
 use crate::service::Parts;
 
 /// Loads the newest snapshot of each group.
 struct Check {
     state_type: StateType,
-    builds: Builds,
+    loading: Loading,
     /// A host also has the snapshots of the cluster directory.
     is_host: bool,
     loaded: usize,
@@ -49,11 +49,13 @@ pub(super) fn check(parts: &Parts, config: &ServiceConfig, is_host: bool) -> Res
     let directory = &config.raft.directory;
     let mut check = Check {
         state_type,
-        builds: Builds::new(state_type.name),
+        loading: Loading::new(state_type.name),
         is_host,
         loaded: 0,
     };
-    check.builds.begin(identify(parts), Some(directory));
+    check
+        .loading
+        .begin(identify(parts), Some(config.accept_loss.clone()));
 
     match config.raft.store_config().peek_at_host() {
         Some(Ok(host)) => check.load_groups(&host)?,
@@ -127,7 +129,7 @@ impl Check {
 
         self.loaded += 1;
         self.state_type
-            .check_snapshot(&self.builds, &mut data, !self.is_host)
+            .check_snapshot(&self.loading, &mut data, !self.is_host)
             .map_err(|error| Failure::new(format!("{meta} in {place}: {error}")))
     }
 }

@@ -3,6 +3,7 @@
 mod any_host;
 mod application;
 mod changed_commands;
+mod changed_names;
 mod corrupt_state;
 mod embedded;
 mod faulty_programs;

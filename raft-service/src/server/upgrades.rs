@@ -1,16 +1,19 @@
 //! Paces the work that keeps a new build from changing the results of old commands unnoticed. The replicas decide which
 //! groups need it: see `raft-core/src/node/builds/mod.rs`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::Config;
+use raft_core::id::GroupId;
 use raft_core::internal::cluster::{BuildLedger, verify_build};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::build_file::BuildFile;
 use super::instance::Instance;
+use crate::replicated::Loading;
 
 /// A verification that takes longer continues, but no longer holds up those of other groups.
 const VERIFICATION_TURN: Duration = Duration::from_secs(60);
@@ -19,10 +22,41 @@ const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// A cluster that is configured for slow machines gets this many election timeouts instead.
 const STOP_TIMEOUTS: u32 = 5;
 const CONCURRENT_SNAPSHOTS_MAX: usize = 16;
+/// The first and the longest pause before the outdated snapshots are replaced.
+const OUTDATED_PAUSE_MIN: Duration = Duration::from_secs(10);
+const OUTDATED_PAUSE_MAX: Duration = Duration::from_secs(3600);
 
-/// Saves the ledger, and runs the verifications that it names. Never ends.
-pub(super) async fn watch_builds(instance: &Instance, file: &Arc<BuildFile>) {
-    tokio::join!(file.keep_saved(), verify_in_turn(instance, &file.ledger));
+/// Saves the ledger, runs the verifications that it names, and replaces outdated snapshots. Never ends.
+pub(super) async fn watch_builds(
+    instance: &Instance,
+    file: &Arc<BuildFile>,
+    loading: Option<&Loading>,
+) {
+    tokio::join!(
+        file.keep_saved(),
+        verify_in_turn(instance, &file.ledger),
+        replace_outdated(instance, loading)
+    );
+}
+
+/// A new snapshot needs a new entry. An idle group gets one at the latest from its verification, after the rollout.
+async fn replace_outdated(instance: &Instance, loading: Option<&Loading>) {
+    let Some(loading) = loading else {
+        return;
+    };
+
+    let mut pause = OUTDATED_PAUSE_MIN;
+    loop {
+        sleep(pause).await;
+        pause = OUTDATED_PAUSE_MAX.min(2 * pause);
+
+        for group in loading.outdated_groups() {
+            if let Some(node) = instance.node(group).filter(|_| !loading.has_rejected()) {
+                // The replica reports a failure itself.
+                let _ = node.snapshot().await;
+            }
+        }
+    }
 }
 
 /// Verifies one group at a time, during at most half of the time.
@@ -39,13 +73,17 @@ async fn verify_in_turn(instance: &Instance, ledger: &BuildLedger) {
     }
 }
 
-/// Takes a snapshot of each state in memory that has changed, so that the next build need not replay its commands.
+/// Takes a snapshot of each state in memory that has changed, so that the next build need not replay its commands. Then
+/// replaces the outdated snapshots that are left.
 pub(super) async fn snapshot_before_stop(
     instance: &Instance,
     ledger: &BuildLedger,
+    loading: Option<&Loading>,
     config: &Config,
 ) {
-    if ledger.groups_to_snapshot().is_empty() {
+    let outdated = loading.map(Loading::outdated_groups).unwrap_or_default();
+    let has_work = !ledger.groups_to_snapshot().is_empty() || !outdated.is_empty();
+    if !has_work || loading.is_some_and(Loading::has_rejected) {
         return;
     }
 
@@ -55,7 +93,7 @@ pub(super) async fn snapshot_before_stop(
     let _ = timeout(within / 2, instance.hand_over()).await;
 
     let left = within.saturating_sub(began.elapsed());
-    if timeout(left, snapshot_changed(instance, ledger))
+    if timeout(left, snapshot_changed(instance, ledger, outdated))
         .await
         .is_err()
     {
@@ -68,10 +106,12 @@ pub(super) async fn snapshot_before_stop(
 }
 
 /// A replica reports a failed snapshot itself, and keeps its log.
-async fn snapshot_changed(instance: &Instance, ledger: &BuildLedger) {
-    let nodes = ledger
-        .groups_to_snapshot()
+async fn snapshot_changed(instance: &Instance, ledger: &BuildLedger, outdated: BTreeSet<GroupId>) {
+    let changed = BTreeSet::from_iter(ledger.groups_to_snapshot());
+    let idle = &outdated - &changed;
+    let nodes = changed
         .into_iter()
+        .chain(idle)
         .filter_map(|group| instance.node(group));
 
     let mut snapshots = JoinSet::new();

@@ -19,7 +19,7 @@ use std::time::Duration;
 use axum::Router;
 use raft_admin::failure::Failure;
 use raft_core::id::{GroupId, NodeId};
-use raft_core::internal::program::{ProgramHooks, announce, is_quorum};
+use raft_core::internal::program::{ProgramHooks, RealSamples, announce, is_quorum};
 use raft_core::node::ProposeError;
 use raft_core::{Membership, Node};
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,9 @@ use super::file;
 use super::gate::{FirstUse, Gate, Inbox};
 use super::program::{Program, to_json};
 use super::record::{Profile, Record};
+use super::sampler::Sampler;
 use super::startup::{History, routes};
+use crate::by_name::LostFields;
 use crate::replicas::Replicas;
 
 /// The record of one start of a node or host, and the task that keeps it current.
@@ -45,6 +47,8 @@ pub(crate) struct Exchange {
     saving: Option<JoinHandle<Result<(), Failure>>>,
     gate: Arc<Gate>,
     inbox: Inbox,
+    /// It is closed if the node takes no samples.
+    samples: watch::Receiver<RealSamples>,
     published: watch::Sender<Profile>,
     routes: Router,
     round: Round,
@@ -87,7 +91,7 @@ impl Exchange {
     /// Fails if `program` would misread the data. Writes nothing.
     pub(crate) fn new(
         history: &History<'_>,
-        program: Program,
+        program: &Program,
         is_host: bool,
     ) -> Result<Self, Failure> {
         let config = history.config;
@@ -108,10 +112,17 @@ impl Exchange {
             saving: None,
             gate: Arc::new(gate),
             inbox,
+            samples: watch::Sender::default().subscribe(),
             published,
             routes: routes(config, profile),
             round: Round::new(),
         })
+    }
+
+    /// Connects the state machines, before they apply anything.
+    pub(crate) fn connect(&mut self, sampler: &Sampler, lost_fields: &LostFields) {
+        self.samples = sampler.subscribe();
+        lost_fields.set(self.record.own.lost_fields.clone());
     }
 
     pub(crate) fn hooks(&self) -> Arc<dyn ProgramHooks> {
@@ -189,6 +200,11 @@ impl Exchange {
                     // Fails if the caller has given up.
                     drop(first_use.reply.send(decision));
                 }
+            }
+            Ok(()) = self.samples.changed() => {
+                let samples = self.samples.borrow_and_update().clone();
+                self.record.open(&samples);
+                self.round = Round::new();
             }
             () = sleep_until(repeats_at.unwrap_or_else(Instant::now)), if repeats_at.is_some() => {
                 self.repeat(everybody).await;
@@ -293,6 +309,11 @@ impl Exchange {
         everybody: &Everybody,
         command: &FirstUse,
     ) -> Result<Result<(), ProposeError>, Failure> {
+        // A sample has given the variants new IDs. The caller tries again.
+        if command.shape != self.record.own.program.shape {
+            return Ok(Err(ProposeError::NotLeader { leader: None }));
+        }
+
         let is_used = command.variants.is_subset(&self.record.own.used);
         if is_used && matches!(everybody, Everybody::OfNode(_)) {
             return Ok(Ok(()));

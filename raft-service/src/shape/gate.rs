@@ -16,9 +16,9 @@ use tokio::time::timeout;
 
 use super::program::Shape;
 use super::record::Record;
+use crate::by_name::{Encoded, scan};
 
 pub(super) struct Gate {
-    shape: Shape,
     /// Whether the process is a host. The groups of a host have different members, so a use in one says nothing about the others.
     is_host: bool,
     /// Without a held variant, a command costs only a look at this flag.
@@ -39,6 +39,7 @@ pub(super) struct Inbox {
 /// A command that waits at the gate.
 pub(super) struct FirstUse {
     pub(super) group: GroupId,
+    pub(super) shape: Shape,
     /// Its variants that were never used, or that a host lacks.
     pub(super) variants: Variants,
     /// All its variants. A comparison reaches a nested one only through those around it.
@@ -47,8 +48,15 @@ pub(super) struct FirstUse {
     pub(super) reply: oneshot::Sender<Result<(), ProposeError>>,
 }
 
-#[derive(Default)]
+/// A command with held variants.
+pub(super) struct Held {
+    command: Bytes,
+    shape: Shape,
+    pub(super) variants: Variants,
+}
+
 struct Known {
+    shape: Shape,
     /// The variants that need a decision.
     held: Variants,
     versions: Arc<LastVersions>,
@@ -62,17 +70,16 @@ impl Gate {
     pub(super) fn new(record: &Record, is_host: bool) -> (Self, Inbox) {
         let (announcement_sender, announcements) = mpsc::channel(QUEUED_MAX);
         let (first_use_sender, first_uses) = mpsc::channel(QUEUED_MAX);
+        let known = Known::of(record, is_host);
         let gate = Self {
-            shape: record.own.program.shape.clone(),
             is_host,
-            holds_any: AtomicBool::new(true),
-            known: RwLock::default(),
+            holds_any: AtomicBool::new(!known.held.is_empty()),
+            known: RwLock::new(known),
             announcements: announcement_sender,
             first_uses: first_use_sender,
             runtime: Handle::current(),
         };
 
-        gate.follow(record);
         (
             gate,
             Inbox {
@@ -84,10 +91,48 @@ impl Gate {
 
     /// Lets the used variants of `record` pass, unless a host lacks them.
     pub(super) fn follow(&self, record: &Record) {
+        let next = Known::of(record, self.is_host);
+
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        self.holds_any
+            .store(!next.held.is_empty(), Ordering::Relaxed);
+        *known = next;
+    }
+
+    /// `None` if the payload has no held variant.
+    pub(super) fn held_in(&self, payload: &Bytes) -> Option<Held> {
+        if !self.holds_any.load(Ordering::Relaxed) {
+            return None;
+        }
+        let command = machine_command(payload).ok()??;
+
+        let known = self.known();
+        let mut variants = Variants::new();
+        scan(&known.shape.0.command, &command, &mut |variant| {
+            if known.held.contains(&variant) {
+                variants.insert(variant);
+            }
+        });
+
+        (!variants.is_empty()).then(|| Held {
+            command,
+            shape: known.shape.clone(),
+            variants,
+        })
+    }
+
+    fn known(&self) -> RwLockReadGuard<'_, Known> {
+        self.known.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Known {
+    fn of(record: &Record, is_host: bool) -> Self {
+        let shape = record.own.program.shape.clone();
         let peers = record.peers.keys();
         let lacked = BTreeMap::from_iter(peers.map(|id| (*id, record.lacked_by(*id))));
-        let mut held = &self.shape.0.command.variants() - &record.own.used;
-        if self.is_host {
+        let mut held = &shape.0.command.variants() - &record.own.used;
+        if is_host {
             held.extend(lacked.values().flatten());
         }
 
@@ -97,42 +142,36 @@ impl Gate {
             .filter_map(|(id, program)| Some((*id, program.version?)))
             .collect();
 
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        self.holds_any.store(!held.is_empty(), Ordering::Relaxed);
-        *known = Known {
+        Self {
+            shape,
             held,
             versions: Arc::new(versions),
             lacked,
-        };
+        }
     }
+}
 
-    /// The held variants of a payload, and all its variants. `None` if it has no held one.
-    fn held_in(&self, payload: &Bytes) -> Option<(Variants, Variants)> {
-        if !self.holds_any.load(Ordering::Relaxed) {
-            return None;
-        }
-        let command = machine_command(payload).ok()??;
-
-        let known = self.known();
-        let mut found = Variants::new();
-        self.shape.0.command.scan(&command, &mut |variant| {
-            if known.held.contains(&variant) {
-                found.insert(variant);
-            }
-        });
-        if found.is_empty() {
-            return None;
-        }
-
+impl Held {
+    /// All variants of the command.
+    pub(super) fn contained(&self) -> Variants {
         let mut contained = Variants::new();
-        self.shape.0.command.scan(&command, &mut |variant| {
+        scan(&self.shape.0.command, &self.command, &mut |variant| {
             contained.insert(variant);
         });
-        Some((found, contained))
+        contained
     }
 
-    fn known(&self) -> RwLockReadGuard<'_, Known> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
+    /// The `payload` of this command, without the held fields that have their defaults.
+    fn without_defaults(&self, payload: &[u8]) -> Option<Bytes> {
+        let command = Encoded {
+            shape: &self.shape.0.command,
+            reader: self.shape.0.reader()?,
+            bytes: &self.command,
+        };
+
+        let adapted = command.without_defaults(&self.variants)?;
+        let header = payload.strip_suffix(command.bytes)?;
+        Some([header, &adapted].concat().into())
     }
 }
 
@@ -142,6 +181,12 @@ impl ProgramHooks for Gate {
         drop(self.announcements.try_send((from, announcement)));
     }
 
+    fn adapt(&self, payload: Bytes) -> Bytes {
+        self.held_in(&payload)
+            .and_then(|held| held.without_defaults(&payload))
+            .unwrap_or(payload)
+    }
+
     fn admit_to(
         &self,
         group: GroupId,
@@ -149,7 +194,7 @@ impl ProgramHooks for Gate {
         version: &dyn Fn() -> Option<u16>,
         within: Option<Duration>,
     ) -> Option<Admission> {
-        let (variants, contained) = self.held_in(payload)?;
+        let held = self.held_in(payload)?;
         let version = version()?;
 
         let queue = self.first_uses.clone();
@@ -158,8 +203,9 @@ impl ProgramHooks for Gate {
             queue
                 .send(FirstUse {
                     group,
-                    variants,
-                    contained,
+                    contained: held.contained(),
+                    shape: held.shape,
+                    variants: held.variants,
                     version,
                     reply,
                 })

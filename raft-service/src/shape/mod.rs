@@ -1,11 +1,14 @@
 //! Keeps a changed program from misreading commands and responses (rules 254 to 259).
 //!
+//! A name inside `ByName` counts as a variant here.
+//!
 //! | module | job |
 //! |---|---|
 //! | `program` | the [`Shape`] and the command version of a program, and the rules by which two are compared |
 //! | `record` | what a node knows: its program, the variants that are in use, and the programs of its peers |
 //! | `file` | stores the record in the data directory |
 //! | `sampled` | the part of the shape that only real commands show, which `sampler` takes from them |
+//! | `watched` | connects a state machine with the sampler, and with the fields that its commands may lose |
 //! | `startup` | compares a starting program with that file, or else with the peers |
 //! | `gate` | holds back a command with a variant that was never used, or that a host lacks |
 //! | `exchange` | exchanges programs with the peers, and opens the gate when the members of a group know a variant |
@@ -20,9 +23,13 @@ mod sampler;
 mod startup;
 #[cfg(test)]
 mod tests;
+mod watched;
+#[cfg(test)]
+mod year;
 
 pub(crate) use exchange::{Everybody, Exchange};
 pub(crate) use program::Program;
 pub use program::Shape;
 pub(crate) use sampler::Sampler;
 pub(crate) use startup::History;
+pub(crate) use watched::watch;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use raft_admin::failure::{Failure, OrFail};
 use raft_core::internal::program::{
-    Comparison, RealSamples, TypeReader, TypeShape, Variants, shapes_of,
+    Comparison, Mismatch, RealSamples, TypeReader, TypeShape, Variants, types_of,
 };
 use raft_core::state_machine::CommandVersions;
 use serde::de::DeserializeOwned;
@@ -46,6 +46,12 @@ use xxhash_rust::xxh3::xxh3_64;
 /// type, such as `u32` to `u64`, `u64` to `i64`, `T` to `Option<T>` or `String` to `Uuid`. Such a program applies nothing, and leaves
 /// the record as it is. Its message names the path, both forms and the safe edit.
 ///
+/// A command must also decode as itself. Serde's `tag` and `untagged` prevent that, and so does a variant with `skip` or
+/// `skip_deserializing` for those after it. A service rejects the release that does this to a command in use. Otherwise it starts,
+/// and only the affected proposals fail. For a response that has always followed a skipped variant, it only warns.
+///
+/// Inside [`ByName`](crate::ByName), names count instead of positions, and each name is treated like a variant.
+///
 /// Responses follow the same rule, because they are kept for retries and travel between nodes. The exception is a variant at the end
 /// of an enum, which may come and go. It cannot wait, so return it only for a new command: an older node that receives it answers
 /// with the status 500 and the code `unknown`.
@@ -68,7 +74,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// # Validated values in tuples
 ///
 /// Serde reaches an element of a tuple only through a value of each earlier one. Made-up samples cover numbers, UUIDs, dates,
-/// decimals and URLs. A type that rejects them all, such as an ID with a prefix or a `ByName`, hides the rest of its tuple. Named
+/// decimals and URLs. A type that rejects them all, such as an ID with a prefix, hides the rest of its tuple. Named
 /// fields need no samples.
 ///
 /// A node therefore takes a real value of that type from the first command that it applies. It stores the value in the file
@@ -96,7 +102,8 @@ use xxhash_rust::xxh3::xxh3_64;
 ///
 /// Set `accept_shape` in the configuration to the ID in the message. The ID names one change from one shape to a different one, so a
 /// forgotten key permits no later change. Use it only if no log holds an affected command, and no node proposes one during the
-/// rollout. The command `dev` reads no configuration: delete its data directory instead.
+/// rollout. The exception is an optional field in `ByName`: a `Group` or `Groups` then applies its commands without that field.
+/// The command `dev` reads no configuration: delete its data directory instead.
 ///
 /// A backup holds no commands, so you can make any change to them by restoring a backup into a new cluster. A backup does hold the
 /// responses to recent idempotency keys, and has no shape. If the responses have changed, let no client repeat an earlier request there.
@@ -106,7 +113,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// - A change between types with the same encoding, such as `String` to a date or a decimal that is stored as text, or swapped
 ///   elements of one type in a tuple.
 /// - A variant or field that is replaced by one with a new name and the same types. That looks like a rename.
-/// - A change inside [`ByName`](crate::ByName). A member that cannot read such a command whole waits for an upgrade.
+/// - Inside `ByName`, a narrower or wider number, a removed default, or a new required field after one that rejects every made-up
+///   sample. A member that cannot read such a command whole waits for an upgrade.
 /// - A change in an opaque part, which agrees with everything. A new variant after such a part of a command does not wait.
 /// - A new variant on hosts that have never formed a cluster directory. It does not wait either.
 ///
@@ -114,6 +122,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// |---|---|
 /// | the rest of a tuple after a validated value, until there is a real one | Serde reaches an element only through those before it. |
 /// | the same after every element, with `panic = "abort"` | A type might panic at a made-up sample. |
+/// | inside `ByName`: a `Value`, a struct with `flatten`, an enum with `tag` or `untagged` | Serde does not tell their names. |
 /// | an enum whose hand-written `Deserialize` does not identify variants by both name and index | Its positions are unknown. |
 /// | an array of more than 256 elements; more than 8 levels of options, collections and tuples in one field; more than 128 levels in all | These limits bound the time of a start. |
 /// | a whole shape of more than 384 KiB as JSON | It must fit into a message. The node logs a warning. |
@@ -124,9 +133,27 @@ pub struct Shape(pub(super) Arc<Types>);
 pub(super) struct Types {
     pub(super) command: TypeShape,
     response: TypeShape,
-    /// Reads the shape of the commands again. Only the running program has it.
+    /// Only the running program has it.
     #[serde(skip)]
-    pub(super) reader: Option<TypeReader>,
+    code: Option<Code>,
+    /// `None` if the program was not tried.
+    #[serde(skip)]
+    shifted: Option<Shifted>,
+}
+
+/// The variants that follow a skipped one.
+#[derive(Debug, Default, PartialEq)]
+struct Shifted {
+    commands: Variants,
+    responses: Variants,
+}
+
+/// The parts of a program from which its shape is read.
+#[derive(Clone, Copy, Debug)]
+struct Code {
+    command: TypeReader,
+    response: TypeReader,
+    retired_fields: &'static [&'static str],
 }
 
 /// The commands that a program knows.
@@ -136,6 +163,12 @@ pub(crate) struct Program {
     pub(crate) shape: Shape,
     /// The latest command version. `None` if the groups of a host may have different ones.
     pub(super) version: Option<u16>,
+    /// Its `RETIRED_FIELDS`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) retired_fields: Vec<String>,
+    /// Whether its variants were tried, and none follows a skipped one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unshifted: bool,
 }
 
 /// The largest shape as JSON. With its used variants, it must fit into a message.
@@ -145,9 +178,20 @@ const UPDATE: &str = "UPDATE_SHAPE";
 impl Shape {
     /// The shape of commands of type `C`, and of responses of type `R`.
     pub fn of<C: DeserializeOwned, R: DeserializeOwned>() -> Self {
-        let reader = TypeReader::of::<C>();
-        let command = reader.shape(&RealSamples::new());
-        Self::new(command, TypeShape::of::<R>(), Some(reader))
+        Self::of_types([TypeReader::of::<C>(), TypeReader::of::<R>()], &[])
+    }
+
+    /// As [`Shape::of`], with the facts that need more than `Deserialize`.
+    pub(crate) fn of_program<C: Serialize + DeserializeOwned, R: Serialize + DeserializeOwned>(
+        retired_fields: &'static [&'static str],
+    ) -> Self {
+        Self::of_types(
+            [
+                TypeReader::of_commands::<C>(),
+                TypeReader::of_commands::<R>(),
+            ],
+            retired_fields,
+        )
     }
 
     /// Compares this shape with the one in a file that you keep under version control.
@@ -163,19 +207,70 @@ impl Shape {
         self.check_or_update(path.as_ref(), may_update)
     }
 
-    fn new(command: TypeShape, response: TypeShape, reader: Option<TypeReader>) -> Self {
-        let types = Types {
+    fn of_types(
+        [command, response]: [TypeReader; 2],
+        retired_fields: &'static [&'static str],
+    ) -> Self {
+        let code = Code {
             command,
             response,
-            reader,
+            retired_fields,
         };
-        if to_json(&types).len() > BYTES_MAX {
-            tracing::warn!(
-                "the types of the commands and responses are too large to record, so their changes are not checked"
-            );
-            return Self(Arc::default());
+        let whole = code.read(&RealSamples::new());
+        if whole.fits() {
+            return whole;
         }
-        Self(Arc::new(types))
+
+        tracing::warn!(
+            "the types of the commands and responses are too large to record, so some or all of their changes are not checked"
+        );
+        let smaller = whole.without_names();
+        if smaller.fits() {
+            smaller
+        } else {
+            Self(Arc::default())
+        }
+    }
+
+    /// The running program's shape, with the parts that these real samples open.
+    pub(super) fn opened(&self, samples: &RealSamples) -> Self {
+        self.0
+            .code
+            .filter(|_| !samples.is_empty() && self.0.command.has_opaque_part())
+            .map(|code| code.read(samples))
+            .filter(Self::fits)
+            .unwrap_or_else(|| self.clone())
+    }
+
+    /// The running program's shape as release 0.1.5 reads it.
+    pub(super) fn without_names(&self) -> Self {
+        let Some(code) = self.0.code else {
+            return self.clone();
+        };
+
+        Self(Arc::new(Types {
+            command: code.command.shape_without_names(),
+            response: code.response.shape_without_names(),
+            code: Some(code),
+            shifted: None,
+        }))
+    }
+
+    /// The first of the `used` variants of the commands, or of any response, that follows a skipped one.
+    pub(super) fn first_shifted(&self, used: &Variants) -> Option<Mismatch> {
+        let Shifted {
+            commands,
+            responses,
+        } = self.0.shifted.as_ref()?;
+
+        match commands.intersection(used).next() {
+            Some(variant) => Some(Mismatch::shifted(&self.0.command, *variant)),
+            None => Some(Mismatch::shifted(&self.0.response, *responses.first()?)),
+        }
+    }
+
+    fn fits(&self) -> bool {
+        to_json(&*self.0).len() <= BYTES_MAX
     }
 
     fn check_or_update(&self, path: &Path, may_update: bool) -> Result<(), Failure> {
@@ -187,7 +282,8 @@ impl Shape {
                 let types =
                     serde_json::from_slice(&bytes).or_fail(|| format!("{name} is not a shape"))?;
                 let stored = Self(Arc::new(types));
-                if stored == *self {
+                // An upgrade of the library alone must not fail the test.
+                if stored == *self || (!may_update && stored == self.without_names()) {
                     return Ok(());
                 }
 
@@ -218,7 +314,9 @@ impl Shape {
         let mut responses = self.0.response.compare(old, &old.variants(), "response");
 
         // An unknown response fails one request and stops no replica, so it must not prevent a rollback.
-        responses.mismatches.retain(|it| !it.is_missing_variant());
+        responses
+            .mismatches
+            .retain(|it| !it.is_missing_variant() && !it.is_required_field());
         commands.mismatches.append(&mut responses.mismatches);
         commands
     }
@@ -233,6 +331,40 @@ impl Shape {
     }
 }
 
+impl Code {
+    fn read(self, samples: &RealSamples) -> Shape {
+        let made_up = RealSamples::new();
+        let command = self.command.shape(samples);
+        let response = self.response.shape(&made_up);
+
+        // Without the real samples, so that every start of a program has the same result.
+        let shifted = self
+            .command
+            .shifted_variants(&command, &made_up)
+            .map(|commands| Shifted {
+                commands,
+                responses: self
+                    .response
+                    .shifted_variants(&response, &made_up)
+                    .unwrap_or_default(),
+            });
+
+        Shape(Arc::new(Types {
+            command,
+            response,
+            code: Some(self),
+            shifted,
+        }))
+    }
+}
+
+impl Types {
+    /// Reads the shape of the commands again. `None` unless they are those of the running program.
+    pub(super) fn reader(&self) -> Option<TypeReader> {
+        Some(self.code?.command)
+    }
+}
+
 impl PartialEq for Types {
     fn eq(&self, other: &Self) -> bool {
         self.command == other.command && self.response == other.response
@@ -243,13 +375,44 @@ impl Eq for Types {}
 
 impl Program {
     pub(crate) fn new(shape: Shape, version: Option<u16>) -> Self {
-        Self { shape, version }
+        let retired_fields = shape
+            .0
+            .code
+            .iter()
+            .flat_map(|code| code.retired_fields)
+            .map(|entry| (*entry).to_owned())
+            .collect();
+        let is_unshifted = shape.0.shifted == Some(Shifted::default());
+
+        Self {
+            shape,
+            version,
+            retired_fields,
+            is_unshifted,
+        }
+    }
+
+    /// See [`Shape::opened`].
+    pub(super) fn opened(&self, samples: &RealSamples) -> Self {
+        Self::new(self.shape.opened(samples), self.version)
+    }
+
+    /// The entries of `RETIRED_FIELDS` for fields with this name.
+    pub(super) fn retirements_of(&self, name: &str) -> impl Iterator<Item = &String> {
+        self.retired_fields
+            .iter()
+            .filter(move |entry| entry.rsplit('.').next() == Some(name))
+    }
+
+    /// Whether this program retires a field with this name by an entry that the `earlier` one lacks.
+    pub(super) fn retires(&self, name: &str, earlier: &Self) -> bool {
+        self.retirements_of(name)
+            .any(|entry| !earlier.retired_fields.contains(entry))
     }
 
     /// The program with this machine. `None` if its commands are bytes without versions, and no shape is `declared`.
     pub(crate) fn of_machine(versions: &CommandVersions, declared: Option<Shape>) -> Option<Self> {
-        let traced =
-            || shapes_of(versions).map(|[command, response]| Shape::new(command, response, None));
+        let traced = || types_of(versions).map(|types| Shape::of_types(types, &[]));
         let opaque = || (versions.latest() > 0).then(|| Shape(Arc::default()));
         let shape = declared.or_else(traced).or_else(opaque)?;
         Some(Self::new(shape, Some(versions.latest())))
@@ -278,6 +441,18 @@ mod as_types {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_of_release_0_1_5_stays_valid_until_it_is_updated() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let released = r#"{"command":{"root":{"tuple":["checked_bytes","opaque"]},"types":[]},"response":{"root":"opaque","types":[]}}"#;
+        fs::write(&file, released).unwrap();
+
+        let shape = Shape::of::<(crate::ByName<u8>, bool), serde_json::Value>();
+        shape.check_or_update(file.path(), false).unwrap();
+        shape.check_or_update(file.path(), true).unwrap();
+        assert!(fs::read_to_string(&file).unwrap().contains("by_name"));
+    }
 
     #[test]
     fn a_file_is_updated_only_on_request_and_only_after_a_safe_edit() {

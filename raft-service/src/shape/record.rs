@@ -1,10 +1,10 @@
 //! A node's knowledge of its own program and those of its peers. There is no I/O here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use raft_core::id::NodeId;
-use raft_core::internal::program::{Comparison, Mismatch, Variants};
+use raft_core::internal::program::{Comparison, Mismatch, RealSamples, Variants};
 use serde::{Deserialize, Serialize};
 
 use super::program::Program;
@@ -25,6 +25,9 @@ pub(super) struct Profile {
     /// Whether the node has only assumed that the cluster's data has the shape of its first program. That ends when it has
     /// compared with a peer, or is the only member.
     pub(super) is_assumed: bool,
+    /// The names of the fields in `ByName` that were retired, or whose loss was accepted. Commands are applied without them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) lost_fields: BTreeSet<String>,
 }
 
 /// The reason why a program must not run on some data, and the override.
@@ -42,6 +45,7 @@ impl Record {
                 used: program.shape.0.command.variants(),
                 program,
                 is_assumed: true,
+                lost_fields: BTreeSet::new(),
             },
             peers: BTreeMap::new(),
         }
@@ -53,12 +57,30 @@ impl Record {
         program: Program,
         accepted: Option<&str>,
     ) -> Result<Self, Conflict> {
-        let compared = program
-            .shape
-            .compare(&self.own.program.shape, &self.own.used);
-        self.own.used = accept(compared, &program, &self.own.program, accepted)?;
+        let stored = &self.own.program;
+        let mut compared = program.shape.compare(&stored.shape, &self.own.used);
+        report_shifted(&mut compared, &program, stored);
+
+        let lost = accept(compared.mismatches, &program, stored, accepted)?;
+        self.own.review_lost_fields(&program);
+        self.own.lost_fields.extend(lost);
+        self.own.used = compared.used;
         self.own.program = program;
         Ok(self)
+    }
+
+    /// Adds the parts of the running program's shape that these real samples open. Their variants count as used.
+    pub(super) fn open(&mut self, samples: &RealSamples) {
+        let own = &mut self.own;
+        let opened = own.program.opened(samples);
+
+        if opened.shape != own.program.shape {
+            own.used = opened
+                .shape
+                .compare_commands(&own.program.shape, &own.used)
+                .used;
+            own.program = opened;
+        }
     }
 
     /// Learns from a peer which variants are in use, unless this program would misread the peer's data.
@@ -69,12 +91,27 @@ impl Record {
             // It counts all its variants as used, only because it knows no better.
             compared.mismatches.retain(|it| !it.is_missing_variant());
         }
-        let used = accept(compared, &own.program, &peer.program, accepted)?;
+        if own.is_assumed {
+            report_shifted(&mut compared, &own.program, &peer.program);
+        }
+
+        let lost = accept(compared.mismatches, &own.program, &peer.program, accepted)?;
+        own.lost_fields.extend(lost);
+
+        if own.is_assumed {
+            let is_same = own.program.shape == peer.program.shape;
+            let shared = peer
+                .lost_fields
+                .iter()
+                .filter(|name| is_same || own.program.retirements_of(name).next().is_some());
+            own.lost_fields.extend(shared.cloned());
+        }
 
         match (own.is_assumed, peer.is_assumed) {
-            (true, true) => own.used.retain(|variant| used.contains(variant)),
-            (true, false) => own.used = used,
-            (false, false) => own.used.extend(used),
+            (true, true) => own.used.retain(|variant| compared.used.contains(variant)),
+            (true, false) => own.used = compared.used,
+            // A peer to which a part is opaque knows nothing of its use.
+            (false, false) => own.used.extend(compared.matched),
             (false, true) => {} // The peer learns from this node.
         }
         own.is_assumed = false;
@@ -109,14 +146,63 @@ impl Record {
     }
 }
 
-/// The used variants of a comparison that has no mismatch, or whose change is `accepted`.
+impl Profile {
+    /// Decides on each field that the `next` program lacks, even an unused one: this node may have missed its use. So the
+    /// permission for an earlier field of that name ends.
+    fn review_lost_fields(&mut self, next: &Program) {
+        let shape = &self.program.shape;
+        let compared = next
+            .shape
+            .compare_commands(shape, &shape.0.command.variants());
+
+        for name in compared
+            .mismatches
+            .iter()
+            .filter_map(Mismatch::missing_optional_field)
+        {
+            if next.retires(name, &self.program) {
+                self.lost_fields.insert(name.to_owned());
+            } else {
+                self.lost_fields.remove(name);
+            }
+        }
+    }
+}
+
+/// Reports a used variant that `program` has put behind a skipped one. A program that always had it there may never have used it.
+fn report_shifted(compared: &mut Comparison, program: &Program, stored: &Program) {
+    if stored.is_unshifted {
+        compared
+            .mismatches
+            .extend(program.shape.first_shifted(&compared.used));
+    }
+}
+
+/// Fails unless each mismatch is a retired field, or the change is `accepted`. Returns the names of the fields that are lost.
 fn accept(
-    compared: Comparison,
+    mismatches: Vec<Mismatch>,
     program: &Program,
     stored: &Program,
     accepted: Option<&str>,
-) -> Result<Variants, Conflict> {
-    if let Some(mismatch) = compared.mismatches.into_iter().next() {
+) -> Result<Vec<String>, Conflict> {
+    let lost = mismatches
+        .iter()
+        .filter_map(Mismatch::missing_optional_field)
+        .map(str::to_owned)
+        .collect();
+    let is_retired = |mismatch: &Mismatch| {
+        mismatch
+            .missing_optional_field()
+            .is_some_and(|name| program.retires(name, stored))
+    };
+
+    // The override covers the whole change, so the message must name a mismatch that it does not make safe.
+    let worst = mismatches
+        .into_iter()
+        .filter(|it| !is_retired(it))
+        .min_by_key(|it| it.missing_optional_field().is_some());
+
+    if let Some(mismatch) = worst {
         let change_id = program.shape.change_id(&stored.shape);
         if accepted != Some(&change_id) {
             return Err(Conflict {
@@ -125,14 +211,19 @@ fn accept(
             });
         }
     }
-    Ok(compared.used)
+    Ok(lost)
 }
 
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let condition = match self.mismatch.missing_optional_field() {
+            Some(_) => "To drop its values, as in a rollback",
+            None => "If no such command or response is left",
+        };
+
         write!(
             f,
-            "{}. If no such command or response is left, set accept_shape = \"{}\"",
+            "{}. {condition}, set accept_shape = \"{}\"",
             self.mismatch, self.change_id
         )
     }
@@ -143,14 +234,15 @@ mod tests {
     use serde::de::DeserializeOwned;
 
     use super::*;
+    use crate::ByName;
     use crate::shape::program::Shape;
 
-    #[derive(Deserialize)]
+    #[derive(Serialize, Deserialize)]
     enum First {
         Add,
     }
 
-    #[derive(Deserialize)]
+    #[derive(Serialize, Deserialize)]
     enum Second {
         Add,
         Split,
@@ -177,6 +269,60 @@ mod tests {
         );
         let record = record.replace(program::<u64, ()>(), accepted).unwrap();
         assert!(record.replace(program::<u32, ()>(), accepted).is_err());
+    }
+
+    #[test]
+    fn only_the_release_that_adds_a_skipped_variant_is_rejected() {
+        #[derive(Serialize, Deserialize)]
+        enum Skipping {
+            #[serde(skip)]
+            _Tick,
+            Add,
+            Split,
+        }
+
+        let skipping = Program::new(Shape::of_program::<Skipping, ()>(&[]), Some(0));
+        let tried = Program::new(Shape::of_program::<Second, ()>(&[]), Some(0));
+        assert!(
+            Record::assume(tried)
+                .replace(skipping.clone(), None)
+                .is_err()
+        );
+
+        let answering = Program::new(Shape::of_program::<(), Second>(&[]), Some(0));
+        let skipping_response = Program::new(Shape::of_program::<(), Skipping>(&[]), Some(0));
+        assert!(
+            Record::assume(answering)
+                .replace(skipping_response, None)
+                .is_err()
+        );
+
+        let released = Record::assume(program::<Skipping, ()>());
+        let upgraded = released.replace(skipping.clone(), None).unwrap();
+        upgraded.replace(skipping, None).unwrap();
+    }
+
+    #[test]
+    fn a_record_without_names_counts_all_as_used_and_a_peer_without_them_adds_none() {
+        let released = Record::assume(Program::new(
+            Shape::of::<ByName<First>, ()>().without_names(),
+            Some(0),
+        ));
+        let peer = Profile {
+            is_assumed: false,
+            ..released.own.clone()
+        };
+
+        let mut record = released
+            .replace(program::<ByName<First>, ()>(), None)
+            .unwrap();
+        record.merge(&peer, None).unwrap();
+
+        let mut record = record
+            .replace(program::<ByName<Second>, ()>(), None)
+            .unwrap();
+        record.merge(&peer, None).unwrap();
+        assert_eq!(record.own.used.len(), 1);
     }
 
     #[test]

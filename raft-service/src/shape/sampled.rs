@@ -1,20 +1,21 @@
 //! The shape of the commands beyond their validated types, and its file `shape-samples`.
 //!
-//! In a tuple, only a value that a validated type accepts leads to the elements after it. The recorded shape has none, so those
-//! elements are opaque there. A node takes such a value from the first command that it applies, and stores it with the shape that it
-//! opens. The next program reads its own shape with the same values, and compares the two.
+//! In a tuple, only a value that a validated type accepts leads to the elements after it. A node takes such a value from the
+//! first command that it applies, stores it with the shape that it opens, and then opens the shape of its record too. The next program
+//! reads its own shape with the same values. It compares that with this file where the record lags, as one of release 0.1.5 does.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use raft_admin::failure::OrFail as _;
 use raft_core::internal::program::{Mismatch, RealSamples, TypeShape};
+use raft_core::store::publish;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::program::{Shape, to_json};
 use super::record::Profile;
-use crate::small_file;
 
 /// Some real samples, and the shape that a program has with them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,7 +54,7 @@ impl Sampled {
 
     /// Blocks.
     pub(super) fn save(&self, directory: &Path) {
-        small_file::save(&path_in(directory), &to_json(self));
+        replace_file(&path_in(directory), &to_json(self));
     }
 
     /// The reason why `program` would misread the commands of the node with this `profile`, and the ID of that change. Leaves to
@@ -71,7 +72,7 @@ impl Sampled {
             return None;
         }
 
-        let opened = program.0.reader?.shape(&self.samples);
+        let opened = program.0.reader()?.shape(&self.samples);
         let compared = opened.compare(&self.command, &own.used, "command");
         let mismatch = misreading(compared.mismatches)?;
 
@@ -83,6 +84,23 @@ impl Sampled {
 /// A missing variant may never have been used, and a replica that meets it waits for an upgrade.
 fn misreading(mismatches: Vec<Mismatch>) -> Option<Mismatch> {
     mismatches.into_iter().find(|it| !it.is_missing_variant())
+}
+
+/// Replaces the file atomically and durably, unless it has this content. Only logs a failure. Blocks.
+fn replace_file(path: &Path, content: &[u8]) {
+    if fs::read(path).is_ok_and(|stored| stored == content) {
+        return;
+    }
+
+    let cannot = || format!("cannot write {}", path.display());
+    let aside = path.with_extension("new");
+    let saved = fs::write(&aside, content)
+        .or_fail(cannot)
+        .and_then(|()| publish(&aside, path).or_fail(cannot));
+
+    if let Err(failure) = saved {
+        tracing::warn!("{failure}; the next start tries again");
+    }
 }
 
 fn path_in(directory: &Path) -> PathBuf {

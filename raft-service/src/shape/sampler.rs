@@ -1,29 +1,25 @@
 //! Takes the [real samples](super::sampled) from the commands that a node applies.
 
 use std::collections::BTreeSet;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use bytes::Bytes;
-use raft_core::checkpoint::StateDirectory;
-use raft_core::id::LogId;
+use raft_core::Committed;
 use raft_core::internal::program::{Gaps, RealSamples, TypeReader};
 use raft_core::sessions::machine_command;
-use raft_core::snapshot::SnapshotMeta;
-use raft_core::state_machine::{CommandVersions, DigestView, RestoreCheck};
-use raft_core::{Committed, Membership, SnapshotView, StateMachine, StateMachineError};
+use tokio::sync::watch;
 
 use super::program::Shape;
 use super::sampled::Sampled;
 
 /// The samples of one node or host.
 pub(crate) struct Sampler {
-    shape: Shape,
+    pub(super) shape: Shape,
     /// Without a gap, a batch of commands costs only a look at this flag.
     has_gaps: AtomicBool,
     taken: RwLock<Taken>,
+    published: watch::Sender<RealSamples>,
 }
 
 #[derive(Default)]
@@ -36,12 +32,6 @@ struct Taken {
     directory: Option<PathBuf>,
 }
 
-/// Shows each command to the sampler before the machine applies it.
-struct Watched {
-    machine: Box<dyn StateMachine>,
-    sampler: Arc<Sampler>,
-}
-
 const SAMPLES_MAX: usize = 64;
 const SAMPLE_BYTES_MAX: usize = 4 << 10;
 
@@ -51,6 +41,7 @@ impl Sampler {
             shape,
             has_gaps: AtomicBool::new(false),
             taken: RwLock::default(),
+            published: watch::Sender::default(),
         }
     }
 
@@ -79,20 +70,25 @@ impl Sampler {
         self.save_taken(&self.write());
     }
 
-    /// The same machine, whose commands are sampled if that can be necessary.
-    pub(crate) fn watch(self: &Arc<Self>, machine: Box<dyn StateMachine>) -> Box<dyn StateMachine> {
-        if self.reader_with_gaps().is_none() {
-            return machine;
-        }
-
-        let sampler = Arc::clone(self);
-        Box::new(Watched { machine, sampler })
+    /// All samples, each time that one is taken.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<RealSamples> {
+        self.published.subscribe()
     }
 
-    /// Blocks if the command has a new sample.
+    /// Blocks if a command has a new sample.
+    pub(super) fn observe_batch(&self, batch: &[Committed]) {
+        if self.has_gaps.load(Ordering::Relaxed) {
+            for committed in batch {
+                if let Ok(Some(command)) = machine_command(&committed.command) {
+                    self.observe(&command);
+                }
+            }
+        }
+    }
+
     fn observe(&self, command: &[u8]) {
         let is_wanted = self.read().wanted_in(command).is_some();
-        let Some(reader) = self.shape.0.reader.filter(|_| is_wanted) else {
+        let Some(reader) = self.shape.0.reader().filter(|_| is_wanted) else {
             return;
         };
 
@@ -102,11 +98,12 @@ impl Sampler {
             self.find_gaps(reader, &mut taken);
         }
         self.save_taken(&taken);
+        self.published.send_replace(taken.samples.clone());
     }
 
     fn reader_with_gaps(&self) -> Option<TypeReader> {
         let types = &self.shape.0;
-        types.reader.filter(|_| types.command.has_opaque_part())
+        types.reader().filter(|_| types.command.has_opaque_part())
     }
 
     fn find_gaps(&self, reader: TypeReader, taken: &mut Taken) {
@@ -116,7 +113,7 @@ impl Sampler {
     }
 
     fn save_taken(&self, taken: &Taken) {
-        if let (Some(directory), Some(reader)) = (&taken.directory, self.shape.0.reader)
+        if let (Some(directory), Some(reader)) = (&taken.directory, self.shape.0.reader())
             && !taken.samples.is_empty()
         {
             Sampled::new(taken.samples.clone(), reader.shape(&taken.samples)).save(directory);
@@ -149,74 +146,5 @@ impl Taken {
         if self.samples.len() > SAMPLES_MAX {
             self.samples.retain(|name, _| self.fresh.contains(name));
         }
-    }
-}
-
-impl StateMachine for Watched {
-    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        if self.sampler.has_gaps.load(Ordering::Relaxed) {
-            for committed in batch {
-                if let Ok(Some(command)) = machine_command(&committed.command) {
-                    self.sampler.observe(&command);
-                }
-            }
-        }
-        self.machine.apply(batch)
-    }
-
-    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.machine.snapshot()
-    }
-
-    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.machine.snapshot_for_purge()
-    }
-
-    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        self.machine.digest_view()
-    }
-
-    fn state_directory(&self) -> Option<StateDirectory> {
-        self.machine.state_directory()
-    }
-
-    fn restore(
-        &mut self,
-        meta: &SnapshotMeta,
-        from: &mut dyn Read,
-    ) -> Result<(), StateMachineError> {
-        self.machine.restore(meta, from)
-    }
-
-    fn backup_kind(&self) -> String {
-        self.machine.backup_kind()
-    }
-
-    fn restore_check(&self) -> Option<RestoreCheck> {
-        self.machine.restore_check()
-    }
-
-    fn command_versions(&self) -> CommandVersions {
-        self.machine.command_versions()
-    }
-
-    fn upgrade_first_format(&self, command: Bytes) -> Bytes {
-        self.machine.upgrade_first_format(command)
-    }
-
-    fn last_applied(&self) -> Option<LogId> {
-        self.machine.last_applied()
-    }
-
-    fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
-        self.machine.advance_to(through)
-    }
-
-    fn membership_changed(&mut self, at: LogId, membership: &Membership) {
-        self.machine.membership_changed(at, membership);
-    }
-
-    fn may_block(&self) -> bool {
-        self.machine.may_block()
     }
 }

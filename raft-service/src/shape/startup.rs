@@ -137,27 +137,39 @@ impl<'a> History<'a> {
 
     /// Fails if a program of this shape would misread the data.
     pub(crate) fn check(&self, shape: &Shape) -> Result<(), Failure> {
-        self.record_for(Program::new(shape.clone(), None)).map(drop)
+        self.record_for(&Program::new(shape.clone(), None))?;
+
+        if let Some(mismatch) = shape.first_shifted(&shape.0.command.variants()) {
+            tracing::warn!("{mismatch}");
+        }
+        Ok(())
     }
 
     /// The record with which `program` starts.
-    pub(super) fn record_for(&self, program: Program) -> Result<Record, Failure> {
+    pub(super) fn record_for(&self, program: &Program) -> Result<Record, Failure> {
         let accepted = self.config.accept_shape.as_deref();
-        let shape = program.shape.clone();
+
+        // Without the samples of peers, so that the ID of a change does not depend on their answers.
+        let opened = match &self.sampled {
+            Some(sampled) => program.opened(&sampled.samples),
+            None => program.clone(),
+        };
 
         let mut record = match self.stored.clone() {
             Some(stored) => stored
-                .replace(program, accepted)
+                .replace(opened, accepted)
                 .map_err(|it| self.rejection(None, &it.mismatch, &it))?,
-            None => Record::assume(program),
+            None => Record::assume(opened),
         };
+        record.open(&self.samples());
+
         if let Some(peer) = self.of_peer.as_ref().filter(|_| !self.has_compared()) {
             record
                 .merge(&peer.profile, accepted)
                 .map_err(|it| self.rejection(Some(peer.node), &it.mismatch, &it))?;
         }
 
-        self.check_sampled(&shape)?;
+        self.check_sampled(&program.shape)?;
         Ok(record)
     }
 

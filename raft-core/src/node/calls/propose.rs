@@ -103,6 +103,7 @@ impl Node {
             return results.pop().expect("each command has a result");
         }
 
+        let command = self.adapt(command);
         let deadline = self.deadline_of(options);
         if let Some(admission) = self.ask_service(&command, options) {
             admission.await?;
@@ -144,6 +145,8 @@ impl Node {
         options: ProposeOptions,
         deadline: Option<Timestamp>,
     ) -> Vec<ProposeResult> {
+        let commands: Vec<_> = commands.into_iter().map(|it| self.adapt(it)).collect();
+
         // They wait together, so that they share the time limit.
         let admissions: Vec<_> = commands
             .iter()
@@ -179,6 +182,13 @@ impl Node {
     pub(super) fn deadline_of(&self, options: ProposeOptions) -> Option<Timestamp> {
         let within = options.deadline?;
         Some(self.shared.clock.now() + within)
+    }
+
+    fn adapt(&self, command: Bytes) -> Bytes {
+        if self.shared.is_internal {
+            return command;
+        }
+        self.shared.host.hooks.adapt(command)
     }
 
     /// `None` unless the service holds the command back, because a member may not know it.

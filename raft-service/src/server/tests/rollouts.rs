@@ -32,11 +32,11 @@ enum Second {
     Clear,
 }
 
-trait Command: Serialize + DeserializeOwned + Send + Sync + 'static {}
+pub(super) trait Command: Serialize + DeserializeOwned + Send + Sync + 'static {}
 
 /// Counts its commands.
 #[derive(Serialize, Deserialize)]
-struct Tally<C>(u64, PhantomData<C>);
+pub(super) struct Tally<C>(u64, PhantomData<C>);
 
 /// Keeps its commands.
 #[derive(Default, Serialize, Deserialize)]
@@ -63,13 +63,13 @@ struct Conflict {
 }
 
 /// The nodes or hosts that run.
-struct Fleet {
+pub(super) struct Fleet {
     running: BTreeMap<usize, Application>,
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
     is_hosted: bool,
 }
 
-enum Handle<S> {
+pub(super) enum Handle<S> {
     Lone(Group<S>),
     Host(Groups<S>),
 }
@@ -143,7 +143,7 @@ impl Replicated for Bookings {
 }
 
 impl Fleet {
-    fn new(size: usize, is_hosted: bool) -> Self {
+    pub(super) fn new(size: usize, is_hosted: bool) -> Self {
         let keys = if is_hosted {
             "raft.wal.segment = '1MiB'\nplacement.move_delay = '0s'\n"
         } else {
@@ -158,7 +158,7 @@ impl Fleet {
     }
 
     /// Three members that have a replica and a vote each.
-    async fn of<S: Replicated + Default>(is_hosted: bool) -> (Self, Vec<Group<S>>) {
+    pub(super) async fn of<S: Replicated + Default>(is_hosted: bool) -> (Self, Vec<Group<S>>) {
         let mut fleet = Self::new(3, is_hosted);
         let groups = fleet.found().await;
         (fleet, groups)
@@ -175,7 +175,7 @@ impl Fleet {
         groups
     }
 
-    async fn start<S: Replicated + Default>(&mut self, id: usize) -> Handle<S> {
+    pub(super) async fn start<S: Replicated + Default>(&mut self, id: usize) -> Handle<S> {
         self.stop(id).await;
         let (service, handle) = if self.is_hosted {
             let groups = Groups::in_memory(|_| S::default()).with_timeout(DEADLINE);
@@ -192,7 +192,7 @@ impl Fleet {
         handle
     }
 
-    async fn start_all<S: Replicated + Default>(
+    pub(super) async fn start_all<S: Replicated + Default>(
         &mut self,
         ids: impl IntoIterator<Item = usize>,
     ) -> Vec<Handle<S>> {
@@ -203,7 +203,7 @@ impl Fleet {
         handles
     }
 
-    async fn stop(&mut self, id: usize) {
+    pub(super) async fn stop(&mut self, id: usize) {
         if let Some(application) = self.running.remove(&id) {
             application.stop().await;
         }
@@ -229,7 +229,7 @@ impl Fleet {
         self.shows(&path, words).await;
     }
 
-    async fn shows(&self, path: &str, words: &[&str]) {
+    pub(super) async fn shows(&self, path: &str, words: &[&str]) {
         until(async || {
             let (_, body) = self.cluster.send(1, "GET", path).await;
             words.iter().all(|word| body.contains(word))
@@ -240,7 +240,7 @@ impl Fleet {
 
 impl<S: Replicated> Handle<S> {
     /// The group, once its local replica serves.
-    async fn group(&self) -> Group<S> {
+    pub(super) async fn group(&self) -> Group<S> {
         let group = match self {
             Self::Lone(group) => group.clone(),
             Self::Host(groups) => groups.get_or_create("acme").await.unwrap(),
@@ -249,7 +249,7 @@ impl<S: Replicated> Handle<S> {
         group
     }
 
-    fn groups(&self) -> &Groups<S> {
+    pub(super) fn groups(&self) -> &Groups<S> {
         let Self::Host(groups) = self else {
             panic!("a lone node has one group");
         };

@@ -9,16 +9,19 @@ use uuid::Uuid;
 
 use super::edit::Edit;
 use super::rollout::Outcome;
-use super::shop::{Command, Item, Response, Shipping, Shop};
+use super::shop::{Command, Item, Response, Shipping, Shop, yes};
 
 type With<I, R = Response> = Shop<Command<ByName<I>>, ByName<R>>;
 
 #[derive(Serialize, Deserialize)]
 struct GiftItem {
     due: NaiveDate,
+    #[serde(alias = "cost")]
     price: Decimal,
     quantity: u64,
     gift: Option<bool>,
+    #[serde(default = "yes")]
+    is_insured: bool,
 }
 
 pub(super) fn edits() -> Vec<Edit> {
@@ -26,7 +29,10 @@ pub(super) fn edits() -> Vec<Edit> {
         append_command(),
         wrap_field(),
         add_option(),
-        use_added_option(),
+        use_added_field(),
+        rename_field(),
+        add_required_field(),
+        use_field_of_opaque_part(),
         add_response_field(),
     ]
 }
@@ -58,14 +64,64 @@ fn wrap_field() -> Edit {
 
 fn add_option() -> Edit {
     Edit::between::<With<Item>, With<GiftItem>>(
-        "in `ByName`, add an `Option`, reorder the fields, or widen a number",
+        "in `ByName`, add an `Option` or a field with a default, reorder the fields, or widen a number",
         Outcome::Works,
     )
 }
 
-fn use_added_option() -> Edit {
+fn use_added_field() -> Edit {
     Edit::between::<With<Item>, With<GiftItem>>(
-        "in `ByName`, give the added field a value during the rollout",
+        "in `ByName`, give the added field a different value",
+        Outcome::FieldWaits {
+            field: "is_insured",
+            value: "false",
+        },
+    )
+}
+
+fn rename_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Renamed {
+        due: NaiveDate,
+        #[serde(alias = "cost")]
+        price: Decimal,
+        quantity: u64,
+        gift: Option<bool>,
+        insured: Option<bool>,
+    }
+
+    Edit::between::<With<GiftItem>, With<Renamed>>(
+        "in `ByName`, rename or remove a field",
+        Outcome::Rejected(["is_insured is missing", "#[serde(rename"]),
+    )
+}
+
+fn add_required_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Weighed {
+        due: NaiveDate,
+        #[serde(alias = "cost")]
+        price: Decimal,
+        quantity: u64,
+        grams: u32,
+    }
+
+    Edit::between::<With<Item>, With<Weighed>>(
+        "in `ByName`, add a field without a default",
+        Outcome::Rejected(["grams is required", "#[serde(default)]"]),
+    )
+}
+
+fn use_field_of_opaque_part() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Flattened {
+        #[serde(flatten)]
+        item: Item,
+        gift: Option<bool>,
+    }
+
+    Edit::between::<With<Item>, With<Flattened>>(
+        "in `ByName`, use a new field beside `flatten`, `tag` or `untagged` during the rollout",
         Outcome::OldMembersWait {
             field: "gift",
             value: "false",

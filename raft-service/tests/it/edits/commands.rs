@@ -52,6 +52,8 @@ pub(super) fn edits() -> Vec<Edit> {
         sort_after_validated_value(),
         relax_validation(),
         remove_variant(),
+        skip_variant(),
+        add_tag(),
         add_field(),
         swap_fields(),
         widen_field(),
@@ -197,6 +199,35 @@ fn remove_variant() -> Edit {
             "Command::Cancel was variant 1, and is missing",
             "keep the variant",
         ]),
+    )
+}
+
+fn skip_variant() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    enum Command {
+        Place(Uuid, Item, Shipping),
+        #[serde(skip_deserializing)]
+        _Expire,
+        Cancel(Uuid),
+    }
+
+    Edit::new::<Shop<Command>>(
+        "insert a variant with `skip` or `skip_deserializing`",
+        Outcome::Rejected(["Command::Cancel", "end of its enum"]),
+    )
+}
+
+fn add_tag() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Shipping {
+        Post,
+        Courier,
+    }
+
+    Edit::new::<Shop<Command<Item, Shipping>>>(
+        "add `tag` or `untagged` to an enum of a command",
+        Outcome::Rejected(["self-describing", ADD_A_VARIANT]),
     )
 }
 

@@ -79,6 +79,11 @@ async fn check_and_the_start_reject_a_program_that_would_drop_a_value() {
     check(vec![state::rename_skipped_option()], 1).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_drops_a_value_only_with_the_line_that_its_rejection_prints() {
+    check(vec![state::add_true_field()], 1).await;
+}
+
 #[test]
 fn the_manual_lists_each_edit_with_its_result() {
     let page = std::fs::read_to_string("../docs/build/changing-commands.md").unwrap();

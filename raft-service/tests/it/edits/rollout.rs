@@ -1,5 +1,6 @@
 //! Takes one edit through a rolling upgrade, a wiped disk and a rollback, and checks every acknowledged order on the way.
 
+use std::fs;
 use std::time::Duration;
 
 use raft_service::testing::{Build, TestCluster};
@@ -21,6 +22,13 @@ pub(super) enum Outcome {
     Rejected(Words),
     /// The upgrade works, and the old build does not run afterwards.
     NoRollback(Words),
+    /// The upgrade works, and the old build runs afterwards only if the loss of this path is accepted.
+    RollbackAsks(&'static str),
+    /// As `Waits`, for an order whose item has this field, with this JSON.
+    FieldWaits {
+        field: &'static str,
+        value: &'static str,
+    },
     /// An order with these variants, of which `name` is new, waits for the last upgrade and then ends the rollback.
     Waits {
         command: &'static str,
@@ -47,6 +55,7 @@ struct Rollout {
     layout: Layout,
     old: Build,
     new: Build,
+    original: fn(Layout) -> Service,
     edited: fn(Layout) -> Service,
     /// The number of acknowledged orders. Each has its number as its ID and its quantity.
     orders: u32,
@@ -67,6 +76,7 @@ pub(super) async fn roll_out(
         layout,
         old,
         new: Build::new(move || edited(layout)),
+        original,
         edited,
         orders: 0,
     };
@@ -93,7 +103,7 @@ impl Rollout {
             Outcome::Rejected(words) => {
                 self.expect_rejection(3, &new, words).await?;
                 self.deploy(&[3], &old).await?;
-                self.expect_failed_check(3, words)?;
+                require(&self.failed_check(3, self.edited)?, &words)?;
 
                 self.expect_refusal_on_new_disk(3, words).await?;
                 self.replace_disk(3, &old).await
@@ -107,16 +117,14 @@ impl Rollout {
                 shipping,
                 name,
             } => {
-                self.deploy(&[3], &new).await?;
-                let early = Call::TryToExecute(order(self.orders + 1, command, shipping));
-                self.await_answer(3, &early, [name, "start the newer program on every member"])
-                    .await?;
-                self.deploy(&[3], &old).await?;
-
-                self.deploy(&[3, 2, 1], &new).await?;
-                self.place_as(1, command, shipping).await?;
-                self.expect_no_rollback([name, "is missing now"]).await
+                self.hold_back(name, &|number| order(number, command, shipping))
+                    .await
             }
+            Outcome::FieldWaits { field, value } => {
+                self.hold_back(field, &|number| order_with(number, field, value))
+                    .await
+            }
+            Outcome::RollbackAsks(path) => self.roll_back_with_consent(path).await,
             Outcome::OldMembersWait { field, value } => self.outrun_a_member(field, value).await,
             Outcome::FailsItsRequest(words) => {
                 self.deploy(&[3, 2, 1], &new).await?;
@@ -164,18 +172,53 @@ impl Rollout {
         }
     }
 
+    /// `new_order` makes an order with this new name.
+    async fn hold_back(
+        &mut self,
+        name: &'static str,
+        new_order: &dyn Fn(u32) -> Value,
+    ) -> Result<(), Failure> {
+        let old = self.old.clone();
+        let new = self.new.clone();
+
+        self.deploy(&[3], &new).await?;
+        let early = Call::TryToExecute(new_order(self.orders + 1));
+        self.await_answer(3, &early, [name, "start the newer program on every member"])
+            .await?;
+        self.deploy(&[3], &old).await?;
+
+        self.deploy(&[3, 2, 1], &new).await?;
+        self.place_as(1, new_order).await?;
+        self.expect_no_rollback([name, "is missing now"]).await
+    }
+
+    /// Gives every node the line that `check` prints at one of them.
+    async fn roll_back_with_consent(&mut self, path: &'static str) -> Result<(), Failure> {
+        let old = self.old.clone();
+        let new = self.new.clone();
+        self.deploy(&[3, 2, 1], &new).await?;
+        self.expect_no_rollback([path, "accept_loss"]).await?;
+
+        let rejection = self.failed_check(1, self.original)?;
+        let (_, line) = rejection.rsplit_once(" and set ").unwrap();
+        for node in 1..=3 {
+            let file = self
+                .cluster
+                .data_directory(node)?
+                .with_file_name(format!("{node}.toml"));
+            let keys = fs::read_to_string(&file).unwrap();
+            fs::write(file, format!("{line}\n{keys}")).unwrap();
+        }
+        self.deploy(&[1, 2, 3], &old).await
+    }
+
     /// Places an order that node 1 cannot read yet.
     async fn outrun_a_member(&mut self, field: &str, value: &str) -> Result<(), Failure> {
         let new = self.new.clone();
         self.deploy(&[3, 2], &new).await?;
 
-        self.orders += 1;
-        let mut command = order(self.orders, "Place", "Post");
-        let item = command.pointer_mut("/Place/1").unwrap();
-        let item = item.as_object_mut().unwrap();
-        item.insert(field.to_owned(), serde_json::from_str(value).unwrap());
-        self.call(3, &Call::Execute(command)).await?;
-
+        self.place_as(3, &|number| order_with(number, field, value))
+            .await?;
         self.place(2).await?;
         self.check_node(3).await?;
         until_shown(["wait", "for an upgrade"], async || self.verdict(1).await).await?;
@@ -236,8 +279,8 @@ impl Rollout {
         self.cluster.stop(node).await
     }
 
-    /// The new program's `check` must find the reason too, beside the running node.
-    fn expect_failed_check(&self, node: usize, words: Words) -> Result<(), Failure> {
+    /// The reason that the `check` of a program finds, beside the running node.
+    fn failed_check(&self, node: usize, program: fn(Layout) -> Service) -> Result<String, Failure> {
         let directory = toml::Value::try_from(self.cluster.data_directory(node)?).unwrap();
         let text = format!(
             "cluster = 'test'
@@ -247,10 +290,10 @@ impl Rollout {
              raft = {{ listen = '127.0.0.1:2', transport = 'tcp', directory = {directory} }}"
         );
 
-        let service = (self.edited)(self.layout).configuration(move |_| Ok(text.clone()));
+        let service = program(self.layout).configuration(move |_| Ok(text.clone()));
         match service.check("unread.toml".as_ref()) {
             Ok(()) => Err(Failure::new("`check` accepts the program")),
-            Err(failure) => require(&failure.to_string(), &words),
+            Err(failure) => Ok(failure.to_string()),
         }
     }
 
@@ -291,17 +334,13 @@ impl Rollout {
     }
 
     async fn place(&mut self, node: usize) -> Result<(), Failure> {
-        self.place_as(node, "Place", "Post").await
+        self.place_as(node, &|number| order(number, "Place", "Post"))
+            .await
     }
 
-    async fn place_as(
-        &mut self,
-        node: usize,
-        command: &str,
-        shipping: &str,
-    ) -> Result<(), Failure> {
+    async fn place_as(&mut self, node: usize, order: &dyn Fn(u32) -> Value) -> Result<(), Failure> {
         self.orders += 1;
-        let call = Call::Execute(order(self.orders, command, shipping));
+        let call = Call::Execute(order(self.orders));
         let response = self.call(node, &call).await?;
         require(&response.to_string(), &[&total(self.orders)])
     }
@@ -334,6 +373,16 @@ impl Rollout {
 
 fn order(number: u32, command: &str, shipping: &str) -> Value {
     json!({command: [id(number), {"price": PRICE, "quantity": number, "due": DUE}, shipping]})
+}
+
+/// An order whose item has this field, with this JSON.
+fn order_with(number: u32, field: &str, value: &str) -> Value {
+    let mut command = order(number, "Place", "Post");
+    let item = command.pointer_mut("/Place/1").unwrap();
+    let item = item.as_object_mut().unwrap();
+
+    item.insert(field.to_owned(), serde_json::from_str(value).unwrap());
+    command
 }
 
 fn id(number: u32) -> Uuid {

@@ -144,8 +144,13 @@ fn details(quantity: u32) -> Value {
         "note": "fragile",
         "coupon": "spring",
         "holds": [],
+        "enabled": false,
         "payment": {"type": "Card", "holder": "Ada"},
     })
+}
+
+pub(super) fn yes() -> bool {
+    true
 }
 
 fn convert<T: DeserializeOwned>(value: Value) -> T {

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::edit::Edit;
 use super::rollout::Outcome;
-use super::shop::{Command, Details, Payment, Pricing, Response, Shop};
+use super::shop::{Command, Details, Payment, Pricing, Response, Shop, yes};
 
 type With<D> = Shop<Command, Response, D>;
 
@@ -28,6 +28,8 @@ pub(super) fn edits() -> Vec<Edit> {
         retire_required_field(),
         remove_field(),
         rename_field(),
+        rename_false_field(),
+        rename_after_retirement(),
         rename_skipped_option(),
         rename_field_of_variant(),
         rename_variant(),
@@ -46,10 +48,13 @@ fn add_field_with_default() -> Edit {
         holds: HashSet<Uuid>,
         payment: Payment,
         #[serde(default)]
-        shipped: NaiveDate,
+        shipped: u32,
     }
 
-    Edit::new::<With<Details>>("add a field with a default to the state", Outcome::Works)
+    Edit::new::<With<Details>>(
+        "add a field whose default is zero, empty or `None`",
+        Outcome::Works,
+    )
 }
 
 /// The details with the further fields of `T`.
@@ -68,18 +73,17 @@ impl Pricing for Retiring {
     const RETIRED_FIELDS: &'static [&'static str] = &["details.coupon", "visits"];
 }
 
-fn add_true_field() -> Edit {
+pub(super) fn add_true_field() -> Edit {
     #[derive(Serialize, Deserialize)]
     struct Insurance {
         #[serde(default = "yes")]
         is_insured: bool,
     }
 
-    fn yes() -> bool {
-        true
-    }
-
-    Edit::new::<With<Extended<Insurance>>>("add a field that defaults to `true`", Outcome::Works)
+    Edit::new::<With<Extended<Insurance>>>(
+        "add a field with any other default",
+        Outcome::RollbackAsks("orders.*.details.is_insured"),
+    )
 }
 
 fn rebuild_rows() -> Edit {
@@ -177,22 +181,16 @@ fn rename_field_with_alias() -> Edit {
 fn retire_optional_field() -> Edit {
     #[derive(Serialize, Deserialize)]
     struct Visits {
-        #[serde(default)]
-        visits: u64,
-    }
-
-    #[derive(Serialize, Deserialize)]
-    struct Rating {
         #[serde(default = "five")]
-        stars: u8,
+        visits: u8,
     }
 
     fn five() -> u8 {
         5
     }
 
-    Edit::between::<With<Extended<Visits>>, Shop<Command, Response, Extended<Rating>, Retiring>>(
-        "retire a field that has a default, and add an unrelated one",
+    Edit::between::<With<Extended<Visits>>, Shop<Command, Response, Details, Retiring>>(
+        "retire a field that has a default",
         Outcome::Works,
     )
 }
@@ -249,6 +247,34 @@ fn rename_field() -> Edit {
     Edit::new::<With<Details>>(
         "rename a field of the state",
         Outcome::Rejected(["orders.*.details.note", KEEP_THE_NAME]),
+    )
+}
+
+fn rename_false_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Enabled {
+        enabled: bool,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Active {
+        #[serde(default = "yes")]
+        active: bool,
+    }
+
+    Edit::between::<With<Extended<Enabled>>, With<Extended<Active>>>(
+        "rename a field that is always `false`, and defaults to `true`",
+        Outcome::Rejected(["details.enabled", KEEP_THE_NAME]),
+    )
+}
+
+fn rename_after_retirement() -> Edit {
+    Edit::between::<
+        Shop<Command, Response, Details, Retiring>,
+        Shop<Command, Response, WithoutCoupon, Retiring>,
+    >(
+        "rename or remove a field whose name an earlier release has retired",
+        Outcome::Rejected(["details.coupon", KEEP_THE_NAME]),
     )
 }
 

@@ -1,6 +1,7 @@
-//! Walks through MessagePack without decoding it. Every function stops at invalid bytes, and none recurses.
+//! Walks through MessagePack without decoding it. Every function stops at invalid bytes, and no depth overflows the stack.
 
 use rmp::Marker;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A whole scalar, or the head of a collection with its length.
 #[derive(Clone, Copy)]
@@ -22,7 +23,7 @@ impl Token {
 }
 
 /// The encoded keys and values of a map or a struct. Any other value has none.
-pub(super) fn entries(mut map: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub(crate) fn entries(mut map: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     let length = match take_token(&mut map) {
         Some(Token::Map(length)) => length,
         _ => 0,
@@ -30,8 +31,59 @@ pub(super) fn entries(mut map: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     (0..length).map_while(move |_| Some((take_value(&mut map)?, take_value(&mut map)?)))
 }
 
+/// The encoded elements of a sequence. Any other value has none.
+pub(crate) fn elements(mut sequence: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let length = match take_token(&mut sequence) {
+        Some(Token::Array(length)) => length,
+        _ => 0,
+    };
+    (0..length).map_while(move |_| take_value(&mut sequence))
+}
+
+/// The position of a slice in the one from which it was taken.
+pub(crate) fn offset_in(whole: &[u8], part: &[u8]) -> usize {
+    part.as_ptr().addr() - whole.as_ptr().addr()
+}
+
+/// Whether the value is a map, or contains one.
+pub(crate) fn has_map(mut value: &[u8]) -> bool {
+    std::iter::from_fn(|| take_token(&mut value)).any(|it| matches!(it, Token::Map(_)))
+}
+
+/// Whether two values differ at most in the order within their maps and sequences. Needs no memory.
+pub(crate) fn is_reordering(mut one: &[u8], mut other: &[u8]) -> bool {
+    const DEPTH_MAX: usize = 128;
+
+    one.len() == other.len()
+        && take_hash(&mut one, DEPTH_MAX)
+            .is_some_and(|it| Some(it) == take_hash(&mut other, DEPTH_MAX))
+}
+
+fn take_hash(rest: &mut &[u8], levels: usize) -> Option<u64> {
+    let levels = levels.checked_sub(1)?;
+    let start = *rest;
+    let token = take_token(rest)?;
+    let head = start.get(..start.len() - rest.len())?;
+
+    let (length, has_keys) = match token {
+        Token::Scalar => return Some(xxh3_64(head)),
+        Token::Array(length) => (length, false),
+        Token::Map(length) => (length, true),
+    };
+
+    let mut sum = 0_u64;
+    for _ in 0..length {
+        let mut hash = take_hash(rest, levels)?;
+        if has_keys {
+            hash = xxh3_64_with_seed(&take_hash(rest, levels)?.to_le_bytes(), hash);
+        }
+        sum = sum.wrapping_add(hash);
+    }
+    Some(xxh3_64_with_seed(head, sum))
+}
+
 /// Adds `value` to `maps` if it is a map. If it is a sequence, adds the outermost maps in it.
-pub(super) fn add_maps<'a>(mut value: &'a [u8], maps: &mut Vec<&'a [u8]>) {
+pub(crate) fn add_maps<'a>(mut value: &'a [u8], maps: &mut Vec<&'a [u8]>) {
     loop {
         let start = value;
         match take_token(&mut value) {
@@ -69,17 +121,17 @@ pub(crate) fn is_within_depth(mut value: &[u8], depth_max: usize) -> bool {
 }
 
 /// `None` if the value is not a string.
-pub(super) fn text(value: &[u8]) -> Option<&str> {
+pub(crate) fn text(value: &[u8]) -> Option<&str> {
     let (text, _) = rmp::decode::read_str_from_slice(value).ok()?;
     Some(text)
 }
 
-pub(super) fn marker(value: &[u8]) -> Marker {
+pub(crate) fn marker(value: &[u8]) -> Marker {
     value.first().copied().map_or(Marker::Null, Marker::from_u8)
 }
 
 /// Whether the value is null or an empty collection. `false` and 0 are not.
-pub(super) fn is_empty(value: &[u8]) -> bool {
+pub(crate) fn is_empty(value: &[u8]) -> bool {
     match marker(value) {
         Marker::Null | Marker::FixStr(0) | Marker::FixArray(0) | Marker::FixMap(0) => true,
         Marker::Bin8 => value.len() == 2,
@@ -87,7 +139,20 @@ pub(super) fn is_empty(value: &[u8]) -> bool {
     }
 }
 
-pub(super) fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+/// Whether the value is null, empty, zero or `false`.
+pub(crate) fn is_zero(value: &[u8]) -> bool {
+    let is_zero_from = |start| value.iter().skip(start).all(|byte| *byte == 0);
+
+    match marker(value) {
+        Marker::False | Marker::FixPos(0) => true,
+        Marker::F32 | Marker::F64 => is_zero_from(1),
+        // An integer of 128 bits.
+        Marker::Bin8 if value.len() == 18 => is_zero_from(2),
+        _ => is_empty(value),
+    }
+}
+
+pub(crate) fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let start = *rest;
     let mut left: u64 = 1;
     while left > 0 {

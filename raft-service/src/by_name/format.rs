@@ -1,0 +1,97 @@
+//! The bytes of a `ByName` value.
+//!
+//! ```text
+//! | 1 | body | 0xc1 | 1 | patch ... |
+//!
+//! patch: | bytes of the body to keep | bytes to skip | bytes to insert |
+//! ```
+//!
+//! The body is MessagePack, with structs as maps, and with the forms that types choose for people. A reader must understand all of it.
+//!
+//! The appendix after it is optional, and release 0.1.5 ignores it. It has a version of its own, and each patch is three values of
+//! MessagePack. The patches put back the fields that the proposer has [left out](super::defaults). Without them, a program with a
+//! different default would apply a different command.
+
+use std::ops::Range;
+
+use rmp::decode::{read_bin_len, read_int};
+use rmp::encode::{write_bin, write_uint};
+
+use crate::message_pack::{is_within_depth, take_value};
+
+pub(super) struct Stored<'a> {
+    pub(super) body: &'a [u8],
+    pub(super) appendix: &'a [u8],
+}
+
+/// Replaces a part of a body.
+pub(super) struct Splice {
+    pub(super) range: Range<usize>,
+    pub(super) replacement: Vec<u8>,
+}
+
+pub(super) const FORMAT: u8 = 1;
+const APPENDIX: &[u8] = &[0xc1, 1];
+/// That of `serde_json`. It keeps a decoder within its stack.
+pub(super) const DEPTH_MAX: usize = 128;
+
+impl<'a> Stored<'a> {
+    /// Checks the bytes as far as that needs no type.
+    pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, String> {
+        let Some(mut rest) = bytes.strip_prefix(&[FORMAT]) else {
+            return Err(format!("a `ByName` value does not have format {FORMAT}"));
+        };
+
+        let body = take_value(&mut rest).ok_or("a `ByName` value is not MessagePack")?;
+        if !is_within_depth(body, DEPTH_MAX) {
+            return Err(format!("a `ByName` value has more than {DEPTH_MAX} levels"));
+        }
+        Ok(Self {
+            body,
+            appendix: rest,
+        })
+    }
+
+    /// The body before its fields were left out. `None` if the appendix is invalid, or has a later version.
+    pub(super) fn patched(&self) -> Option<Vec<u8>> {
+        let mut patches = self.appendix.strip_prefix(APPENDIX)?;
+        let mut body = self.body;
+        let mut patched = Vec::new();
+
+        while !patches.is_empty() {
+            let kept: usize = read_int(&mut patches).ok()?;
+            let skipped: usize = read_int(&mut patches).ok()?;
+            let inserted = read_bin_len(&mut patches).ok()? as usize;
+
+            patched.extend(body.split_off(..kept)?);
+            body = body.get(skipped..)?;
+            patched.extend(patches.split_off(..inserted)?);
+        }
+
+        patched.extend(body);
+        is_within_depth(&patched, DEPTH_MAX).then_some(patched)
+    }
+}
+
+/// The value with a changed `body`, and the appendix that undoes the change. `None` if the splices overlap.
+pub(super) fn splice(body: &[u8], mut splices: Vec<Splice>) -> Option<(Vec<u8>, Vec<u8>)> {
+    splices.sort_by_key(|it| it.range.start);
+
+    let mut value = vec![FORMAT];
+    let mut appendix = APPENDIX.to_vec();
+    let mut done = 0;
+
+    for Splice { range, replacement } in splices {
+        let kept = body.get(done..range.start)?;
+        value.extend(kept);
+        value.extend(&replacement);
+        done = range.end;
+
+        write_uint(&mut appendix, kept.len() as u64).ok()?;
+        write_uint(&mut appendix, replacement.len() as u64).ok()?;
+        write_bin(&mut appendix, body.get(range)?).ok()?;
+    }
+
+    value.extend(body.get(done..)?);
+    Some((value, appendix))
+}

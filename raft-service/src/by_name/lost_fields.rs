@@ -1,0 +1,46 @@
+//! The fields that a program has given up on purpose, and that commands in its logs may still have.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError, RwLock};
+
+/// The names of those fields in one service. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct LostFields(Arc<RwLock<BTreeSet<String>>>);
+
+/// Restores [`CURRENT`] to this value, also after a panic.
+struct Scope(Option<LostFields>);
+
+thread_local! {
+    /// Serde has no other way to tell a `Deserialize` which service it works for.
+    static CURRENT: RefCell<Option<LostFields>> = const { RefCell::new(None) };
+}
+
+impl LostFields {
+    pub(crate) fn set(&self, names: BTreeSet<String>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = names;
+    }
+
+    /// Lets the commands that are decoded within `decode` drop these fields.
+    pub(crate) fn dropped_in<T>(&self, decode: impl FnOnce() -> T) -> T {
+        let _scope = Scope(CURRENT.replace(Some(self.clone())));
+        decode()
+    }
+
+    fn contains(&self, name: &str) -> bool {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(name)
+    }
+}
+
+impl Drop for Scope {
+    fn drop(&mut self) {
+        CURRENT.set(self.0.take());
+    }
+}
+
+pub(super) fn is_lost(name: &str) -> bool {
+    CURRENT.with_borrow(|current| current.as_ref().is_some_and(|it| it.contains(name)))
+}

@@ -1,0 +1,226 @@
+//! A value that is stored with its names, inside a command or a response.
+//!
+//! | module | job |
+//! |---|---|
+//! | `format` | its bytes |
+//! | `names` | finds the names in a command |
+//! | `defaults` | leaves out the new fields that older members need not know |
+//! | `lost_fields` | the fields that a command may lose |
+
+mod defaults;
+mod format;
+mod lost_fields;
+mod names;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use defaults::Encoded;
+pub(crate) use lost_fields::LostFields;
+pub(crate) use names::scan;
+
+use std::fmt;
+use std::io::Read;
+use std::marker::PhantomData;
+use std::ops::{Deref, DerefMut};
+
+use raft_core::internal::program::BY_NAME;
+use raft_core::internal::states::is_decoding_response;
+use serde::de::{self, DeserializeOwned, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
+
+use self::format::{FORMAT, Stored};
+use self::lost_fields::is_lost;
+use crate::message_pack::is_empty;
+use crate::replicated::{Loss, Occurrence, dropped_fields};
+
+/// Stores a part of a command or a response with the names of its fields and variants.
+///
+/// Commands and responses are stored by position, which rules out `serde_json::Value` and serde's `tag`, `untagged`, `flatten` and
+/// `skip_serializing_if`. Inside this wrapper they all work, and a struct can get further fields later.
+///
+/// ```
+/// use raft_service::ByName;
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// enum Command {
+///     Book(ByName<Booking>),
+///     Cancel(u64),
+/// }
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct Booking {
+///     room: u32,
+///     wishes: serde_json::Value,
+///     note: Option<String>, // Added later.
+/// }
+/// ```
+///
+/// A [`Service`](crate::Service) checks the names in a command [like its variants](crate::Shape):
+///
+/// | edit | result |
+/// |---|---|
+/// | a new `Option`, or a new field with `#[serde(default)]` | While it has its default, older members apply the command without it. |
+/// | any other value in that field, or a new variant | The command waits until every member knows the name. That first use ends the rollback. |
+/// | a name is gone that commands may have used | The program does not start, unless it has [retired](crate::Replicated::RETIRED_FIELDS) the field. |
+/// | a new field without a default, or a type of a different kind | The program does not start. |
+///
+/// Serde does not tell the names in a `Value`, in a struct with `flatten`, or in an enum with `tag` or `untagged`. There, a member that
+/// lacks a field waits for an upgrade, unless that field is `None` or empty. In a response, unknown fields are ignored.
+///
+/// In JSON and other formats for people, the wrapper is invisible. A value may have 128 levels, and `Some(None)` is read as `None`.
+/// A [`Replicated`](crate::Replicated) state has names already, so keep the `T` there, without the wrapper.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ByName<T>(T);
+
+/// Writes a value as bytes.
+struct Writer<'a, T>(&'a T);
+
+struct Reader<T>(PhantomData<T>);
+
+impl<T> ByName<T> {
+    /// Wraps a value. So does `value.into()`.
+    pub const fn new(value: T) -> Self {
+        Self(value)
+    }
+
+    /// The value. The wrapper also dereferences to it.
+    pub fn into_inner(self) -> T {
+        self.0
+    }
+}
+
+impl<T> From<T> for ByName<T> {
+    fn from(value: T) -> Self {
+        Self(value)
+    }
+}
+
+impl<T> Deref for ByName<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for ByName<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}
+
+impl<T: Serialize> Serialize for ByName<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            return self.0.serialize(serializer);
+        }
+
+        serializer.serialize_newtype_struct(BY_NAME, &Writer(&self.0))
+    }
+}
+
+impl<T: Serialize> Serialize for Writer<'_, T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = encode(self.0, vec![FORMAT]).map_err(ser::Error::custom)?;
+        serializer.serialize_bytes(&stored)
+    }
+}
+
+impl<'de, T: Serialize + DeserializeOwned> Deserialize<'de> for ByName<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if deserializer.is_human_readable() {
+            return T::deserialize(deserializer).map(Self);
+        }
+
+        deserializer
+            .deserialize_newtype_struct(BY_NAME, Reader(PhantomData))
+            .map(Self)
+    }
+}
+
+impl<'de, T: Serialize + DeserializeOwned> Visitor<'de> for Reader<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the bytes of a `ByName` value")
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
+        // Only the reader of shapes changes its answer here, to see the names.
+        if content.is_human_readable() {
+            return T::deserialize(content);
+        }
+        content.deserialize_bytes(self)
+    }
+
+    fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
+        decode_whole(bytes).map_err(E::custom)
+    }
+}
+
+/// Serde reads tagged enums and flattened structs as if they were for people, so an `IpAddr` or a `Uuid` must be written that way.
+fn encode<T: Serialize>(value: &T, mut out: Vec<u8>) -> Result<Vec<u8>, String> {
+    let mut serializer = rmp_serde::Serializer::new(&mut out)
+        .with_struct_map()
+        .with_human_readable();
+
+    value.serialize(&mut serializer).map_err(text_of)?;
+    Ok(out)
+}
+
+fn decode<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, String> {
+    let mut deserializer = rmp_serde::Deserializer::new(from).with_human_readable();
+    T::deserialize(&mut deserializer).map_err(text_of)
+}
+
+/// Fails if a command would lose a value.
+fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let stored = Stored::parse(bytes)?;
+    let value = decode(&mut &*stored.body)?;
+
+    if !is_decoding_response() {
+        let rewritten = encode(&value, Vec::new())?;
+        require_all_fields(stored.body, &rewritten, &|from| decode::<T>(from).is_ok())?;
+    }
+    if stored.appendix.is_empty() {
+        return Ok(value);
+    }
+
+    // A program may reject the fields that were left out for it, as with `deny_unknown_fields`.
+    let patched = stored
+        .patched()
+        .ok_or("a `ByName` value has an unknown appendix")?;
+    Ok(decode(&mut patched.as_slice()).unwrap_or(value))
+}
+
+fn require_all_fields(
+    stored: &[u8],
+    rewritten: &[u8],
+    loads: &dyn Fn(&mut dyn Read) -> bool,
+) -> Result<(), String> {
+    let dropped = dropped_fields(stored, rewritten, loads, &loss_in_command);
+
+    match dropped.iter().find(|it| !it.is_allowed) {
+        Some(field) => Err(format!(
+            "a `ByName` value has the field `{}`, which this program lacks",
+            field.name.escape_debug()
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Unlike in a state, a zero counts: the proposer's default may be a different value.
+fn loss_in_command(field: &Occurrence<'_>) -> Loss {
+    if is_empty(field.value) {
+        Loss::Harmless
+    } else if is_lost(field.name) {
+        Loss::Allowed
+    } else {
+        Loss::Forbidden
+    }
+}
+
+fn text_of(error: impl fmt::Display) -> String {
+    format!("in a `ByName` value: {error}")
+}

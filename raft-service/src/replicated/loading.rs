@@ -1,0 +1,96 @@
+//! The facts about one start of a program that its states need when they are loaded and written.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use raft_core::codec;
+use raft_core::id::GroupId;
+use raft_core::internal::cluster::BuildId;
+
+use crate::executable;
+
+/// All replicas of a host share it.
+#[derive(Debug)]
+pub(crate) struct Loading {
+    state_type: &'static str,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// Without a service, it is made from the executable at its first use.
+    build: Option<BuildId>,
+    accepted: Option<Vec<String>>,
+    outdated: BTreeSet<GroupId>,
+    has_rejected: bool,
+}
+
+impl Loading {
+    pub(crate) fn new(state_type: &'static str) -> Self {
+        Self {
+            state_type,
+            known: Mutex::default(),
+        }
+    }
+
+    /// `accepted` is the key `accept_loss`, or `None` if the program reads no configuration.
+    pub(crate) fn begin(&self, build: BuildId, accepted: Option<Vec<String>>) {
+        *self.known() = Known {
+            build: Some(self.build_of(&encoded(build))),
+            accepted,
+            ..Known::default()
+        };
+    }
+
+    /// The groups that have loaded a snapshot with a field that this program lacks. A later program could not tell that field
+    /// from one that it has renamed itself, so they need a new snapshot, even if they are idle.
+    pub(crate) fn outdated_groups(&self) -> BTreeSet<GroupId> {
+        self.known().outdated.clone()
+    }
+
+    /// Whether the program has failed to load the state of a group. The former program is then likely to return, and might reject
+    /// the snapshots of this one in turn. So no snapshot is taken without need.
+    pub(crate) fn has_rejected(&self) -> bool {
+        self.known().has_rejected
+    }
+
+    pub(super) fn note_rejection(&self) {
+        self.known().has_rejected = true;
+    }
+
+    pub(super) fn note_snapshot(&self, group: GroupId) {
+        self.known().outdated.remove(&group);
+    }
+
+    pub(super) fn note_outdated(&self, group: GroupId) {
+        self.known().outdated.insert(group);
+    }
+
+    pub(super) fn accepted(&self) -> Option<Vec<String>> {
+        self.known().accepted.clone()
+    }
+
+    pub(super) fn build(&self) -> BuildId {
+        let of_executable = || match executable::fingerprint() {
+            Ok(fingerprint) => self.build_of(fingerprint.as_bytes()),
+            // Then no earlier process counts as this build.
+            Err(_) => self.build_of(&RandomState::new().hash_one(()).to_le_bytes()),
+        };
+
+        *self.known().build.get_or_insert_with(of_executable)
+    }
+
+    /// A program may choose its type of state at run time, so the type is a part of the build.
+    fn build_of(&self, code: &[u8]) -> BuildId {
+        BuildId::of(&[code, self.state_type.as_bytes()].concat())
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn encoded(build: BuildId) -> Vec<u8> {
+    codec::encode("build", &build).expect("a number can be encoded")
+}
