@@ -41,6 +41,7 @@ const LOSE_ALL: Step = (
     "operate/restore.md",
     "Restore after the loss of every machine",
 );
+const EXPORT: Step = ("operate/groups.md", "Export a tenant as a SQLite file");
 
 const BACKUPS_AND_RESTORES: &[Step] = &[
     SCHEDULE,
@@ -52,6 +53,7 @@ const BACKUPS_AND_RESTORES: &[Step] = &[
     UNDO_RESTORE,
     RESTORE_ELSEWHERE,
     LOSE_ALL,
+    EXPORT,
 ];
 
 const RECOVERY: &[Step] = &[
@@ -328,6 +330,19 @@ mod on_sqlite {
     fn a_recovery_keeps_the_tenants_after_the_loss_of_two_zones() {
         let output = run(RECOVERY_OF_HOSTS, GET_BALANCES);
         assert_eq!(balances(&output), ["4200", "4200"], "{output}");
+    }
+
+    #[test]
+    fn an_exported_tenant_is_an_intact_database_with_its_rows() {
+        let files = tempfile::tempdir().unwrap();
+        let keep = format!("cp acme.db '{}'", files.path().display());
+        run(&[CONFIGURE, START_HOSTS, EXPORT], &keep);
+
+        let database = Connection::open(files.path().join("acme.db")).unwrap();
+        let text_of =
+            |query| -> String { database.query_one(query, [], |row| row.get(0)).unwrap() };
+        assert_eq!(text_of("PRAGMA integrity_check"), "ok");
+        assert_eq!(text_of("SELECT concat(sum(cents)) FROM payments"), "4200");
     }
 
     #[test]

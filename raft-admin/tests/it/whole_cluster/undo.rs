@@ -26,7 +26,12 @@ async fn a_deleted_tenant_returns_with_its_last_write_and_the_event_names_it() {
     let site = with_rare_schedule(&[1]).await;
     let id = site.set("acme", "its last write").await;
 
-    site.run("destroy-group acme --yes", 0, "deleted").await;
+    site.run(
+        "destroy-group acme --yes",
+        0,
+        "stays in each host's shared log",
+    )
+    .await;
     let event = format!("group_deleted: group {id} (\"acme\") is destroyed");
     site.comes_to("events", 0, &event).await;
 

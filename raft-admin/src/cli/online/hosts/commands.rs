@@ -71,7 +71,9 @@ pub enum HostCommand {
     #[command(mut_arg("host", |host| host.required(true)))]
     #[command(mut_arg("id", |id| id.required(false).required_unless_present_any([RIVALS, CONFLICTS])))]
     DiscardGroup(DeleteGroup),
-    /// Delete a group with its data on every host, permanently.
+    /// Delete a group on every host, permanently.
+    ///
+    /// Its data stays in each host's shared log until later writes overwrite it, and in its backups until you delete them.
     ///
     /// A group with a name needs its quorum. For any other group without one, one host acts alone, and the hosts set the data
     /// aside. Without --yes, only describes the group.

@@ -265,7 +265,7 @@ impl DeleteGroup {
         let Target { host, name, .. } = &target;
         if !self.confirmation.yes {
             let effect = format!(
-                "this deletes the data on every host of {name}. If a group without a name cannot commit that, host {host} acts alone"
+                "this deletes {name} on every host. If a group without a name cannot commit that, host {host} acts alone"
             );
             return self.confirmation.preview(&session, target.group, &effect);
         }
@@ -278,7 +278,8 @@ impl DeleteGroup {
                 fate_of_data(&session, &done)
             ),
             Some(true) | None => format!(
-                "deleted the data on every host of {name}. A host that is down deletes its replica when it returns"
+                "deleted the replicas on every host of {name}. A host that is down deletes its replica when it returns\n\
+                 the data stays in each host's shared log until later writes overwrite it, and in its backups until you delete them"
             ),
         };
         session.tell(&done, &text)
