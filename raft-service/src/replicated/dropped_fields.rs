@@ -487,12 +487,8 @@ mod tests {
         let peak_bytes = |record: Value| {
             let reversed = (0..RECORDS).map(|id| (Reverse(id), &record));
             let rewritten = rmp_serde::to_vec(&BTreeMap::from_iter(reversed)).unwrap();
-            let search = || {
-                drop(dropped_fields(&stored, &rewritten, &|_| true, &|_| {
-                    Loss::Forbidden
-                }))
-            };
-            allocation_counter::measure(search).bytes_max
+            let search = || dropped_fields(&stored, &rewritten, &|_| true, &|_| Loss::Forbidden);
+            allocation_counter::measure(|| drop(search())).bytes_max
         };
 
         assert!(peak_bytes(json!({"balance": 7})) < 1024);

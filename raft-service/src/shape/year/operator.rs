@@ -9,7 +9,7 @@ use super::release::{Dice, Edit, Meaning, Release, SAFE_EDITS, TABLES, UNSAFE_ED
 pub(super) struct Year {
     dice: Dice,
     cluster: Cluster,
-    /// Whether it has only safe edits, and no way back.
+    /// Whether it has only safe edits, and abandons only the rollouts that need no consent for that.
     is_careful: bool,
     /// The releases that have reached every node. The last one is current.
     history: Vec<Executable>,
@@ -88,7 +88,8 @@ impl Year {
         let next = self.build(self.current().release, edit);
         self.forfeited.extend(&next.release.given_up);
 
-        let stops_halfway = !self.is_careful && self.dice.one_in(5);
+        let is_reversible = edit != Edit::AddField { default: Some(1) };
+        let stops_halfway = (is_reversible || !self.is_careful) && self.dice.one_in(5);
         let count = if stops_halfway {
             2
         } else {
