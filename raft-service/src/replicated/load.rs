@@ -14,7 +14,7 @@ use super::format::{HEADER, Writer, decode, encode, is_written_by, trailer};
 use super::loading::Loading;
 use super::permission::Permission;
 use super::state_type::{Decoded, Encoding, State, StateType, input};
-use crate::message_pack::take_value;
+use crate::message_pack::{is_empty, take_value};
 
 impl StateType {
     /// Fails if a stored value would be dropped without [permission](super::permission). A replica that has received such a
@@ -186,9 +186,9 @@ fn split_sessions(backup: &[u8]) -> Result<(&[u8], &[u8]), StateMachineError> {
     Ok(backup.split_at(backup.len() - state_bytes))
 }
 
-/// The operator has asked for the restore, and its plan lists the fields.
+/// The operator has asked for the restore, and its plan lists the fields, even those that are zero.
 fn loss_in_restore(field: &Occurrence<'_>) -> Loss {
-    if field.is_blank {
+    if field.is_blank && is_empty(field.value) {
         Loss::Harmless
     } else {
         Loss::Allowed
