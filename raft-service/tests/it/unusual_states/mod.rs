@@ -24,11 +24,12 @@ struct Museum<const IS_NEW: bool> {
 
 /// A field that is stored only if `IS_NEW`. Serde cannot make a field depend on a parameter.
 #[derive(Default)]
-struct Added<const IS_NEW: bool>;
+struct Added<const IS_NEW: bool>(IsOpen);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct IsOpen {
-    is_open: Option<bool>,
+    #[serde(default)]
+    is_open: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -37,8 +38,7 @@ struct NoFields {}
 impl<const IS_NEW: bool> Serialize for Added<IS_NEW> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if IS_NEW {
-            let is_open = Some(true);
-            IsOpen { is_open }.serialize(serializer)
+            self.0.serialize(serializer)
         } else {
             NoFields {}.serialize(serializer)
         }
@@ -48,17 +48,18 @@ impl<const IS_NEW: bool> Serialize for Added<IS_NEW> {
 impl<'de, const IS_NEW: bool> Deserialize<'de> for Added<IS_NEW> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if IS_NEW {
-            IsOpen::deserialize(deserializer)?;
+            return IsOpen::deserialize(deserializer).map(Self);
         }
-        Ok(Self)
+        Ok(Self::default())
     }
 }
 
 impl<const IS_NEW: bool> Replicated for Museum<IS_NEW> {
-    type Command = ();
+    type Command = bool;
     type Response = u64;
 
-    fn apply(&mut self, _: EntryMeta, (): ()) -> u64 {
+    fn apply(&mut self, _: EntryMeta, is_open: bool) -> u64 {
+        self.added = Added(IsOpen { is_open });
         self.exhibits.get_or_insert_with(Exhibits::new);
         self.visits += 1;
         self.visits
@@ -111,7 +112,7 @@ impl Releases {
         let is_whole = |state: &Museum<IS_NEW>| state.exhibits == Some(Exhibits::new());
 
         self.visits += 1;
-        assert_eq!(group.execute(()).await.unwrap(), self.visits);
+        assert_eq!(group.execute(false).await.unwrap(), self.visits);
         // A host rejects reads until it has its replica.
         let read = until(async || group.read(is_whole).await.ok(), Option::is_some).await;
         assert_eq!(read, Some(true));
@@ -169,13 +170,14 @@ async fn pass_through_releases(is_hosted: bool) {
     releases.deploy::<false>(&rebuilt).await;
 
     releases.deploy::<true>(&build::<true>(is_hosted)).await;
+    releases.visits = releases.group::<true>(1).await.execute(true).await.unwrap();
     let new_backup = releases.back_up::<true>().await;
     releases.restore::<true>(&old_backup).await;
     releases.visit::<true>(1).await;
 
     releases.deploy::<false>(&rebuilt).await;
 
-    // The backup has a field that these builds lack. The last one has never run before, so it may drop nothing.
+    // The backup has a value that these builds lack, and that only the restore may drop.
     releases.restore::<false>(&new_backup).await;
     releases.deploy::<false>(&build::<false>(is_hosted)).await;
     releases.cluster.shutdown().await.unwrap();
