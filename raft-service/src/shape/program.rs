@@ -166,7 +166,7 @@ pub(crate) struct Program {
     /// Its `RETIRED_FIELDS`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) retired_fields: Vec<String>,
-    /// Whether its variants were tried, and none follows a skipped one.
+    /// Whether it is known that none of its variants follows a skipped one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_unshifted: bool,
 }
