@@ -23,6 +23,8 @@ pub(super) struct Gate {
     is_host: bool,
     /// Without a held variant, a command costs only a look at this flag.
     holds_any: AtomicBool,
+    /// The same for adapting a command, which only a held field with a default can need.
+    holds_optional_field: AtomicBool,
     known: RwLock<Known>,
     announcements: mpsc::Sender<(NodeId, Vec<u8>)>,
     first_uses: mpsc::Sender<FirstUse>,
@@ -74,6 +76,7 @@ impl Gate {
         let gate = Self {
             is_host,
             holds_any: AtomicBool::new(!known.held.is_empty()),
+            holds_optional_field: AtomicBool::new(known.holds_optional_field()),
             known: RwLock::new(known),
             announcements: announcement_sender,
             first_uses: first_use_sender,
@@ -96,6 +99,8 @@ impl Gate {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         self.holds_any
             .store(!next.held.is_empty(), Ordering::Relaxed);
+        self.holds_optional_field
+            .store(next.holds_optional_field(), Ordering::Relaxed);
         *known = next;
     }
 
@@ -149,6 +154,13 @@ impl Known {
             lacked,
         }
     }
+
+    fn holds_optional_field(&self) -> bool {
+        let commands = &self.shape.0.command;
+        self.held
+            .iter()
+            .any(|id| commands.optional_field(*id).is_some())
+    }
 }
 
 impl Held {
@@ -182,6 +194,10 @@ impl ProgramHooks for Gate {
     }
 
     fn adapt(&self, payload: Bytes) -> Bytes {
+        if !self.holds_optional_field.load(Ordering::Relaxed) {
+            return payload;
+        }
+
         self.held_in(&payload)
             .and_then(|held| held.without_defaults(&payload))
             .unwrap_or(payload)
