@@ -1,0 +1,1 @@
+//! The transport of raft-core on gRPC.
