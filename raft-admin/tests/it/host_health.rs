@@ -127,7 +127,7 @@ async fn after_two_lost_disks_the_status_advises_a_recovery() {
 }
 
 #[tokio::test]
-async fn full_disks_of_idle_followers_are_an_outage() {
+async fn full_disks_of_idle_followers_are_an_outage_of_writes_and_leave_the_hosts_ready() {
     let set_free = |site: &Site, bytes| {
         site.disks[&2].set_free_bytes(bytes);
         site.disks[&3].set_free_bytes(bytes);
@@ -135,7 +135,13 @@ async fn full_disks_of_idle_followers_are_an_outage() {
     let site = Site::healthy(|site| set_free(site, 1 << 40)).await;
     set_free(&site, 0);
     site.status_says(1, "no quorum can store a write").await;
-    site.probe_says(2, 503, "full").await;
+    site.await_ids(2, "finding=unready", &[1, 2, 3]).await;
+    site.probe_says(2, 200, "ready").await;
+
+    site.disks[&3].set_free_bytes(1 << 40);
+    site.await_output(1, "wait available --node 2", 0, "works")
+        .await;
+
     set_free(&site, 1 << 40);
     site.becomes_healthy().await;
 }

@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ready_node_has_a_vote_room_and_the_newest_epoch() {
+    fn a_ready_node_has_a_vote_and_the_newest_epoch_and_may_have_a_full_disk() {
         let mut report = follower(3);
         assert_eq!(readiness(&report, true, 0), Ok(()));
         let reason =
@@ -596,7 +596,9 @@ mod tests {
         report.members[2].voter = false;
         assert_eq!(readiness(&report, false, 0), Ok(()), "a learner");
         report.disk_is_full = true;
-        assert!(reason(&report, false, 0).contains("full disk"));
+        assert_eq!(readiness(&report, false, 0), Ok(()));
+        report.leader = None;
+        assert_eq!(reason(&report, false, 0), "no leader is known");
     }
 
     #[test]

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft_core::host::{Finding, HostStatus, LinkState};
+use raft_core::host::{HostStatus, LinkState};
 use raft_core::id::NodeId;
 use tokio::time::Instant;
 
-use super::host_readiness::{Answers, HostReadiness, Observation};
+use super::host_readiness::{Answers, HostReadiness, Observation, unable_to_serve};
 use crate::api::{HostReport, HostVerdict};
 
 /// The pause between two questions to the other hosts, until this one has entered service.
@@ -73,7 +73,8 @@ impl HostProbe {
     ) -> HostVerdict {
         let groups = status.groups;
         let running = groups.leader + groups.follower + groups.leaderless;
-        let ready = running.saturating_sub(verdict.count(Finding::Unready) + fenced_with_leader);
+        let unable = unable_to_serve(&groups, &verdict, status.disk_is_full);
+        let ready = running.saturating_sub(unable + fenced_with_leader);
 
         if !self.is_in_service() {
             let mut expected = self.expected.clone();
@@ -87,7 +88,6 @@ impl HostProbe {
             groups,
             verdict,
             ready,
-            disk_is_full: status.disk_is_full,
             disk_is_stalled: status.disk_is_stalled,
             peers_are_electing: status.health.peers_are_electing,
             has_unheard_peer: down.any(|peer| peer.last_contact.is_none()),

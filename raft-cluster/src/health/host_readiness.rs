@@ -25,9 +25,8 @@ const READY_PER_LOST: usize = 10;
 pub(crate) struct Observation {
     pub(crate) groups: GroupCounts,
     pub(crate) verdict: HostVerdict,
-    /// The number of replicas that have a leader and no fault, and were not given up.
+    /// The number of replicas that can serve reads, and were not given up.
     pub(crate) ready: usize,
-    pub(crate) disk_is_full: bool,
     pub(crate) disk_is_stalled: bool,
     pub(crate) peers_are_electing: bool,
     /// Whether a host that shares a group with this one was never heard.
@@ -128,6 +127,29 @@ impl HostReadiness {
     }
 }
 
+/// The number of running replicas that cannot serve reads.
+///
+/// A full disk gives every replica the finding `Unready`, although it stops no read. Then the findings for the other causes count.
+pub(super) fn unable_to_serve(
+    groups: &GroupCounts,
+    verdict: &HostVerdict,
+    disk_is_full: bool,
+) -> usize {
+    if !disk_is_full {
+        return verdict.count(Finding::Unready);
+    }
+
+    [
+        Finding::CatchingUp,
+        Finding::OldDisk,
+        Finding::SlowMachine,
+        Finding::Outdated,
+    ]
+    .into_iter()
+    .map(|cause| verdict.count(cause))
+    .fold(groups.leaderless, usize::saturating_add)
+}
+
 /// Checks what a host needs at any time.
 fn serves(host: &Observation) -> Result<(), String> {
     let groups = &host.groups;
@@ -135,7 +157,6 @@ fn serves(host: &Observation) -> Result<(), String> {
         () if host.disk_is_stalled || host.verdict.disk_waits >= SILENT_MILLIS => {
             "the disk of this host is stalled"
         }
-        () if host.disk_is_full => "the disk of this host is nearly full",
         () if host.ready > 0 => return Ok(()),
         () if host.verdict.given_up > 0 => "a recovery has given up the replicas of this host",
         () if host.verdict.count(Finding::Outdated) > 0 => "this host waits for an upgrade",
@@ -247,14 +268,35 @@ mod tests {
     }
 
     #[test]
-    fn a_host_in_service_stays_ready_during_a_repair_but_not_with_a_full_disk() {
+    fn a_host_in_service_stays_ready_during_a_repair_but_not_with_a_stalled_disk() {
         let now = Instant::now();
         let mut readiness = HostReadiness::new(now);
         readiness.check(&host(100), now).unwrap();
         let mut repairs = with_finding(Finding::CatchingUp);
         readiness.check(&repairs, now).unwrap();
-        repairs.disk_is_full = true;
+        repairs.disk_is_stalled = true;
         readiness.check(&repairs, now).unwrap_err();
+    }
+
+    #[test]
+    fn a_full_disk_hides_no_replica_that_catches_up_or_waits() {
+        for (finding, unable) in [
+            (Finding::Degraded, 0),
+            (Finding::CatchingUp, 1),
+            (Finding::OldDisk, 1),
+            (Finding::SlowMachine, 1),
+            (Finding::Outdated, 1),
+        ] {
+            let mut full = with_finding(finding);
+            full.verdict.findings.insert(name(Finding::Unready), 100);
+            assert_eq!(unable_to_serve(&full.groups, &full.verdict, true), unable);
+
+            full.groups.leaderless = 1;
+            assert_eq!(
+                unable_to_serve(&full.groups, &full.verdict, true),
+                unable + 1
+            );
+        }
     }
 
     #[test]

@@ -12,9 +12,11 @@ use super::destinations;
 use super::host_advice::{
     as_member, counted, faults_of, last_copies, of_machine, troubles_of, warning, without_leader,
 };
+use super::host_readiness::unable_to_serve;
 use super::migrations;
 use super::placement::{Placement, expected_hosts};
 use super::restores;
+use super::verdict::Fault;
 use super::zones::has_unclear_zones;
 use crate::api::directory::{DirectoryReport, DirectoryState, HostState};
 use crate::api::{HostReport, HostView};
@@ -109,7 +111,7 @@ impl HostsReport {
         }
     }
 
-    /// The first reason why some group cannot rely on this host. `None` if all can.
+    /// The first reason why a replica of this host is not ready or has not caught up. A full disk is none.
     pub fn fault(&self, id: u64) -> Option<String> {
         let reports = reports_of(&self.hosts);
         let Some(host) = reports.iter().find(|it| it.id == id) else {
@@ -124,13 +126,16 @@ impl HostsReport {
             .missing
             .max(host.groups.stopped)
             .max(host.groups.starting);
-        let unready = verdict.count(Finding::Unready).max(verdict.given_up);
+        let unready =
+            unable_to_serve(&host.groups, verdict, host.disk_is_full).max(verdict.given_up);
         match &verdict.unready {
             Some(reason) => Some(format!("host {id} is not ready: {reason}")),
             None if not_running > 0 || unready > 0 => {
                 Some(format!("not all replicas of host {id} are ready"))
             }
-            None => as_member(id, &reports, |_| true).into_iter().next(),
+            None => as_member(id, &reports, |fault| fault != Fault::DiskFull.label())
+                .into_iter()
+                .next(),
         }
     }
 }

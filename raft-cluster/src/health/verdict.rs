@@ -215,6 +215,9 @@ pub fn has_vote(raft: &RaftStatus) -> bool {
 /// Returns the reason why the node is not ready, for people.
 pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), String> {
     let mut evidence = own_evidence(report, epoch);
+    // Such a node still serves reads, and equal disks fill up together.
+    evidence.disk_is_full = false;
+
     // A fault of the node itself explains more than the lack of a leader.
     if evidence.fault().is_none() {
         let obstacle = report.obstacle.as_deref();

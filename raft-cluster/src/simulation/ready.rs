@@ -49,7 +49,6 @@ fn probe(group: &mut Group, id: u64) -> Outcome {
     });
     let fault = match () {
         () if raft.applied.get() < acknowledged => "it lacks acknowledged writes",
-        () if group.machine(id).is_full => "its disk is full",
         () if lacks_vote => "its vote does not count",
         () => return Ok(()),
     };
@@ -133,12 +132,6 @@ fn probe_host(group: &mut Group, id: u64) -> Outcome {
     }
 
     group.events.push("ready");
-    if group.machine(id).is_full {
-        return Err(format!(
-            "{PROPERTY}: host {id} is ready, and its disk is full"
-        ));
-    }
-
     let has_replica = group
         .host_report(id)
         .is_some_and(|it| it.groups.total() > 0);
@@ -197,7 +190,7 @@ fn replace_disks_of_hosts(
 }
 
 #[test]
-fn a_ready_node_has_every_acknowledged_write_and_room_and_its_vote() {
+fn a_ready_node_has_every_acknowledged_write_and_its_vote() {
     holds(Layout::Lone, check, 4, &["ready", "not ready"]);
 }
 
@@ -208,7 +201,6 @@ fn replacing_every_disk_in_turn_gated_on_readiness_loses_no_write_and_causes_no_
 
 #[test]
 fn a_probe_that_checks_too_little_is_found() {
-    finds(Layout::Lone, check, Mutation::FullDiskIgnored, PROPERTY, 1);
     finds(Layout::Lone, check, Mutation::ReadyWithLeader, PROPERTY, 0);
     finds(Layout::Lone, check, Mutation::ReadyWithoutVote, PROPERTY, 8);
     finds(
