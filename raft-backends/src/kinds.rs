@@ -20,7 +20,7 @@ pub enum StoreKind {
     Memory,
 }
 
-/// A built-in transport. A [`TransportName`](crate::TransportName) also names a registered one.
+/// A built-in transport. A [`TransportName`](crate::TransportName) also names `grpc`, or a registered one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TransportKind {
     /// `tls`: TCP with mutual TLS 1.3.

@@ -6,11 +6,11 @@
 //! ```toml
 //! [raft]
 //! store = "wal"                   # or "redb", "rocksdb", "memory"
-//! transport = "tls"               # or "quic"; "tcp" is plain text
+//! transport = "tls"               # or "quic", "grpc"; "tcp" is plain text
 //! listen = "127.0.0.1:7001"       # for the other nodes
 //! directory = "data/1"
 //!
-//! [raft.tls]                      # for "tls" and "quic"
+//! [raft.tls]                      # for all but "tcp"
 //! certificate = "certs/node-1.pem"
 //! key = "certs/node-1.key"
 //! authorities = "certs/authority.pem"
@@ -59,7 +59,7 @@
 //!
 //! # Features
 //!
-//! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic` and
+//! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic`, `grpc` and
 //! `tcp`. The default is `wal` and `tls`. A configuration that names any other backend is rejected, and the
 //! error names the feature. The feature `toml` adds [`from_toml`] and [`read_toml`], whose errors name the
 //! line and the key that was probably meant.
@@ -93,4 +93,6 @@ pub use store::{OpenError, StoreConfig};
 pub use toml_file::{TomlDocument, TomlError, from_toml, read_toml};
 pub use transport::BindError;
 
+#[cfg(feature = "grpc")]
+pub use raft_transport_grpc::RaftService;
 pub use raft_transport_stream::TransportConfig;

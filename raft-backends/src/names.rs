@@ -118,6 +118,10 @@ impl StoreName {
 }
 
 impl TransportName {
+    /// `grpc`: gRPC calls with mutual TLS 1.3 inside. It is built in, but has no [`TransportKind`]. A transport that the program
+    /// registers under this name takes its place.
+    pub const GRPC: Self = Self("grpc");
+
     /// The transport's provider, with its default or registered settings.
     ///
     /// # Errors
@@ -125,6 +129,10 @@ impl TransportName {
     pub fn provider(self) -> Result<Arc<dyn TransportProvider>, NotCompiled> {
         if let Some(factory) = registry::transport(self.0) {
             return Ok(Arc::clone(&factory.registered));
+        }
+        #[cfg(feature = "grpc")]
+        if self == Self::GRPC {
+            return Ok(Arc::new(built_in::Grpc(None)));
         }
         built_in::transport(self.kind().ok_or(NotCompiled::new(self.0))?)
     }
@@ -172,16 +180,16 @@ impl Address {
     }
 }
 
-/// The conversions that both kinds of name have.
+/// The conversions that both kinds of name have. `$others` are the built-in backends without a kind.
 macro_rules! conversions {
-    ($name:ident, $kind:ident, $find:path) => {
+    ($name:ident, $kind:ident, $find:path, $others:expr) => {
         impl $name {
             /// The name, as it is written in a configuration file.
             pub const fn as_str(self) -> &'static str {
                 self.0
             }
 
-            /// `None` for a registered backend.
+            /// `None` for a registered backend, and for `grpc`.
             pub(crate) fn kind(self) -> Option<$kind> {
                 $kind::ALL.into_iter().find(|kind| kind.as_str() == self.0)
             }
@@ -204,13 +212,17 @@ macro_rules! conversions {
             type Err = UnknownWord;
 
             fn from_str(text: &str) -> Result<Self, UnknownWord> {
-                if let Some(name) = Self::registered().find(|name| name.0 == text) {
+                let mut names: Vec<Self> = $others.into();
+                names.retain(|name| $find(name.0).is_none());
+                names.extend(Self::registered());
+                if let Some(&name) = names.iter().find(|name| name.0 == text) {
+                    name.provider()?;
                     return Ok(name);
                 }
 
                 let mut parsed = text.parse::<$kind>();
                 if let Err(UnknownWord::Unknown { known, .. }) = &mut parsed {
-                    known.extend(Self::registered().map(|name| format!(", `{name}`")));
+                    known.extend(names.iter().map(|name| format!(", `{name}`")));
                 }
                 parsed.map(Self::from)
             }
@@ -237,5 +249,10 @@ macro_rules! conversions {
     };
 }
 
-conversions!(StoreName, StoreKind, registry::store);
-conversions!(TransportName, TransportKind, registry::transport);
+conversions!(StoreName, StoreKind, registry::store, []);
+conversions!(
+    TransportName,
+    TransportKind,
+    registry::transport,
+    [TransportName::GRPC]
+);

@@ -1,5 +1,5 @@
 //! The common part of every [`Transport`](raft_core::transport::Transport) of [`raft_core`] over byte
-//! streams. TCP, TLS and QUIC differ only in how they make a stream ([`Streams`]); everything above that is
+//! streams. TCP, TLS, QUIC and gRPC differ only in how they make a stream ([`Streams`]); everything above that is
 //! here.
 //!
 //! **Streams.** A node dials its peers when it has something to send, and writes messages only to streams
@@ -17,7 +17,7 @@
 //! the stream of a snapshot. A host keeps its streams by node and address, and forgets those that it no longer uses.
 //! Between hosts, a snapshot of up to 64 KiB reuses the stream of the previous one.
 //!
-//! **Authentication.** TCP and QUIC use mutual TLS (mTLS) in the same way: see `tls` (the feature of that name).
+//! **Authentication.** TCP, QUIC and gRPC use mutual TLS (mTLS) in the same way: see `tls` (the feature of that name).
 //! Certificates can be replaced while a node runs. Streams that were made with the old ones are then
 //! [replaced](CredentialExpiry), without losing messages.
 //!
@@ -64,12 +64,17 @@ mod sender;
 mod snapshot;
 mod stats;
 mod streams;
+#[cfg(feature = "tcp")]
+#[doc(hidden)]
+pub mod tcp;
 #[cfg(feature = "tls")]
 pub mod tls;
 mod transport;
 
 pub use auth_failure::{AuthFailure, PeerStopped};
 pub use config::TransportConfig;
+#[doc(hidden)]
+pub use connection::CallCut;
 pub use deprecated::*;
 pub use stats::TransportStats;
 pub use streams::connection_limit::{ConnectionLimit, ConnectionPermit, LimitReached};

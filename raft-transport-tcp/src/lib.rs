@@ -24,12 +24,8 @@
 //! was sent (`TCP_USER_TIMEOUT`, on Linux), and on an idle connection by missing keepalives.
 
 mod deprecated;
-mod plain;
 #[cfg(feature = "tls")]
 mod secure;
-#[cfg(feature = "tls")]
-mod secure_stream;
-mod socket;
 mod transport;
 
 pub use deprecated::*;

@@ -3,23 +3,17 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use raft_core::Identity;
 use raft_core::id::{GroupId, NodeId};
 use raft_core::wire::{Lane, OutBuffer, Refusal, RefusalReason};
-use raft_transport_stream::tls::{ALPN, Credentials, explain};
+use raft_transport_stream::tcp::{PlainStreams, accept_tls, connect_tls, linger};
+use raft_transport_stream::tls::Credentials;
 use raft_transport_stream::{
-    AuthFailure, CredentialExpiry, Established, IncomingStream, Pending, Streams, Tasks,
-    TransportStats,
+    AuthFailure, Established, IncomingStream, Pending, Streams, Tasks, TransportStats,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
-
-use crate::plain::PlainStreams;
-use crate::secure_stream::SecureStream;
 
 /// Dials and listens like [`PlainStreams`], with TLS on top.
 #[derive(Debug)]
@@ -31,8 +25,6 @@ pub(crate) struct SecureStreams {
 
 /// The first byte of a TLS record that begins a handshake.
 const HANDSHAKE: u8 = 22;
-/// The time that a refused dialer gets to read the reason.
-const LINGER: Duration = Duration::from_millis(500);
 
 impl SecureStreams {
     pub(crate) fn new(tcp: PlainStreams, credentials: Arc<Credentials>) -> Self {
@@ -44,12 +36,9 @@ impl SecureStreams {
     }
 
     async fn connect(&self, peer: NodeId, address: &str) -> io::Result<Established> {
-        let renewals = self.credentials.renewals();
-        let client = Arc::clone(&self.credentials.current().client);
-        let name = self.credentials.server_name(peer)?;
-        let tcp = self.tcp.connect(address).await?;
-        let stream = TlsConnector::from(client).connect(name, tcp).await;
-        established(&self.credentials, stream.map_err(explain)?.into(), renewals)
+        let tcp = self.tcp.options().connect(address).await?;
+        let local = tcp.local_addr().ok();
+        connect_tls(tcp, local, &self.credentials, peer).await
     }
 }
 
@@ -111,20 +100,9 @@ async fn answer(
         say_that_tls_is_spoken(&mut stream, group).await;
         return Err(AuthFailure::NotSecured.of_ours("the peer did not start a TLS handshake"));
     }
-    let renewals = credentials.renewals();
-    let server = Arc::clone(&credentials.current().server);
-    match TlsAcceptor::from(server)
-        .accept(stream)
-        .into_fallible()
-        .await
-    {
-        Ok(stream) => established(&credentials, stream.into(), renewals),
-        Err((error, mut stream)) => {
-            // An alert was sent. Closing with unread bytes in the receive buffer would discard it.
-            linger(&mut stream).await;
-            Err(explain(error))
-        }
-    }
+
+    let local = stream.local_addr().ok();
+    accept_tls(stream, local, &credentials).await
 }
 
 /// Tells a dialer without TLS, in plain text, that TLS is required.
@@ -136,38 +114,4 @@ async fn say_that_tls_is_spoken(stream: &mut TcpStream, group: GroupId) {
     if stream.write_all_buf(&mut out).await.is_ok() {
         linger(stream).await;
     }
-}
-
-/// Closes this half of the stream, and reads until the other end closes its own, but only for a moment.
-async fn linger(stream: &mut TcpStream) {
-    let closing = async {
-        stream.shutdown().await?;
-        let mut unread = [0; 1 << 10];
-        while stream.read(&mut unread).await? > 0 {}
-        Ok::<(), io::Error>(())
-    };
-    // The connection is over in any case.
-    let _ = timeout(LINGER, closing).await;
-}
-
-/// A stream after its handshake, with what the other end has proved in it.
-fn established(
-    credentials: &Credentials,
-    stream: TlsStream<TcpStream>,
-    renewals: CredentialExpiry,
-) -> io::Result<Established> {
-    let (tcp, session) = stream.get_ref();
-    // A dialer that offers no protocol at all passes the handshake.
-    if session.alpn_protocol() != Some(ALPN) {
-        return Err(AuthFailure::NoCommonProtocol
-            .of_ours("the peer does not offer the ALPN protocol raft/1"));
-    }
-    let proof = credentials.proof(session.peer_certificates());
-    let renewals = renewals.until_expiry_of(session.peer_certificates());
-    Ok(Established {
-        local: tcp.local_addr().ok(),
-        stream: Box::new(SecureStream(stream)),
-        proof,
-        renewals,
-    })
 }

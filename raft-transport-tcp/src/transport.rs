@@ -4,9 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use raft_transport_stream::tcp::PlainStreams;
 use raft_transport_stream::{StreamTransport, TransportConfig, TransportStats};
 
-use crate::plain::PlainStreams;
 #[cfg(feature = "tls")]
 use crate::secure::SecureStreams;
 #[cfg(feature = "tls")]

@@ -12,6 +12,8 @@ mod wal;
 
 use std::sync::Arc;
 
+#[cfg(feature = "grpc")]
+pub(crate) use self::transports::Grpc;
 use crate::kinds::{NotCompiled, StoreKind, TransportKind};
 use crate::provider::{StoreProvider, TransportProvider};
 use crate::sections::{RedbSection, RocksdbSection, WalSection};

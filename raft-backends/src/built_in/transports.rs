@@ -1,4 +1,4 @@
-//! The transports `tls`, `quic` and `tcp`.
+//! The transports `tls`, `quic`, `grpc` and `tcp`.
 
 use std::io;
 
@@ -35,6 +35,29 @@ impl TransportProvider for Quic {
             network,
             certificate(options)?,
         )?;
+        Ok(Box::new(transport))
+    }
+
+    fn needs_certificate(&self) -> bool {
+        true
+    }
+}
+
+/// Mounted in the service if there is one, and otherwise on a port of its own.
+#[cfg(feature = "grpc")]
+pub(crate) struct Grpc(pub(crate) Option<raft_transport_grpc::RaftService>);
+
+#[cfg(feature = "grpc")]
+impl TransportProvider for Grpc {
+    fn bind(&self, options: &BindOptions<'_>) -> io::Result<Box<dyn Transport>> {
+        use raft_transport_grpc::GrpcTransport;
+
+        let network = options.network.clone();
+        let tls = certificate(options)?;
+        let transport = match &self.0 {
+            Some(service) => GrpcTransport::mounted(service, options.listen, network, tls)?,
+            None => GrpcTransport::bind(options.listen, network, tls)?,
+        };
         Ok(Box::new(transport))
     }
 

@@ -39,11 +39,11 @@ pub struct BackendConfig {
     pub directory: PathBuf,
     /// The transport of messages between the nodes, the same on all of them. Default `"tls"`.
     ///
-    /// Has no meaning while a registered transport is chosen: see [`Self::transport_name`] and [`Self::set_transport`].
+    /// Has no meaning while `"grpc"` or a registered transport is chosen: see [`Self::transport_name`] and [`Self::set_transport`].
     pub transport: TransportKind,
     /// The address where the node listens for the other nodes.
     pub listen: Address,
-    /// The node's certificate, and the CAs that it trusts. Required by `"tls"` and `"quic"`.
+    /// The node's certificate, and the CAs that it trusts. Required by `"tls"`, `"quic"` and `"grpc"`.
     pub tls: Option<TlsSection>,
     /// The settings of the protocol.
     pub tuning: Config,
@@ -182,9 +182,40 @@ impl BackendConfig {
     /// # Errors
     /// [`BindError`] if the address or a certificate cannot be used.
     pub fn bind_transport(&self) -> Result<Box<dyn Transport>, BindError> {
-        let provider = self.transport_provider()?;
+        self.open_transport(self.transport_provider()?.as_ref())
+    }
+
+    /// Whether the chosen transport is the built-in `grpc`, which can share the port of the program's own server.
+    pub fn can_mount_transport(&self) -> bool {
+        let name = self.transport_name();
+        name == TransportName::GRPC && registry::transport(name.as_str()).is_none()
+    }
+
+    /// Opens the transport `grpc` without binding an address. It takes the calls of `service`, which the program serves at
+    /// [`listen`](Self::listen). When the node has stopped, the same service can be used for the next one.
+    ///
+    /// # Errors
+    /// [`BindError`] if a [different transport](Self::can_mount_transport) is chosen, or a certificate cannot be used.
+    #[cfg(feature = "grpc")]
+    pub fn mount_transport(
+        &self,
+        service: &raft_transport_grpc::RaftService,
+    ) -> Result<Box<dyn Transport>, BindError> {
+        if !self.can_mount_transport() {
+            return Err(BindError::Settings(format!(
+                "transport = \"{}\" cannot share the port of a server: choose the built-in \"grpc\"",
+                self.transport_name()
+            )));
+        }
+        self.open_transport(&crate::built_in::Grpc(Some(service.clone())))
+    }
+
+    fn open_transport(
+        &self,
+        provider: &dyn TransportProvider,
+    ) -> Result<Box<dyn Transport>, BindError> {
         let tls = self.tls.as_ref();
-        require_certificate(self.transport_name(), provider.as_ref(), tls)?;
+        require_certificate(self.transport_name(), provider, tls)?;
         #[cfg(any(feature = "tls", feature = "quic"))]
         if let Some(tls) = tls.filter(|_| provider.needs_certificate()) {
             crate::transport::reject_expired(tls)?;

@@ -35,7 +35,7 @@ pub(crate) enum LinkError {
     /// The connection is silent, and another one cannot be made.
     #[error("{0}")]
     Silent(Box<LinkError>),
-    #[error("certificates were reloaded or have expired")]
+    #[error("certificates were reloaded or have expired, or the server asks for a new connection")]
     Renewed,
     #[error("this node has stopped")]
     Stopped,
@@ -43,7 +43,26 @@ pub(crate) enum LinkError {
     Snapshot(String),
 }
 
+/// The inner error of an [`io::Error`] if a proxy may have ended the stream, which does not show that the peer is
+/// unreachable. The next dial does. For the transports of this workspace.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("the call was cut: {0}")]
+pub struct CallCut(String);
+
+impl CallCut {
+    /// The error of a stream that has ended for this reason.
+    pub fn error(reason: &str) -> io::Error {
+        io::Error::new(io::ErrorKind::ConnectionReset, Self(reason.to_owned()))
+    }
+}
+
 impl LinkError {
+    /// Whether this is a [`CallCut`].
+    pub(crate) fn is_cut(&self) -> bool {
+        matches!(self, Self::Io(error) if error.get_ref().is_some_and(|inner| inner.is::<CallCut>()))
+    }
+
     /// The refusal to tell the other end, if there is one.
     pub(crate) fn refusal(&self) -> Option<&Refusal> {
         match self {

@@ -22,6 +22,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 pub(crate) use self::dial::Origin;
+pub use self::error::CallCut;
 pub(crate) use self::error::LinkError;
 use crate::context::Context;
 use crate::streams::renewal::CredentialExpiry;

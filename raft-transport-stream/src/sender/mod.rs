@@ -292,7 +292,7 @@ impl Sender {
             false => text.as_str(),
         };
         // The context has logged a different recovery epoch already, once for all lanes.
-        if error.other_epoch().is_some() || !self.contact.is_news(trouble) {
+        if error.other_epoch().is_some() || error.is_cut() || !self.contact.is_news(trouble) {
             tracing::debug!(%node, %peer, address, ?lane, "peer unreachable: {text}");
         } else if error.is_stop() {
             tracing::info!(%node, %peer, "the peer has stopped");

@@ -18,6 +18,8 @@ pub struct CredentialExpiry {
     generation: Option<watch::Receiver<u64>>,
     within: Duration,
     expiry: Option<Expiry>,
+    /// Becomes true when the network asks for a new stream.
+    retired: Option<watch::Receiver<bool>>,
 }
 
 /// A moment by two clocks, of which the first to reach it counts. The wall clock may be set back, and the monotonic
@@ -41,6 +43,7 @@ impl CredentialExpiry {
             generation: None,
             within: Duration::ZERO,
             expiry: None,
+            retired: None,
         }
     }
 
@@ -51,6 +54,7 @@ impl CredentialExpiry {
             generation: Some(generation),
             within,
             expiry: None,
+            retired: None,
         }
     }
 
@@ -68,10 +72,23 @@ impl CredentialExpiry {
         Self { expiry, ..self }
     }
 
+    /// Also makes the stream [due](Self::due) as soon as `retired` is true. For the transports of this workspace.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or_when(mut self, retired: watch::Receiver<bool>) -> Self {
+        self.retired = Some(retired);
+        self
+    }
+
     /// Waits until the stream has to be replaced. Streams are due at different times. Call this once for
     /// each stream: if the future is dropped, another call may wait indefinitely.
-    pub async fn due(self) {
-        self.wait(jittered).await;
+    pub async fn due(mut self) {
+        let retired = self.retired.take();
+        let retired = async { retired?.wait_for(|retired| *retired).await.ok().map(drop) };
+        tokio::select! {
+            () = self.wait(jittered) => {}
+            Some(()) = retired => {}
+        }
     }
 
     /// Waits until every stream of this age should have been replaced, even if the other end does nothing.

@@ -1,4 +1,4 @@
-//! Mutual TLS (mTLS) for TCP and QUIC: how nodes authenticate each other, which files they need, and how certificates
+//! Mutual TLS (mTLS) for TCP, QUIC and gRPC: how nodes authenticate each other, which files they need, and how certificates
 //! are rotated while a node runs.
 //!
 //! **Identity.** Both ends always present a certificate. It must come from one of the configured CAs,

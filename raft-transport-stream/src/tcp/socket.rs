@@ -3,13 +3,15 @@
 use std::io;
 use std::time::Duration;
 
-use raft_transport_stream::TransportConfig;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
+
+use crate::config::TransportConfig;
+use crate::streams::retry::{connect_to_any, hedged};
 
 /// The options of every connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SocketOptions {
+pub struct SocketOptions {
     keepalive: Duration,
     #[cfg_attr(
         not(target_os = "linux"),
@@ -22,17 +24,33 @@ pub(crate) struct SocketOptions {
 const SYSTEM_MAX: Duration = Duration::from_secs(32_767);
 
 impl SocketOptions {
-    pub(crate) fn new(config: &TransportConfig) -> Self {
+    /// The options that follow from these settings.
+    pub fn new(config: &TransportConfig) -> Self {
         Self {
             keepalive: config.keepalive.0,
             write_timeout: config.write_timeout.0,
         }
     }
 
+    /// Connects to `address`.
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub async fn connect(&self, address: &str) -> io::Result<TcpStream> {
+        let remotes = hedged(|| lookup_host(address)).await?;
+        let connect = |remote| hedged(move || TcpStream::connect(remote));
+        let stream = connect_to_any(remotes, connect).await?;
+        self.apply(&stream)?;
+        Ok(stream)
+    }
+
     /// Sends small packets at once, and notices when the other machine is gone: by signs of life on an idle
     /// connection, and otherwise by unacknowledged data, which the system would repeat for a quarter of an
     /// hour.
-    pub(crate) fn apply(&self, stream: &TcpStream) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub fn apply(&self, stream: &TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let socket = SockRef::from(stream);
         // The system counts in seconds.

@@ -7,18 +7,18 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use raft_core::Identity;
 use raft_core::id::NodeId;
 use raft_core::wire::Lane;
-use raft_transport_stream::{
-    CredentialExpiry, Established, IncomingStream, PeerIdentity, Pending, Streams, Tasks,
-    TransportConfig, connect_to_any, hedged,
-};
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 
-use crate::socket::SocketOptions;
+use super::socket::SocketOptions;
+use crate::config::TransportConfig;
+use crate::streams::renewal::CredentialExpiry;
+use crate::streams::tasks::Tasks;
+use crate::streams::{Established, IncomingStream, PeerIdentity, Pending, Streams};
 
 /// Dials and listens.
 #[derive(Debug)]
-pub(crate) struct PlainStreams {
+pub struct PlainStreams {
     local_address: SocketAddr,
     options: SocketOptions,
     /// Bound at once, so that no other program gets the address and errors show early.
@@ -28,7 +28,10 @@ pub(crate) struct PlainStreams {
 
 impl PlainStreams {
     /// Binds the address to listen at.
-    pub(crate) fn bind(listen: &str, config: &TransportConfig) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub fn bind(listen: &str, config: &TransportConfig) -> io::Result<Self> {
         let cannot = |error: io::Error| {
             io::Error::new(error.kind(), format!("cannot listen at {listen}: {error}"))
         };
@@ -43,7 +46,7 @@ impl PlainStreams {
     }
 
     /// The address that was bound.
-    pub(crate) fn listen_address(&self) -> SocketAddr {
+    pub fn listen_address(&self) -> SocketAddr {
         self.local_address
     }
 
@@ -52,23 +55,16 @@ impl PlainStreams {
         bound.take()
     }
 
-    /// Connects to `address`.
-    pub(crate) async fn connect(&self, address: &str) -> io::Result<TcpStream> {
-        let remotes = hedged(|| lookup_host(address)).await?;
-        let connect = |remote| hedged(move || TcpStream::connect(remote));
-        let stream = connect_to_any(remotes, connect).await?;
-        self.options.apply(&stream)?;
-        Ok(stream)
-    }
-
-    /// The options of incoming connections.
-    #[cfg(feature = "tls")]
-    pub(crate) fn options(&self) -> SocketOptions {
+    /// The options of its connections.
+    pub fn options(&self) -> SocketOptions {
         self.options
     }
 
     /// Waits for the next connection.
-    pub(crate) async fn incoming(&self) -> io::Result<(TcpStream, SocketAddr)> {
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub async fn incoming(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let Some(listener) = self.listener.get() else {
             return Err(io::Error::other("the transport was not started"));
         };
@@ -87,7 +83,7 @@ impl Streams for PlainStreams {
     }
 
     fn dial<'a>(&'a self, _: NodeId, address: &'a str, _: Lane) -> Pending<'a, Established> {
-        Box::pin(async move { Ok(plain(self.connect(address).await?)) })
+        Box::pin(async move { Ok(plain(self.options.connect(address).await?)) })
     }
 
     fn accept(&self) -> Pending<'_, IncomingStream> {
@@ -121,14 +117,18 @@ impl Streams for PlainStreams {
     }
 
     fn advertised(&self, local: Option<SocketAddr>) -> String {
-        let mut address = self.local_address;
-        if address.ip().is_unspecified()
-            && let Some(seen) = local
-        {
-            address.set_ip(seen.ip());
-        }
-        address.to_string()
+        advertised(self.local_address, local)
     }
+}
+
+/// The address at which a listener is reached by a peer on a connection with this `local` end.
+pub fn advertised(mut listen: SocketAddr, local: Option<SocketAddr>) -> String {
+    if listen.ip().is_unspecified()
+        && let Some(seen) = local
+    {
+        listen.set_ip(seen.ip());
+    }
+    listen.to_string()
 }
 
 fn plain(stream: TcpStream) -> Established {

@@ -4,17 +4,18 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use raft_transport_stream::tls::explain;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
+
+use crate::streams::ByteStream;
+use crate::tls::explain;
 
 /// The dialer's handshake ends before the listener has checked the dialer's certificate. So a refusal
 /// arrives with the first read.
 #[derive(Debug)]
-pub(crate) struct SecureStream(pub(crate) TlsStream<TcpStream>);
+pub(crate) struct SecureStream<S>(pub(crate) TlsStream<S>);
 
-impl AsyncRead for SecureStream {
+impl<S: ByteStream> AsyncRead for SecureStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -24,7 +25,7 @@ impl AsyncRead for SecureStream {
     }
 }
 
-impl AsyncWrite for SecureStream {
+impl<S: ByteStream> AsyncWrite for SecureStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

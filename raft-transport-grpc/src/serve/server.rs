@@ -1,0 +1,179 @@
+//! The HTTP/2 server of a transport that has a port of its own.
+
+use std::io;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use h2::server::{Builder, SendResponse};
+use http::Response;
+use http_body::Body;
+use raft_transport_stream::tcp::{PlainStreams, SocketOptions};
+use raft_transport_stream::{Streams, TransportConfig};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::service::RaftService;
+use super::waiting_room::WaitingRoom;
+use crate::call::http2::{HEADER_BYTES_MAX, Received, send_data};
+use crate::call::{BoxError, CallBody, LINGER};
+
+/// Keeps a connection while it has a place in the waiting room, or carries a peer's call.
+#[derive(Debug)]
+pub(crate) struct Server {
+    pub(crate) tcp: PlainStreams,
+    options: SocketOptions,
+    unproven: WaitingRoom,
+    /// Each connection has a receiver.
+    stopped: watch::Sender<bool>,
+}
+
+struct Connection {
+    http2: h2::server::Connection<TcpStream, Bytes>,
+    from: SocketAddr,
+    service: RaftService,
+    /// Changes when a call proves to be a peer's. Each such call then has a receiver.
+    peers: watch::Sender<()>,
+    responses: JoinSet<Result<(), h2::Error>>,
+}
+
+/// The unread bytes of one call: as many as Linux lets a TCP connection have in flight.
+const CALL_WINDOW_BYTES: u32 = 4 << 20;
+/// The window of a peer's connection, on which a proxy may put several calls. A stranger's has 64 KiB.
+const CONNECTION_WINDOW_BYTES: u32 = 16 * CALL_WINDOW_BYTES;
+/// More than one write of TLS.
+const FRAME_BYTES_MAX: u32 = 128 << 10;
+/// The calls on one connection: the least that HTTP/2 recommends.
+const CALLS_MAX: u32 = 100;
+
+impl Server {
+    pub(crate) fn bind(listen: &str, config: &TransportConfig) -> io::Result<Self> {
+        Ok(Self {
+            tcp: PlainStreams::bind(listen, config)?,
+            options: SocketOptions::new(config),
+            unproven: WaitingRoom::new(config),
+            stopped: watch::Sender::new(false),
+        })
+    }
+
+    /// Accepts connections until that fails. The future may be dropped while it waits, and the function called again.
+    pub(crate) async fn run(&self, service: &RaftService) -> io::Error {
+        loop {
+            match self.tcp.incoming().await {
+                Ok((tcp, from)) => self.spawn(tcp, from, service.clone()),
+                Err(error) => return error,
+            }
+        }
+    }
+
+    fn spawn(&self, tcp: TcpStream, from: SocketAddr, service: RaftService) {
+        let evicted = self.unproven.enter();
+        let options = self.options;
+        let mut stopped = self.stopped.subscribe();
+
+        // A stop does not abort this task, because it still has to tell the peer.
+        tokio::spawn(async move {
+            let opened = tokio::select! {
+                biased;
+                () = evicted => return,
+                _ = stopped.wait_for(|stopped| *stopped) => return,
+                opened = Connection::of_peer(tcp, from, options, service) => opened,
+            };
+            match opened {
+                Ok(connection) => connection.serve_peers().await,
+                Err(error) => tracing::debug!(%from, "an incoming connection closed: {error}"),
+            }
+        });
+    }
+
+    pub(crate) fn stop(&self) {
+        self.tcp.stop();
+        self.stopped.send_replace(true);
+    }
+
+    /// Waits until all connections are closed.
+    pub(crate) async fn ended(&self) {
+        self.stopped.closed().await;
+    }
+}
+
+impl Connection {
+    /// Serves a new connection until one of its calls proves to be a peer's.
+    async fn of_peer(
+        tcp: TcpStream,
+        from: SocketAddr,
+        options: SocketOptions,
+        service: RaftService,
+    ) -> Result<Self, BoxError> {
+        options.apply(&tcp)?;
+        let http2 = Builder::new()
+            .initial_window_size(CALL_WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES_MAX)
+            .max_concurrent_streams(CALLS_MAX)
+            .max_header_list_size(HEADER_BYTES_MAX)
+            .handshake(tcp)
+            .await?;
+
+        let (peers, mut proven) = watch::channel(());
+        let mut connection = Self {
+            http2,
+            from,
+            service,
+            peers,
+            responses: JoinSet::new(),
+        };
+        tokio::select! {
+            biased;
+            _ = proven.changed() => Ok(connection),
+            () = connection.serve() => Err("no peer has called".into()),
+        }
+    }
+
+    /// Serves the connection until the last call of a peer has ended.
+    async fn serve_peers(mut self) {
+        self.http2.set_target_window_size(CONNECTION_WINDOW_BYTES);
+        let peers = self.peers.clone();
+        tokio::select! {
+            () = self.serve() => return,
+            () = peers.closed() => {}
+        }
+
+        self.http2.graceful_shutdown();
+        // The connection is over in any case.
+        let _ = timeout(LINGER, self.serve()).await;
+    }
+
+    /// Answers calls until the connection ends. The future may be dropped while it waits, and the function called again.
+    async fn serve(&mut self) {
+        while let Some(Ok((mut request, respond))) = self.http2.accept().await {
+            let peers = self.peers.clone();
+            let on_peer = move || {
+                let open = peers.subscribe();
+                peers.send_replace(());
+                open
+            };
+            request.extensions_mut().insert(self.from);
+            let response = self.service.answer(request.map(Received), on_peer);
+
+            while self.responses.try_join_next().is_some() {}
+            self.responses.spawn(send(response, respond));
+            // A flood of calls must not outrun the tasks that end them.
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+async fn send(
+    response: Response<CallBody>,
+    mut respond: SendResponse<Bytes>,
+) -> Result<(), h2::Error> {
+    let (head, body) = response.into_parts();
+    let mut stream = respond.send_response(Response::from_parts(head, ()), body.is_end_stream())?;
+    if body.is_end_stream() {
+        return Ok(());
+    }
+
+    let trailers = send_data(body, &mut stream).await?;
+    stream.send_trailers(trailers)
+}

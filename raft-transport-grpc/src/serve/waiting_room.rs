@@ -1,0 +1,45 @@
+//! Bounds the callers that have not proved their identity yet, in number and in time.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use raft_transport_stream::TransportConfig;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// When it is full, the oldest caller leaves. A peer needs its place only for a handshake, so strangers cannot keep it
+/// out by staying.
+#[derive(Debug)]
+pub(super) struct WaitingRoom {
+    places: Mutex<VecDeque<oneshot::Sender<()>>>,
+    places_max: usize,
+    stay_max: Duration,
+}
+
+impl WaitingRoom {
+    pub(super) fn new(config: &TransportConfig) -> Self {
+        Self {
+            places: Mutex::default(),
+            places_max: config.inbound_connections_max,
+            stay_max: config.handshake_timeout.0,
+        }
+    }
+
+    /// Takes a place. The future resolves when the caller must leave, and dropping it frees the place.
+    pub(super) fn enter(&self) -> impl Future<Output = ()> + use<> {
+        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        places.retain(|place| !place.is_closed());
+        if places.len() >= self.places_max {
+            places.pop_front();
+        }
+
+        let (place, evicted) = oneshot::channel();
+        places.push_back(place);
+        let stay_max = self.stay_max;
+        async move {
+            // The caller leaves in either case.
+            let _ = timeout(stay_max, evicted).await;
+        }
+    }
+}
