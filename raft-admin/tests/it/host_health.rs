@@ -37,7 +37,7 @@ impl Site {
     }
 
     async fn becomes_healthy(&self) {
-        let wait = "wait --tolerance 1 --node 3 --within 60s";
+        let wait = "wait healthy --tolerance 1 --node 3 --within 60s";
         let waited = self.raftctl(1, wait).await;
         says(&waited, 0, "every group can lose 1 more host");
     }
@@ -139,8 +139,7 @@ async fn full_disks_of_idle_followers_are_an_outage_of_writes_and_leave_the_host
     site.probe_says(2, 200, "ready").await;
 
     site.disks[&3].set_free_bytes(1 << 40);
-    site.await_output(1, "wait available --node 2", 0, "works")
-        .await;
+    site.await_output(1, "wait --node 2", 0, "works").await;
 
     set_free(&site, 1 << 40);
     site.becomes_healthy().await;

@@ -35,7 +35,7 @@ async fn prints(url: &str, arguments: &str, words: &str) -> Output {
 async fn status_names_the_cluster_and_the_version_of_each_node() {
     let group = group(2, 0).await;
     let url = &group.urls[0];
-    let wait = "wait --node 2 --within 60s";
+    let wait = "wait healthy --node 2 --within 60s";
     says(&command(url, wait).output().unwrap(), 0, "healthy");
     let status = prints(url, "status", &format!("v2       {}", group.urls[1])).await;
     says(&status, 0, "\ncluster orders (");
@@ -135,4 +135,17 @@ async fn a_change_that_waits_says_so() {
     add.wait().unwrap();
     let said = said.unwrap().unwrap();
     assert!(said.starts_with("waiting for the change to "), "{said}");
+}
+
+#[cluster_test(worker_threads = 1)]
+async fn a_wait_for_one_node_passes_the_fault_of_a_different_one() {
+    let mut group = group(3, 0).await;
+    prints(&group.urls[0], "wait", "healthy").await;
+    group.stop_node(3).await;
+
+    let run = async |words| output_of(command(&group.urls[0], words)).await;
+    says(&run("wait --node 2 --within 60s").await, 0, "works");
+    says(&run("wait --node 3 --within 0s").await, 1, "waited");
+    says(&run("wait healthy --node 2 --within 0s").await, 1, "waited");
+    says(&run("wait --within 0s").await, 1, "waited");
 }

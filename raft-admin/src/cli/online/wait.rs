@@ -10,7 +10,7 @@ use super::flags::ExtraFlags;
 use super::hosts;
 use crate::cli::failure::Failure;
 use crate::health::HostsReport;
-use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict};
+use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict, readiness};
 
 /// Tell whether a node or host can stop without an outage.
 ///
@@ -41,10 +41,9 @@ pub struct Wait {
 
 #[derive(Clone, Debug, Args)]
 struct Goal {
-    /// The state to wait for.
-    #[arg(default_value = "healthy")]
-    state: State,
-    /// Also wait until this node is a member that has caught up and has no fault.
+    /// The state to wait for. The default is `healthy`, or `available` with --node.
+    state: Option<State>,
+    /// Also wait until this node is a member that is ready and has caught up.
     #[arg(long, value_name = "ID")]
     node: Option<u64>,
     /// Also wait until the group can lose this many voters.
@@ -148,10 +147,19 @@ impl State {
 }
 
 impl Goal {
+    /// A wait for one node is a step of a rollout, which the fault that it is to fix must not halt.
+    fn state(&self) -> State {
+        match (self.state, self.node) {
+            (Some(state), _) => state,
+            (None, Some(_)) => State::Available,
+            (None, None) => State::Healthy,
+        }
+    }
+
     /// As [`Self::missing`], for all groups of the hosts.
     fn missing_on_hosts(&self, hosts: &HostsReport) -> Option<String> {
         let health = &hosts.health;
-        if !self.state.includes(health.state) || health.tolerance.unwrap_or(0) < self.tolerance {
+        if !self.state().includes(health.state) || health.tolerance.unwrap_or(0) < self.tolerance {
             return Some(health.to_string());
         }
         hosts.fault(self.node?)
@@ -160,30 +168,69 @@ impl Goal {
     /// The reason why the group has not reached this goal. `None` if it has.
     fn missing(&self, cluster: &ClusterReport) -> Option<String> {
         let health = &cluster.health;
-        let has_state = self.state.includes(health.state);
-        let verdict = Verdict::of(&cluster.nodes);
+        let has_state = self.state().includes(health.state);
+
+        // A node with a full disk is ready, and that fault would hide a lag.
+        let mut nodes = cluster.nodes.clone();
+        for report in nodes.iter_mut().flat_map(|node| &mut node.report) {
+            report.disk_is_full = false;
+        }
+
+        let verdict = Verdict::of(&nodes);
         let Some(verdict) = verdict.filter(|_| has_state && health.tolerance >= self.tolerance)
         else {
             return Some(health.to_string());
         };
+
         let id = self.node?;
-        if verdict.leader.members.iter().any(|member| member.id == id) {
-            verdict.fault(id).map(|fault| format!("node {id} {fault}"))
-        } else {
-            Some(format!("node {id} is not a member"))
+        if verdict.leader.members.iter().all(|member| member.id != id) {
+            return Some(format!("node {id} is not a member"));
         }
+        if let Some(fault) = verdict.fault(id) {
+            return Some(format!("node {id} {fault}"));
+        }
+
+        // The leader has vouched for the vote, but may not have noticed a restart yet.
+        let own = nodes.iter().find(|node| node.id == id)?.report.as_ref()?;
+        let reason = readiness(own, true, verdict.leader.recovery_epoch).err()?;
+        Some(format!("node {id} is not ready: {reason}"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::samples::{follower, leader, views_without_third};
+    use crate::api::samples::{follower, leader, views, views_without_third};
+
+    #[test]
+    fn a_wait_for_a_node_overlooks_other_members_and_a_full_disk_but_no_lag() {
+        let goal = Goal {
+            state: None,
+            node: Some(2),
+            tolerance: 0,
+        };
+        let missing = |reports: &[_]| goal.missing(&ClusterReport::new(views(reports)));
+        assert_eq!(
+            missing(&[leader([0, 9_000]), follower(2), follower(3)]),
+            None
+        );
+
+        let mut reports = [leader([0, 0]), follower(2), follower(3)];
+        reports[1].disk_is_full = true;
+        assert_eq!(missing(&reports), None);
+
+        reports[1].leader = None;
+        assert!(missing(&reports).unwrap().contains("node 2 is"));
+
+        reports[1].leader = Some(1);
+        reports[0].members[1].progress.as_mut().unwrap().state = "snapshot".into();
+        assert!(missing(&reports).unwrap().contains("behind"));
+    }
 
     #[test]
     fn a_goal_is_reached_only_with_all_of_its_parts() {
         let goal = |state, node, tolerance| Goal {
-            state,
+            state: Some(state),
             node,
             tolerance,
         };
