@@ -12,7 +12,7 @@ use raft_test_support::{Disk, assert_says, cluster_test, found_if_new, succeeds}
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
-use crate::common::{Last, until};
+use crate::common::{Last, says, until};
 use crate::group::Group;
 
 /// A group of one with its admin API, and a backup of it.
@@ -85,6 +85,11 @@ async fn a_backup_of_a_different_cluster_or_kind_needs_the_option_that_the_error
     for part in ["cluster \"prod\" from 2", "kind \"locks\"", "version 0"] {
         assert!(described.contains(part), "{described}");
     }
+    assert_says(described, "needs --any-cluster");
+    service
+        .rejects(&backup, "--dry-run --any-cluster", "--any-kind")
+        .await;
+
     let mut options = "--yes".to_owned();
     for option in ["--any-cluster", "--any-kind"] {
         service.rejects(&backup, &options, option).await;
@@ -93,6 +98,21 @@ async fn a_backup_of_a_different_cluster_or_kind_needs_the_option_that_the_error
     service.restore(&backup, &options).await.unwrap();
     let misplaced = service.raftctl("status --any-kind", Vec::new()).await;
     assert!(misplaced.unwrap_err().contains("unexpected argument"));
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn the_dry_run_fails_without_a_quorum() {
+    let mut group = Group::without_apis(2).await;
+    serve(&mut group, 1, "orders").await;
+    group.done("backup own", "wrote").await;
+
+    group.stop_node(2).await;
+    let leader = async || group.node(1).watch().borrow().leader;
+    until(leader, Option::is_none).await;
+
+    let dry_run = async || group.raftctl("restore own --dry-run --within 0s").await;
+    let failed = until(dry_run, |it| !it.status.success()).await;
+    says(&failed, 1, "none of these nodes leads");
 }
 
 /// The leader answers while the client still has most of the file to send.
@@ -160,6 +180,7 @@ async fn a_raw_snapshot_becomes_the_state_and_the_log_continues_above_its_index(
         ("--yes --raw", "--above"),
         ("--yes --above 500", "--raw"),
         ("--yes --raw --above 18446744073709551615", "no log reaches"),
+        ("--raw --above 18446744073709551615", "no log reaches"),
     ] {
         service.rejects(raw, options, words).await;
     }

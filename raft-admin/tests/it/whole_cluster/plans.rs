@@ -112,6 +112,10 @@ async fn a_restore_that_needs_a_silent_host_changes_nothing() {
     let mut site = backed_up(site).await;
     site.run("restore saved", 1, "voter 3 is down").await;
 
+    site.run("backup file --group acme", 0, "wrote").await;
+    site.run("restore file --group acme --dry-run", 1, "voter 3 is down")
+        .await;
+
     site.stop(&[3]).await;
     for command in ["restore saved", "restore saved --yes"] {
         site.run(command, 1, "would stop halfway").await;

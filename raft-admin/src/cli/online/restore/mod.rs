@@ -56,16 +56,27 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     let mut input = BackupInput::open(file).or_fail(cannot)?;
     let raw_above = raw_index(session, file).or_fail(cannot)?;
     if !yes {
+        let target = timeout(COMPARE_WITHIN, any_status(session))
+            .await
+            .ok()
+            .flatten();
         let described = match raw_above {
             Some(above) => input.describe_raw(above).map(|header| {
                 let bytes = thousands(header.backup.snapshot.size);
-                format!("has {bytes} bytes, which only the state machine can verify")
+                let text = format!("has {bytes} bytes, which only the state machine can verify");
+                (header, text)
             }),
-            None => describe(session, &mut input, file).await,
+            None => describe(session, &mut input, file, target.as_ref()).await,
         };
-        let described = described.or_fail(cannot)?;
+        let (header, described) = described.or_fail(cannot)?;
+        say_text(&format_args!("{name} {described}"));
+
+        match target {
+            Some(target) => Box::pin(check(session, file, header, &target.base)).await?,
+            None => say_text(&"no node has responded, so it was not compared with the group"),
+        }
         say_text(&format_args!(
-            "{name} {described}\nnothing was changed: with --yes, the state of the group becomes that of {name}, and what was written since is lost"
+            "nothing was changed: with --yes, the state of the group becomes that of {name}, and what was written since is lost"
         ));
         return Ok(());
     }
@@ -119,6 +130,35 @@ pub(super) async fn restore(session: &Session<'_>, file: &Path, yes: bool) -> Re
     follow(session, &bar, upload).await
 }
 
+/// Fails if the group would reject the backup.
+async fn check(
+    session: &Session<'_>,
+    file: &Path,
+    mut header: Header,
+    target: &NodeReport,
+) -> Result<(), Failure> {
+    header.backup = session.overrides().apply(header.backup);
+
+    // A drill makes such a dry run to be sure that it does not talk to production.
+    if is_foreign(&header, target) && !session.overrides().any_cluster {
+        say_text(&"the restore needs --any-cluster, and only then is the group checked");
+        return Ok(());
+    }
+
+    // The restore replaces such a group, so it needs no leader.
+    if is_regular_file(file) && stopped::find(session).await.is_some() {
+        return Ok(());
+    }
+    readiness::check_group(session, &header).await
+}
+
+fn is_foreign(header: &Header, target: &NodeReport) -> bool {
+    header
+        .backup
+        .cluster
+        .is_some_and(|it| it.to_string() != target.cluster)
+}
+
 /// Whether the input can be read again, unlike a pipe.
 fn is_regular_file(file: &Path) -> bool {
     !is_standard_stream(file) && file.is_file()
@@ -140,11 +180,13 @@ async fn describe(
     session: &Session<'_>,
     input: &mut BackupInput,
     file: &Path,
-) -> io::Result<String> {
+    target: Option<&Extended<NodeReport>>,
+) -> io::Result<(Header, String)> {
     let mut verifier = Verifier::default();
     input.read_into(&mut verifier)?;
     let hosted = verifier.hosted();
-    let backup = verifier.finish()?.backup;
+    let header = verifier.finish()?;
+    let backup = &header.backup;
 
     let mut lines = vec![format!("is an intact {backup}")];
     if let Some(hosted) = &hosted {
@@ -154,17 +196,13 @@ async fn describe(
         ));
     }
 
-    let Ok(Some(target)) = timeout(COMPARE_WITHIN, any_status(session)).await else {
-        lines.push("no node has responded, so it was not compared with the group".into());
-        return Ok(lines.join("\n"));
+    let Some(target) = target else {
+        return Ok((header, lines.join("\n")));
     };
 
     let bootstrap_id = backup.snapshot.header.membership.founding();
-    let bootstrap_ids = bootstrap_id.zip(target.more.bootstrap_id);
-    let difference = if backup
-        .cluster
-        .is_some_and(|it| it.to_string() != target.base.cluster)
-    {
+    let bootstrap_ids = bootstrap_id.zip(target.more.bootstrap_id.as_deref());
+    let difference = if is_foreign(&header, &target.base) {
         Some("the nodes belong to a different cluster".to_owned())
     } else if hosted.is_some_and(|it| it.group != target.base.group) {
         Some(format!(
@@ -184,7 +222,7 @@ async fn describe(
         let warning = loader.warning(pieces(BackupInput::open(file)?)).await;
         lines.extend(warning.map(|it| format!("warning: {it}")));
     }
-    Ok(lines.join("\n"))
+    Ok((header, lines.join("\n")))
 }
 
 /// The status of the first node that gives it.

@@ -13,7 +13,7 @@ use crate::backup::catalog::{
 use crate::backup::file::Header;
 use crate::backup::manifest;
 use crate::cli::failure::{Failure, OrFail as _};
-use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::client::Session;
 use crate::cli::terminal::{complain, progress_of_bytes, say_text};
 use crate::cli::time::{PointInTime, in_both_zones};
 
@@ -166,13 +166,7 @@ async fn describe(
     backup: &Backup,
     header: &Header,
 ) -> Result<(), Failure> {
-    for node in session.nodes() {
-        match readiness::ask(session, node, header).await {
-            Ok(()) => break,
-            Err(Miss::Refused(failure)) => return Err(failure),
-            Err(_) => {} // A different node may reach the leader.
-        }
-    }
+    readiness::check_group(session, header).await?;
 
     let mut lines = vec![format!(
         "{} is an intact {}",

@@ -10,7 +10,7 @@ use crate::backup::catalog::Catalog;
 use crate::backup::file::Header;
 use crate::cli::bulk::{Outcome, Tally};
 use crate::cli::failure::Failure;
-use crate::cli::online::client::{Miss, Session};
+use crate::cli::online::client::{Miss, Retries, Session};
 use crate::cli::online::hosts::each::for_each;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Inventory;
@@ -55,6 +55,18 @@ pub(super) async fn check_voters(
             "nothing was done, because the restore would stop halfway: {failure}\n--groups can select the other groups"
         ))
     })
+}
+
+/// Fails if the session's group would reject the backup, or has no leader in time.
+pub(super) async fn check_group(session: &Session<'_>, header: &Header) -> Result<(), Failure> {
+    // A timeout of the request would pass for an answer.
+    let session = &session.without_timeout();
+    let at_node = async |node: &str| match ask(session, node, header).await {
+        // The question changes nothing, so it may be repeated.
+        Err(Miss::Unknown(failure)) => Err(Miss::Elsewhere(failure)),
+        answer => answer,
+    };
+    Box::pin(session.at_the_leader_with(Retries::within(session.wait_max()), at_node)).await
 }
 
 /// Fails with the reason for which this leader would reject the backup. One of a release before 0.1.5 cannot tell.
