@@ -13,3 +13,6 @@ pub(crate) use raft_cluster::api::*;
 pub(crate) use raft_cluster::internal::api::*;
 #[cfg(test)]
 pub(crate) use raft_cluster::internal::samples;
+
+/// The request header with the id of the host that is to answer. A different host passes the request on.
+pub(crate) const RELAY_TO: &str = "raft-relay-to";

@@ -88,6 +88,23 @@ async fn only_the_named_host_is_read_drained_and_restarted() {
     site.await_ids(2, "state=stopped", &[]).await;
 }
 
+#[cluster_test(host = "only a host has many groups")]
+async fn a_group_is_backed_up_although_the_balancer_chooses_a_host_without_it() {
+    let site = &Site::steady(3).await;
+    let second = Membership::of_voters([(2, "b:1")]).unwrap();
+    site.create_on(2, [7], &second).await;
+
+    let is_shown = |it: &Request| !it.uri().path().ends_with("/backup");
+    let url = balancer(site.url(2), site.url(3), is_shown).await;
+    for words in ["backup folder", "backup file --group 7"] {
+        let mut command = raftctl(words);
+        command
+            .current_dir(site.place.path(""))
+            .env("RAFT_NODES", &url);
+        says(&output_of(command).await, 0, "");
+    }
+}
+
 #[cluster_test]
 async fn the_settings_change_on_the_node_that_was_read() {
     let group = Group::start(3, 0, &Access::Loopback).await;

@@ -33,6 +33,7 @@ mod last_backups;
 mod metrics_facade;
 mod monitoring;
 mod old_data;
+mod one_url;
 mod online;
 mod place;
 mod raftctl;

@@ -147,7 +147,7 @@ pub(super) fn route_of(uri: &Uri) -> String {
     }
 }
 
-async fn pass_on(
+pub(super) async fn pass_on(
     api: &Endpoint,
     mut request: Request,
     to: NodeId,

@@ -13,6 +13,7 @@ mod order;
 mod page;
 mod parameters;
 mod probes;
+mod relay;
 mod reports;
 mod restores;
 mod search;
@@ -22,7 +23,7 @@ mod verify;
 use std::sync::Arc;
 
 use axum::http::header::CONTENT_TYPE;
-use axum::middleware::{from_fn, from_fn_with_state, map_response};
+use axum::middleware::{from_fn, from_fn_with_state, map_request_with_state, map_response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
 
@@ -89,8 +90,9 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .layer(from_fn_with_state(Arc::clone(&api), groups::find_replica));
 
     (guarded(access, read, operate).merge(open))
-        .with_state(api)
+        .with_state(Arc::clone(&api))
         .nest("/groups/{group}", of_group)
+        .layer(map_request_with_state(api, relay::note_destination))
         .layer(from_fn_with_state(endpoint, learn_server))
 }
 
@@ -151,7 +153,10 @@ where
     S: Clone + Send + Sync + 'static,
 {
     let guard = |routes, right| access.guard(without_entity_tags(routes), right);
-    let operate = operate.route_layer(from_fn(parameters::reject_unused));
+    let read = read.route_layer(from_fn(relay::to_destination));
+    let operate = operate
+        .route_layer(from_fn(relay::to_destination))
+        .route_layer(from_fn(parameters::reject_unused));
     let both = guard(read, Right::Read).merge(guard(operate, Right::Operate));
     both.layer(map_response(Problem::complete))
 }

@@ -140,18 +140,24 @@ impl Session<'_> {
     /// on all hosts, so that the command can wait for the group, or report their errors.
     pub(super) async fn urls_of_group(&self, group: u64) -> Vec<String> {
         let below = |host: &String| format!("{}/groups/{group}", host.trim_end_matches('/'));
+        let given: Vec<String> = self.nodes.iter().map(below).collect();
         let running = async |urls: &[String]| {
             let asked = urls.iter().map(async |url| {
-                let report = self.look::<NodeReport>(url, "/status").await;
-                report.is_ok().then(|| url.clone())
+                let report = self.look::<NodeReport>(url, "/status").await.ok()?;
+                // A load balancer may choose a host without a replica next.
+                if given.contains(url) {
+                    self.routes.relay(url, url, report.id);
+                }
+                Some(url.clone())
             });
             Vec::from_iter(join_all(asked).await.into_iter().flatten())
         };
-        let given: Vec<String> = self.nodes.iter().map(below).collect();
+
         let found = running(&given).await;
         if !found.is_empty() {
             return found;
         }
+
         let hosts = self.hosts().await.unwrap_or_default();
         let urls = hosts.iter().filter_map(|host| host.url.as_ref()).map(below);
         let others: Vec<String> = urls.filter(|url| !given.contains(url)).collect();

@@ -2,6 +2,7 @@
 
 mod groups;
 mod retries;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -25,10 +26,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::retries::Retries;
+use self::routes::{Gateway, Routes};
 use super::flags::ExtraFlags;
 use super::names::Names;
 use super::response::{body, json, parse};
-use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem};
+use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem, RELAY_TO};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::GroupRef;
 pub(super) use crate::cli::runtime::block_on;
@@ -86,6 +88,7 @@ pub(super) struct Session<'a> {
     /// The names of the groups that the command line refers to.
     pub(super) names: Names,
     http: HttpClient,
+    routes: Routes,
     token: Option<HeaderValue>,
     /// Whether `--within` limits each request that changes something.
     has_timeout: bool,
@@ -235,6 +238,7 @@ impl AdminClient {
             group: None,
             names: Names::default(),
             has_timeout: true,
+            routes: Routes::default(),
             http: self.proof.http()?,
             token: self.proof.authorization()?,
         })
@@ -391,22 +395,39 @@ impl Session<'_> {
 
     /// All hosts that the given ones know, by id. Fails if none of the given ones answers.
     pub(super) async fn hosts(&self) -> Result<Vec<HostView>, Failure> {
-        Ok(self.hosts_report().await?.hosts)
+        Ok(self.reach_hosts().await?.hosts)
     }
 
     /// As [`Self::hosts`], with their health and the directory.
+    pub(super) async fn reach_hosts(&self) -> Result<HostsReport, Failure> {
+        let (mut report, gateways) = self.ask_for_hosts().await?;
+
+        let each = report.hosts.iter_mut().filter_map(|host| {
+            let gateway = gateways.get(&host.id)?;
+            Some(self.find_route(host, gateway))
+        });
+        join_all(each).await;
+        Ok(report)
+    }
+
+    /// As [`Self::reach_hosts`], for a caller that only shows the URLs.
     pub(super) async fn hosts_report(&self) -> Result<HostsReport, Failure> {
+        let (mut report, gateways) = self.ask_for_hosts().await?;
+
+        for host in &mut report.hosts {
+            if let Some(gateway) = gateways.get(&host.id).filter(|it| it.is_own) {
+                host.url = Some(gateway.url.clone());
+            }
+        }
+        Ok(report)
+    }
+
+    /// Puts the reports of the given hosts together. Each host that answers has a gateway.
+    async fn ask_for_hosts(&self) -> Result<(HostsReport, BTreeMap<u64, Gateway>), Failure> {
         let asked = self.nodes.iter().map(async |url| {
             let own = self.look::<HostReport>(url, "/host");
             let (own, all) = join(own, self.look::<HostsReport>(url, "/hosts")).await;
-            let own = own?;
-            let mut all = all?;
-            // The caller may not reach the URLs that the hosts use among themselves. This one may lead to a different host next
-            // time, so requests need `for_node`.
-            for view in all.hosts.iter_mut().filter(|view| view.id == own.id) {
-                view.url = Some(url.trim_end_matches('/').to_owned());
-            }
-            Ok((own.id, all))
+            Ok((url.trim_end_matches('/'), own?.id, all?))
         });
 
         let mut views = Vec::new();
@@ -414,8 +435,14 @@ impl Session<'_> {
         let mut failure = Failure::new("name a host in --nodes");
         for answer in join_all(asked).await {
             match answer {
-                Ok((own, all)) => {
-                    views.extend(all.hosts.into_iter().map(|view| (view.id != own, view)));
+                Ok((url, own, all)) => {
+                    views.extend(all.hosts.into_iter().map(|view| {
+                        let gateway = Gateway {
+                            url: url.to_owned(),
+                            is_own: view.id == own,
+                        };
+                        (gateway, view)
+                    }));
                     directories.extend(all.directory);
                 }
                 Err(error) => failure = error,
@@ -425,16 +452,24 @@ impl Session<'_> {
             return Err(Failure::new(format!("no host answers: {failure}")));
         }
 
-        views.sort_by_key(|(is_hearsay, _)| *is_hearsay);
-        Ok(HostsReport::new(
-            views.into_iter().map(|(_, view)| view).collect(),
-            directories,
-        ))
+        views.sort_by_key(|(gateway, _)| !gateway.is_own);
+        let mut gateways = BTreeMap::new();
+        let mut hosts = Vec::new();
+        for (gateway, view) in views {
+            if view.report.is_some() {
+                gateways.entry(view.id).or_insert(gateway);
+            }
+            hosts.push(view);
+        }
+        Ok((HostsReport::new(hosts, directories), gateways))
     }
 
     /// A session with the given hosts themselves, also if a group is chosen.
     pub(super) fn with_whole_hosts(&self) -> Result<Session<'_>, Failure> {
-        self.options.session()
+        Ok(Session {
+            routes: self.routes.clone(),
+            ..self.options.session()?
+        })
     }
 
     /// The same session, for a caller that limits the time of its changes itself.
@@ -550,6 +585,7 @@ impl Session<'_> {
             Ok((node.to_owned(), answer?))
         };
         let (node, answer) = self.at_the_leader(begin).await?;
+        let (node, _) = self.routes.resolve(&node);
         let received = while_alive(&self.http, &node, receive(answer)).await;
         received.or_fail(|| "the response was interrupted".into())?
     }
@@ -562,7 +598,8 @@ impl Session<'_> {
         receive: impl AsyncFnOnce(Response) -> Result<T, Failure>,
     ) -> Answer<T> {
         let answer = self.send(node, Request::get(path), Body::empty()).await?;
-        match while_alive(&self.http, node, receive(answer)).await {
+        let (node, _) = self.routes.resolve(node);
+        match while_alive(&self.http, &node, receive(answer)).await {
             Ok(received) => received.map_err(Miss::Refused),
             Err(frozen) => Err(Miss::Down(Failure::of(&frozen))),
         }
@@ -680,6 +717,7 @@ impl Session<'_> {
     }
 
     async fn send(&self, node: &str, request: Builder, body: Body) -> Answer<Response> {
+        let (node, relay_to) = &self.routes.resolve(node);
         let path = request
             .uri_ref()
             .map(ToString::to_string)
@@ -695,6 +733,9 @@ impl Session<'_> {
         let mut request = request.uri(url).body(body).map_err(invalid)?;
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
+        }
+        if let Some(host) = *relay_to {
+            request.headers_mut().insert(RELAY_TO, host.into());
         }
 
         let only_reads = request.method() == Method::GET;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use self::many_groups::or_error;
 use super::client::{AdminClient, Session, block_on, for_node};
 use super::flags::ExtraFlags;
-use crate::api::{Extended, NodeReport, now};
+use crate::api::{Extended, now};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
 use crate::cli::terminal::say_text;
@@ -80,20 +80,16 @@ async fn collect(session: &Session<'_>) -> Result<Value, Failure> {
         let errors = errors.join("; ");
         return Err(Failure::new(format!("no node answers: {errors}")));
     }
-    // The caller may not reach the URLs that the nodes use among themselves, so the given ones come first.
-    let given = session.nodes().iter().map(async |url| {
-        let report = session.look::<NodeReport>(url, "/status").await;
-        Some((report.ok()?.id, url))
+
+    let nodes = survey.report.nodes.iter().map(async |node| {
+        // The errors of a node that cannot be reached belong in the file.
+        let url = session.url_of_node(node).await.or(node.url.clone())?;
+        Some(of_node(session, node.id, &url).await)
     });
-    let mut urls: Vec<(u64, &String)> = join_all(given).await.into_iter().flatten().collect();
-    for node in &survey.report.nodes {
-        if urls.iter().all(|(id, _)| *id != node.id) {
-            urls.extend(node.url.as_ref().map(|url| (node.id, url)));
-        }
-    }
-    let nodes = urls.into_iter().map(|(id, url)| of_node(session, id, url));
+    let nodes = Vec::from_iter(join_all(nodes).await.into_iter().flatten());
+
     Ok(json!({
-        "nodes": join_all(nodes).await,
+        "nodes": nodes,
         "status": survey.overview(),
         "errors": errors,
     }))

@@ -57,7 +57,7 @@ pub(super) async fn stop_verdict(
 ) -> Result<HostStopVerdict, Failure> {
     let began = Instant::now();
     loop {
-        let report = session.hosts_report().await?;
+        let report = session.reach_hosts().await?;
         let fleet = Fleet(report.hosts);
         let stops_directory = report.directory.is_some_and(|it| needs(&it, &fleet, node));
         let groups = groups_at_risk(session, &fleet, node).await?;

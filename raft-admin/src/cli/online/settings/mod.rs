@@ -4,6 +4,7 @@ pub(super) mod many_groups;
 
 use std::cmp::Reverse;
 
+use futures_util::future::join_all;
 use raft_core::Config;
 use raft_core::units::HumanDuration;
 use serde_json::Value;
@@ -165,11 +166,13 @@ async fn reports(
                 let text = format!("node {} cannot be reached: {reason}", silent.id);
                 return Err(Failure::new(text));
             }
-            let told = nodes
-                .iter()
-                .map(|node| Some((node.url.clone()?, for_node(node.id, "/settings"))));
+
+            let told = nodes.iter().map(async |node| {
+                let url = session.url_of_node(node).await.or(node.url.clone())?;
+                Some((url, for_node(node.id, "/settings")))
+            });
             // If the nodes have told no URLs, those on the command line are all.
-            let told = told.collect::<Option<Vec<_>>>();
+            let told = join_all(told).await.into_iter().collect::<Option<Vec<_>>>();
             told.filter(|told| !told.is_empty()).unwrap_or(given)
         }
     };
