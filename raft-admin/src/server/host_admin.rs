@@ -1,5 +1,6 @@
 //! The admin API of a host, with what it offers to a service's own routes.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -123,7 +124,24 @@ impl HostAdmin {
         group: GroupId,
         request: Request,
     ) -> Result<Response, Problem> {
-        self.finder.send(&self.api, group, request).await
+        match self
+            .send_to_next_replica(group, request, &mut BTreeSet::new())
+            .await?
+        {
+            Some(response) => Ok(response),
+            None => Err(self.absence(group).await),
+        }
+    }
+
+    /// As [`Self::send_to_replica`], but skips the `tried` hosts, and adds the chosen one to them. `None` if no host is left.
+    #[doc(hidden)]
+    pub async fn send_to_next_replica(
+        &self,
+        group: GroupId,
+        request: Request,
+        tried: &mut BTreeSet<u64>,
+    ) -> Result<Option<Response>, Problem> {
+        self.finder.send(&self.api, group, request, tried).await
     }
 
     /// Guards further routes by the admin API's access rule.

@@ -2,6 +2,7 @@
 //!
 //! The body is the encoded command, and that of a successful answer the encoded response. A header has the rest.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::Router;
@@ -14,9 +15,10 @@ use bytes::Bytes;
 use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::id::GroupId;
+use raft_core::node::ProposeError;
 use raft_core::sessions::NamedLimits;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::replicas::Replicas;
 use crate::request::Name;
@@ -49,13 +51,58 @@ const RESPONSE_BYTES_MAX: usize = 1 << 30;
 /// The time for the other host to report its own timeout, which tells the outcome more exactly.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Sends a command once. It gets a name, because its repetition may reach a different host.
+/// Offers a command to one member after the other, until one takes it. So at most one proposes it.
 pub(super) async fn submit(
     replicas: &Replicas,
     group: GroupId,
     submission: &mut Submission,
     within: Duration,
 ) -> Result<Bytes, Failed> {
+    let began = Instant::now();
+    let offers = async {
+        let admin = replicas.admin();
+        let mut tried = BTreeSet::new();
+        let mut declined = None;
+
+        loop {
+            let left = within.saturating_sub(began.elapsed());
+            let request = request(replicas, group, submission, left);
+            let Some(answer) = admin
+                .send_to_next_replica(group, request, &mut tried)
+                .await?
+            else {
+                break;
+            };
+
+            // A member gives both errors before it proposes anything. Released ones mark them only by their texts.
+            match read_answer(answer).await {
+                Err(failed) if failed.problem == ProposeError::UnknownCommand.into() => {
+                    declined = Some(too_new(group, submission));
+                }
+                Err(failed) if failed.problem == cannot_serve(group) => {
+                    declined.get_or_insert(failed);
+                }
+                answer => return answer,
+            }
+        }
+
+        match declined {
+            Some(failed) => Err(failed),
+            None => Err(Box::pin(admin.absence(group)).await.into()),
+        }
+    };
+
+    let answered = timeout(within + GRACE, offers).await;
+    answered.map_err(|_| unknown("has not answered in time"))?
+}
+
+/// The command gets a name, because its repetition may reach a different host.
+fn request(
+    replicas: &Replicas,
+    group: GroupId,
+    submission: &mut Submission,
+    within: Duration,
+) -> Request {
     let name = *submission.name.get_or_insert_with(Name::random);
     let envelope = Envelope {
         cluster: replicas.host().identity().cluster.to_string(),
@@ -73,18 +120,11 @@ pub(super) async fn submit(
     let envelope = serde_json::to_string(&envelope).expect("an envelope has no map");
 
     let retries = Retry::within(within).left().as_secs_f64().ceil();
-    let request = Request::post(PATH)
+    Request::post(PATH)
         .header(ENVELOPE, envelope)
         .header("prefer", format!("wait={retries}"))
         .body(Body::from(submission.command.clone()))
-        .expect("the path and the headers are ASCII");
-
-    let exchange = async {
-        let answer = replicas.admin().send_to_replica(group, request).await?;
-        read_answer(answer).await
-    };
-    let answered = timeout(within + GRACE, exchange).await;
-    answered.map_err(|_| unknown("has not answered in time"))?
+        .expect("the path and the headers are ASCII")
 }
 
 async fn read_answer(answer: Response) -> Result<Bytes, Failed> {
@@ -105,6 +145,22 @@ async fn read_answer(answer: Response) -> Result<Bytes, Failed> {
         needs_fallback: head.headers.contains_key(NEEDS_FALLBACK),
         is_lasting: head.headers.contains_key(IS_LASTING),
     })
+}
+
+fn cannot_serve(group: GroupId) -> Problem {
+    Problem::unavailable(&format!(
+        "the replica of group {group} has moved, has stopped or cannot serve: try again"
+    ))
+}
+
+fn too_new(group: GroupId, submission: &Submission) -> Failed {
+    Failed {
+        problem: Problem::unavailable(&format!(
+            "no member of group {group} that serves knows the command: start the newer program on every member first"
+        )),
+        needs_fallback: submission.has_fallback,
+        is_lasting: false,
+    }
 }
 
 fn unknown(what: &str) -> Problem {
@@ -135,11 +191,7 @@ async fn receive(replicas: &Replicas, request: Request) -> Result<Response, Fail
     let replica = replicas
         .running(group)
         .filter(|it| is_own && it.node().is_fit_to_serve())
-        .ok_or_else(|| {
-            Problem::unavailable(&format!(
-                "the replica of group {group} has moved, has stopped or cannot serve: try again"
-            ))
-        })?;
+        .ok_or_else(|| cannot_serve(group))?;
     replicas.admin().fence(group).check()?;
     replicas.directory().restores().check(group)?;
 
@@ -179,5 +231,22 @@ impl IntoResponse for Failed {
         let fallback = self.needs_fallback.then_some([(NEEDS_FALLBACK, "true")]);
         let lasting = self.is_lasting.then_some([(IS_LASTING, "true")]);
         (fallback, lasting, self.problem).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_declines_a_command_in_the_words_of_the_releases() {
+        assert_eq!(
+            Problem::from(ProposeError::UnknownCommand).message,
+            "this node's program does not know the command: upgrade it before clients propose such commands"
+        );
+        assert_eq!(
+            cannot_serve(GroupId::new(7)).message,
+            "the replica of group 7 has moved, has stopped or cannot serve: try again"
+        );
     }
 }

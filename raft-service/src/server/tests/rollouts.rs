@@ -299,6 +299,41 @@ async fn an_old_majority_waits_at_a_relaxed_validation_and_may_be_upgraded() {
 }
 
 #[tokio::test]
+async fn a_host_without_a_replica_finds_the_member_that_knows_its_command() {
+    let mut fleet = Fleet::new(4, true);
+    let old = fleet.start_all::<Tally<Code<4>>>(1..=4).await;
+    let directory = old[0].groups().directory().await.unwrap();
+    until(async || directory.hosts().len() == 4).await;
+
+    let id = old[0].groups().get_or_create("acme").await.unwrap().id();
+    let voters = directory.cached(id).unwrap().voters;
+    let (members, others): (Vec<usize>, Vec<usize>) =
+        (1..=4).partition(|host| voters.contains(&(*host as u64)));
+    drop(directory);
+
+    let outsider = fleet.start::<Tally<Code<8>>>(others[0]).await;
+    let group = outsider.groups().by_id(id);
+    let short = || Code("1".into());
+    let long = || Code("12345678".into());
+
+    let key = IdempotencyKey::new("no member knows it");
+    assert_eq!(group.execute_or(key, long(), || Some(short())).await, Ok(1));
+
+    // The restart leaves the leadership with an old member, which the outsider then prefers.
+    fleet
+        .start::<Tally<Code<8>>>(members[0])
+        .await
+        .group()
+        .await;
+    assert_eq!(group.execute(short()).await, Ok(2));
+    assert_eq!(group.execute(long()).await, Ok(3));
+
+    // The old members now wait for their upgrade.
+    assert_eq!(group.execute(long()).await, Ok(4));
+    assert_eq!(group.execute(short()).await, Ok(5));
+}
+
+#[tokio::test]
 async fn an_old_member_waits_with_a_snapshot_that_it_cannot_decode_also_after_a_restart() {
     for is_hosted in [false, true] {
         let mut fleet = Fleet::new(3, is_hosted);

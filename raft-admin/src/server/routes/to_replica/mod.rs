@@ -28,7 +28,7 @@ use crate::api::Problem;
 use crate::http::HOPS;
 use crate::http::watchdog::SUSPECT_ANSWERS_WITHIN;
 use crate::server::host_state::HostShared;
-use crate::server::locate::{Whereabouts, absence, search};
+use crate::server::locate::{Whereabouts, search};
 
 /// Sends requests to the replicas on other hosts.
 #[derive(Debug, Default)]
@@ -92,7 +92,9 @@ impl ReplicaFinder {
             envelope::seal(&mut request, hops);
 
             let request = Outgoing::new(request, Base::Server);
-            let delivered = self.deliver(api, group, hops, target, &request).await;
+            let delivered = self
+                .deliver(api, group, hops, target, &request, &mut BTreeSet::new())
+                .await;
             let response = delivered.and_then(|(host, response)| {
                 let url = api.url_of_host(host).unwrap_or_default();
                 reply.relay(
@@ -107,23 +109,28 @@ impl ReplicaFinder {
         })
     }
 
-    /// Sends a request of this host to a path below the admin API of a different one.
+    /// Sends a request of this host to a path below the admin API of a different one, and adds that host to the `tried` ones.
+    /// `None` if no further host runs a replica.
     pub(crate) fn send<'a>(
         &'a self,
         api: &'a HostShared,
         group: GroupId,
         mut request: Request,
-    ) -> BoxFuture<'a, Result<Response, Problem>> {
+        tried: &'a mut BTreeSet<u64>,
+    ) -> BoxFuture<'a, Result<Option<Response>, Problem>> {
         Box::pin(async move {
             let hops = Hops::of(request.headers());
-            let Some(target) = self.find(api, group, hops, &BTreeSet::new()).await else {
-                return Err(absence(api, group).await);
+            let Some(target) = self.find(api, group, hops, tried).await else {
+                return Ok(None);
             };
 
             request.headers_mut().insert(HOPS, hops.next());
             let request = Outgoing::new(api.in_own_name(request), Base::AdminApi);
-            let (_, response) = self.deliver(api, group, hops, target, &request).await?;
-            Ok(response)
+            let (host, response) = self
+                .deliver(api, group, hops, target, &request, tried)
+                .await?;
+            tried.insert(host);
+            Ok(Some(response))
         })
     }
 
@@ -135,8 +142,8 @@ impl ReplicaFinder {
         hops: Hops,
         mut target: Target,
         request: &Outgoing,
+        failed: &mut BTreeSet<u64>,
     ) -> Result<(u64, Response), Problem> {
-        let mut failed = BTreeSet::new();
         loop {
             let host = target.host;
             let reason = match request.send_to(api, host, target.has_alternative).await {
@@ -154,7 +161,7 @@ impl ReplicaFinder {
 
             self.experience().note_failure(host);
             failed.insert(host);
-            target = self.find(api, group, hops, &failed).await.ok_or_else(|| {
+            target = self.find(api, group, hops, failed).await.ok_or_else(|| {
                 Problem::unavailable(&format!(
                     "the host of group {group} cannot be reached ({reason}): try again"
                 ))
