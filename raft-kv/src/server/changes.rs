@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{FromRequest as _, Path, Request, State};
+use axum::extract::{DefaultBodyLimit, FromRequest as _, Path, Request, State};
 use axum::http::header::{CONTENT_RANGE, ETAG, HeaderName};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
@@ -88,6 +88,8 @@ async fn batch(headers: &HeaderMap, body: Bytes) -> Result<Transaction, Problem>
     let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
     let mut request = Request::new(body.slice_ref(json).into());
     request.headers_mut().clone_from(headers);
+    // The body has passed the server's limit. A new request would get axum's, which is lower.
+    DefaultBodyLimit::disable().apply(&mut request);
     let Json(entries) = Json::<Vec<BatchEntry>>::from_request(request, &())
         .await
         .map_err(|error| Problem::new(error.status(), "refused", &error.body_text()))?;

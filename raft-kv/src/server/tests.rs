@@ -36,9 +36,18 @@ struct Server {
 
 impl Server {
     async fn start(network: &Network, stores: &MemoryStores, (id, voters): (u64, u64)) -> Self {
-        let (machine, state) = KvMachine::new();
         let mut config = Config::default();
         config.entry_bytes_max = 2 << 20;
+        Self::start_with(config, network, stores, (id, voters)).await
+    }
+
+    async fn start_with(
+        config: Config,
+        network: &Network,
+        stores: &MemoryStores,
+        (id, voters): (u64, u64),
+    ) -> Self {
+        let (machine, state) = KvMachine::new();
         let members = Membership::of_voters((1..=voters).map(|id| (id, format!("node-{id}"))));
         let node = Node::builder(
             id,
@@ -391,5 +400,21 @@ async fn a_watch_continues_from_the_listing_of_a_node_with_a_different_snapshot(
         let index = listed.index("GET /kv", ()).await;
         let watch = watched.send(&format!("GET /kv?watch={index}"), ()).await;
         assert_eq!(watch.status(), 200);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_may_be_nearly_as_large_as_an_entry() {
+    let stores = MemoryStores::new();
+    let server = Server::start_with(Config::default(), &Network::new(), &stores, (1, 1)).await;
+    server.node.found().await.unwrap();
+
+    for (kibibytes, expected) in [(1023, 200), (1025, 413)] {
+        let value = "x".repeat(kibibytes << 10);
+        let entries = (0..16).map(|key| format!(r#"{{"key": "{key}", "value": "{value}"}}"#));
+        let batch = format!("[{}]", Vec::from_iter(entries).join(","));
+
+        let (status, text) = server.ask(&format!("POST /kv | {JSON}"), batch).await;
+        assert_eq!(status, expected, "{text}");
     }
 }
