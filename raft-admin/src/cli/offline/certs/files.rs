@@ -54,8 +54,8 @@ pub(super) fn write_new(news: &[New]) -> Result<(), Failure> {
     news.iter().try_for_each(|new| write(new, &new.path))
 }
 
-/// Puts the files in the place of those that exist. Each is written aside first, so that a running node never reads
-/// a part of one.
+/// Puts the files in the place of those that exist, with their permissions. Each is written aside first, so that a running
+/// node never reads a part of one.
 pub(super) fn replace(news: &[New]) -> Result<(), Failure> {
     let aside = |new: &New| {
         let mut name = new.path.clone().into_os_string();
@@ -82,9 +82,43 @@ fn write(new: &New, path: &Path) -> Result<(), Failure> {
         create_public(path)
     };
     let mut file = file.or_fail(cannot)?;
+    #[cfg(unix)]
+    if path != new.path {
+        inherit_access(&file, &new.path).or_fail(cannot)?;
+    }
+
     file.write_all(new.text.as_bytes())
         .and_then(|()| file.sync_all())
         .or_fail(cannot)
+}
+
+/// Gives `file` the owner, the group and the mode of the file at `old`, if there is one. A node often runs as a different user.
+#[cfg(unix)]
+fn inherit_access(file: &File, old: &Path) -> io::Result<()> {
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+
+    let before = match fs::metadata(old) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        found => found?,
+    };
+
+    let group = fchown(file, None, Some(before.gid()));
+    let mut mode = before.mode() & 0o777;
+    if group.is_err() {
+        // A different group gets only what everyone has.
+        mode = (mode & 0o707) | ((mode & 0o007) << 3);
+    }
+    let permissions = file.set_permissions(fs::Permissions::from_mode(mode));
+    let owner = fchown(file, Some(before.uid()), None);
+
+    // Only root may give a file away, and some file systems have no permissions.
+    if let Err(error) = group.and(permissions).and(owner) {
+        crate::cli::terminal::complain(format_args!(
+            "warning: cannot keep the owner and the permissions of {}: {error}. Make sure that its user can still read it",
+            old.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Never opens an existing file.
@@ -93,4 +127,35 @@ fn create_public(path: &Path) -> io::Result<File> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o644);
     options.write(true).create_new(true).open(path)
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+
+    use super::*;
+
+    #[test]
+    fn a_new_key_is_private_and_a_replaced_one_keeps_its_readers() {
+        let place = tempfile::tempdir().unwrap();
+        let path = place.path().join("node-1.key");
+        let renew = || replace(&[New::secret(path.clone(), "key".into())]).unwrap();
+        let access = || {
+            let found = fs::metadata(&path).unwrap();
+            (found.mode() & 0o777, found.uid(), found.gid())
+        };
+
+        renew();
+        assert_eq!(access().0, 0o600);
+
+        // Fails unless the test runs as root.
+        let _ = chown(&path, Some(1000), Some(1001));
+        for mode in [0o644, 0o640, 0o400] {
+            fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+            let before = access();
+            renew();
+            assert_eq!(access(), before);
+        }
+    }
 }
