@@ -29,10 +29,14 @@
 //! | failing disks and power loss, which alone find a missing fsync | Use 64-bit Linux, with a C compiler. |
 //! | torn sectors | Call [`RegisteredStore::survives_torn_sectors`], if the store never rewrites a 4 KiB sector with acknowledged data. |
 //! | a simulated medium | Call `crash_conformance!` and `fault_conformance!`, if you can replace the engine's files. |
+//! | a large commit, a failed read | They test a `KeyValueEngine`. The second needs a `get` that reads files by system calls, and not from a cache or mapped memory. |
 //! | message order, fallback addresses, the snapshot rate | Call [`RegisteredTransport::on_streams`]. |
 //! | a cut or disturbed network, dropped messages, stated addresses | Implement [`transport::TransportBackend`], and pass that to the same macro. |
 //! | silent clients | The transport must listen at a TCP port or a Unix socket. |
 //! | hosts, or the removal of a snapshot | Implement `Transport::start_host`, or `SnapshotStore::remove_snapshot`. |
+//!
+//! An engine that crashes on corrupt files ends the whole test program. Leave out the tests that corrupt files, by
+//! `cargo test -- --skip _noticed --skip corrupt --skip damage_is_named --skip a_lost_file`.
 //!
 //! Register a store with small files and buffers, so that the tests fill and replace them. The longest log has the sizes that a node
 //! with default settings reaches: 110,000 entries, 320 MiB, and 65,536 entries or 64 MiB in one commit.

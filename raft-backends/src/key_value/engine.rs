@@ -32,10 +32,12 @@ pub trait KeyValueEngine: Sized + Send + 'static {
     /// `path` was renamed or copied. A crash during its creation needs no care, because the library then starts over.
     fn open(path: &Path, settings: &Self::Settings) -> io::Result<Self>;
 
-    /// The value of `key` after the latest commit, or `None` if it has none.
+    /// The value of `key` after the latest commit, or `None` if it has none. A failed read returns its error, never `None`.
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>>;
 
-    /// Makes all puts and all range deletions. A crash leaves all of them or none. They are durable when the call returns.
+    /// Makes all puts and all range deletions. A put replaces an earlier value, and a range includes its start and excludes its end.
+    ///
+    /// A crash leaves all of them or none, however many they are. They are durable when the call returns.
     fn commit(&mut self, changes: Changes) -> io::Result<()>;
 }
 

@@ -8,10 +8,13 @@
 //! | `property` | a property that tests the paragraph's sentences |
 //! | `symptom` | words of an error that tell the cause, whichever property has met that error |
 //! | `cause` | the mistake that usually makes those properties fail |
+//! | `engine` | the topic that replaces the paragraph if the store is built on a `KeyValueEngine`; by default `values` |
+//! | `topic` | the name of a paragraph in `engines.txt` |
 //! | `exempt` | the reason why the sentences have no property |
 //!
 //! `tests/it/contract.rs` compares them with the traits, the macros and the broken backends.
 
+pub(crate) mod engine;
 mod screen;
 
 use std::panic;
@@ -20,21 +23,26 @@ use raft_core::internal::sim::scratch_parent;
 
 use crate::environment::{is_unsuitable, lack_of_room};
 
-const CONTRACTS: [&str; 2] = [include_str!("stores.txt"), include_str!("transports.txt")];
+const CONTRACTS: [&str; 3] = [
+    include_str!("engines.txt"),
+    include_str!("stores.txt"),
+    include_str!("transports.txt"),
+];
 
 /// Runs the property of this name. If it panics, panics again with the explanation.
 #[doc(hidden)]
 #[track_caller]
 #[expect(clippy::panic, reason = "a property that fails panics")]
 pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
-    let failure = match screen::catch(property) {
+    let (outcome, is_engine) = engine::watch(|| screen::catch(property));
+    let failure = match outcome {
         Ok(outcome) => return outcome,
         Err(failure) if is_unsuitable(failure.as_ref()) => panic::resume_unwind(failure),
         Err(failure) => failure,
     };
 
     let message = failure.downcast_ref::<String>().map_or("", String::as_str);
-    let Some(explanation) = explanation(name, message) else {
+    let Some(explanation) = explanation(name, message, is_engine) else {
         panic::resume_unwind(failure)
     };
     match lack_of_room(&scratch_parent()) {
@@ -43,17 +51,25 @@ pub fn explained<T>(name: &str, property: &mut dyn FnMut() -> T) -> T {
     }
 }
 
-fn explanation(name: &str, message: &str) -> Option<String> {
-    let wanted = format!("property: {name}");
+fn explanation(name: &str, message: &str, is_engine: bool) -> Option<String> {
     let lines: Vec<&str> = CONTRACTS.into_iter().flat_map(str::lines).collect();
     let paragraphs = || lines.split(|line| line.is_empty());
     let is_shown = |line: &&str| {
         line.strip_prefix("symptom: ")
             .is_some_and(|words| message.contains(words))
     };
-    let paragraph = paragraphs()
+    let with_line =
+        |line: String| paragraphs().find(|paragraph| paragraph.contains(&line.as_str()));
+
+    let mut paragraph = paragraphs()
         .find(|paragraph| paragraph.iter().any(is_shown))
-        .or_else(|| paragraphs().find(|paragraph| paragraph.contains(&wanted.as_str())))?;
+        .or_else(|| with_line(format!("property: {name}")))?;
+    if is_engine && !paragraph.first()?.starts_with("KeyValueEngine") {
+        let topic = paragraph
+            .iter()
+            .find_map(|line| line.strip_prefix("engine: "));
+        paragraph = with_line(format!("topic: {}", topic.unwrap_or("values")))?;
+    }
 
     let mut text = vec![format!(
         "`{name}` has failed, as shown above. The contract says:"

@@ -26,6 +26,11 @@ macro_rules! full_store_conformance {
             $crate::stable_conformance!(store().backend());
             $crate::snapshot_conformance!(store().backend());
             $crate::directory_tests!(store(), open);
+            #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+            $crate::kill_tests! { disk, $crate::directory(), |path: &::std::path::Path| store().open(path), store().commit_entries(), [
+                a_large_commit_of_an_engine_is_atomic,
+                a_failed_read_of_an_engine_starts_no_repair,
+            ] }
 
             #[test]
             fn crash_and_fault_conformance() -> $crate::transport::Verdict {

@@ -9,6 +9,7 @@ use raft_core::store::{HostStore, StoreError, Stores};
 use tempfile::TempDir;
 
 use crate::cluster::Parts;
+use crate::contract::engine;
 use crate::store::host_store::{HostStoreBackend, among_others};
 use crate::store::{Backend, DEFAULT_LOG_BYTES, DEFAULT_LOG_ENTRIES, directory};
 
@@ -69,7 +70,7 @@ impl RegisteredStore {
     }
 
     /// Sets the number of entries in the test of a long log. The default is 110,000, which a node with default settings
-    /// reaches. The least is ten.
+    /// reaches. The least is ten. The test of an engine's large commit has as many, within 2,500 to 65,536.
     pub fn long_log_entries(mut self, entries: usize) -> Self {
         self.long_log_entries = entries.max(10);
         self
@@ -92,17 +93,21 @@ impl RegisteredStore {
 #[doc(hidden)]
 impl RegisteredStore {
     pub fn open(&self, directory: &Path) -> Result<Stores, StoreError> {
-        match self.open_lone {
+        let opened = match self.open_lone {
             Some(open) => open(directory),
             None => self.provider.open(directory),
-        }
+        };
+        engine::look_in(directory);
+        opened
     }
 
     pub fn open_host(&self, directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
-        match self.open_host {
+        let opened = match self.open_host {
             Some(open) => open(directory),
             None => self.provider.open_host(directory),
-        }
+        };
+        engine::look_in(directory);
+        opened
     }
 
     pub fn open_among_others(&self, directory: &Path) -> Result<Stores, StoreError> {
@@ -131,6 +136,11 @@ impl RegisteredStore {
 
     pub fn run_count(&self) -> usize {
         self.runs
+    }
+
+    /// A node with default settings commits up to 65,536 entries at once.
+    pub fn commit_entries(&self) -> usize {
+        self.long_log_entries.clamp(2_500, 65_536)
     }
 
     pub fn kill_count(&self) -> u64 {

@@ -14,6 +14,7 @@ use rand_pcg::Pcg64;
 use super::Backend;
 use super::history::{Call, History, State, Step, run, vote};
 use super::medium::Files;
+use crate::contract::engine;
 use crate::transport::Verdict;
 
 /// A backend on files that can be copied, changed, and opened in another place.
@@ -105,7 +106,9 @@ impl<D: AsRef<Path>> fmt::Debug for OnDirectory<D> {
 
 impl<D: AsRef<Path>> Backend for OnDirectory<D> {
     fn open(&mut self) -> Stores {
-        (self.open)(self.directory.as_ref()).expect("the stores are opened")
+        let opened = (self.open)(self.directory.as_ref());
+        engine::look_in(self.directory.as_ref());
+        opened.expect("the stores are opened")
     }
 }
 

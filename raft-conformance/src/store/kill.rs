@@ -56,11 +56,11 @@ macro_rules! kill_tests {
     ($suite:ident, $directory:expr, $open:expr, $cycles:expr, [$($property:ident,)*]) => {
         $(
             #[test]
-            fn $property() {
+            fn $property() -> impl ::std::process::Termination {
                 let test = concat!(module_path!(), "::", stringify!($property));
                 $crate::explained(stringify!($property), &mut || {
-                    $crate::$suite::$property(test, || $directory, &$open, $cycles);
-                });
+                    $crate::$suite::$property(test, || $directory, &$open, $cycles)
+                })
             }
         )*
     };
@@ -237,6 +237,7 @@ impl Order {
             .expect("the child is started");
         let done = listen(&mut child, moment);
         let status = child.wait().expect("the child has ended");
+        crate::contract::engine::look_in(&self.directory);
         done.unwrap_or_else(|| unreachable!("the child `{test}` ended by itself: {status}"))
     }
 }

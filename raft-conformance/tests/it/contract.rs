@@ -20,6 +20,8 @@ const TRAITS: [&str; 6] = [
 ];
 
 const CONTRACT: &str = concat!(
+    include_str!("../../src/contract/engines.txt"),
+    "\n",
     include_str!("../../src/contract/stores.txt"),
     "\n",
     include_str!("../../src/contract/transports.txt"),
@@ -56,7 +58,7 @@ fn every_sentence_of_the_traits_is_quoted() {
 
     // The provider's methods have working defaults, so only some of its sentences are quoted.
     documented.extend(sentences("raft-backends/src/provider/store.rs"));
-    // An engine is tested through its store, so only the sentences with a symptom of their own are quoted.
+    // An engine is tested through its store, so only the sentences that explain a failure are quoted.
     documented.extend(sentences("raft-backends/src/key_value/engine.rs"));
     let outdated: Vec<_> = quoted
         .iter()
@@ -72,12 +74,18 @@ fn every_sentence_of_the_traits_is_quoted() {
 fn every_sentence_has_a_property_and_a_cause_or_is_exempt() {
     for paragraph in CONTRACT.split("\n\n") {
         let count = |key| values(paragraph, key).count();
-        let tests = count("property: ") + count("symptom: ");
+        let tests = count("property: ") + count("symptom: ") + count("topic: ");
         let keys = (tests, count("cause: "), count("exempt: "));
 
         assert!(paragraph.lines().any(is_sentence), "{paragraph}");
         assert!(matches!(keys, (1.., 1, 0) | (0, 0, 1)), "{paragraph}");
     }
+}
+
+#[test]
+fn every_topic_for_engines_is_defined_and_used() {
+    let used = BTreeSet::from_iter(values(CONTRACT, "engine: ").chain(["values"]));
+    assert_eq!(used, values(CONTRACT, "topic: ").collect());
 }
 
 #[test]
@@ -178,7 +186,12 @@ fn sentences(file: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut comment = Vec::new();
     let mut within = None;
-    for line in source.lines().filter(|line| !line.trim().starts_with("#[")) {
+    let mut in_attribute = false;
+    for line in source.lines() {
+        if in_attribute || line.trim().starts_with("#[") {
+            in_attribute = !line.contains(']');
+            continue;
+        }
         if let Some(text) = line.trim().strip_prefix("///") {
             comment.push(text);
             continue;

@@ -15,6 +15,7 @@ use super::image::Disk;
 use super::script::{Script, Told};
 use super::shim::Shim;
 use super::trace::{Record, parse};
+use crate::contract::engine;
 use crate::environment::unsuitable;
 use crate::store::entries_after;
 use crate::store::history::{Call, History, State};
@@ -42,6 +43,7 @@ pub(super) struct Fault {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Errno {
     InputOutput = 5,
+    NoMemory = 12,
     NoSpace = 28,
 }
 
@@ -52,6 +54,8 @@ pub(super) enum Way {
     Lasting,
     /// A write stores half of its bytes, and the next write to the file fails.
     Short,
+    /// Every read fails between the child's first two reports, and no other call.
+    Reads,
 }
 
 /// The result of a child.
@@ -179,6 +183,8 @@ impl Bench {
         }
 
         let output = command.output().expect("the child is started");
+        engine::look_in(directory);
+
         let mut run = Run::default();
         if !output.status.success() {
             let [said, errors] =
@@ -300,6 +306,7 @@ impl Way {
             Self::Once => "once",
             Self::Lasting => "lasting",
             Self::Short => "short",
+            Self::Reads => "reads",
         }
     }
 }

@@ -229,8 +229,9 @@ impl Disk {
     }
 
     /// Panics if a synced file has content that the shim did not see. This happens if the store writes
-    /// through mapped memory or a kernel ring, which the shim cannot watch.
-    pub(super) fn assert_complete(&self, directory: &Path) {
+    /// through mapped memory or a kernel ring, which the shim cannot watch. `suffices` may accept the files that the shim
+    /// has seen, because a mapped file can hold mere locks.
+    pub(super) fn assert_complete(&self, directory: &Path, suffices: &dyn Fn(&Files) -> bool) {
         let (files, mut seen) = (self.medium.files(), 0);
         let mut folders = vec![(ROOT, directory.to_path_buf())];
 
@@ -245,8 +246,8 @@ impl Disk {
                         let found = fs::read(&path).expect("the file is read");
                         let same = files.get(&node.to_string()) == Some(&found);
                         assert!(
-                            same,
-                            "{} was written without the shim seeing it",
+                            same || suffices(&files),
+                            "{} was written without the shim seeing it: test the store with a setting that writes its data by system calls, and not through mapped memory",
                             path.display()
                         );
                         seen += 1;

@@ -24,7 +24,7 @@
 //!   including the bytes of it that the write did not touch.
 //!
 //! The shim does not see writes through mapped memory or kernel rings, nor what the C library does
-//! internally (`fprintf`). The suite fails if a synced file has content that the shim has not seen. A rename
+//! internally (`fprintf`). The suite fails if the store needs such content, which it does not for a lock file. A rename
 //! that bypasses the C library is found when its folder is synced, if the file has stayed in that folder. The
 //! threads of an engine run in varying order, so the same number may mean another call in another run. A
 //! failure therefore names the call.
@@ -33,6 +33,7 @@
 
 mod child;
 mod durable;
+mod engine;
 mod failing;
 mod image;
 mod plan;
@@ -46,6 +47,9 @@ use std::path::Path;
 pub use durable::{
     a_finished_snapshot_is_durable, each_call_is_durable_by_itself,
     each_call_of_a_host_is_durable_by_itself,
+};
+pub use engine::{
+    a_failed_read_of_an_engine_starts_no_repair, a_large_commit_of_an_engine_is_atomic,
 };
 pub use failing::{
     a_disk_that_fails_once_loses_nothing, a_disk_that_fills_up_loses_nothing,

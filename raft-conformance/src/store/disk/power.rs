@@ -10,7 +10,7 @@ use super::child::{Bench, Run};
 use super::failing::examine;
 use super::image::Disk;
 use super::{EVERY_CALL, Open};
-use crate::store::history::History;
+use crate::store::history::{History, State};
 use crate::store::kill::Order;
 use crate::store::medium::Crash;
 
@@ -27,7 +27,13 @@ pub fn a_loss_of_power_at_any_call_leaves_what_was_acknowledged<D: AsRef<Path>>(
 }
 
 fn lose_power(bench: &Bench, run: &Run, open: Open<'_>, runs: usize) {
-    run.disk.assert_complete(&bench.base.join("stores"));
+    run.disk
+        .assert_complete(&bench.base.join("stores"), &|seen| {
+            let image = bench.lay_out("image", &run.disk, seen);
+            let found = open(&image).and_then(|stores| State::read(&stores));
+            found.is_ok_and(|found| found == bench.script.history(run.told).now())
+        });
+
     let crashes: Vec<Crash> = run.disk.crashes(runs).collect();
     let damaged = bench.in_lanes(&crashes, &|bench, crash| {
         let history = bench.script.history(run.disk.told_at(crash));
@@ -135,7 +141,7 @@ pub fn lose_power_during<Case: fmt::Debug, Before: Sync>(
         let before = prepare(case, &directory);
         let Run { died, disk, .. } = bench.run(&directory, None);
         assert!(died.is_none(), "{case:?}: {}", died.unwrap_or_default());
-        disk.assert_complete(&directory);
+        disk.assert_complete(&directory, &|_| false);
 
         // The first crash leaves the files unchanged.
         let all = disk.crashes(EVERY_CALL).skip(1);

@@ -5,7 +5,8 @@
 // RAFT_DISK_TOLD      a file whose content is recorded too, but is not part of the disk
 // RAFT_DISK_TRACE     the file of the records
 // RAFT_DISK_FAULT     "CALL ERRNO WAY": the call of this number fails: once, or with all later ones,
-//                     or a write is cut short and the next one fails; if not set, nothing fails
+//                     or a write is cut short and the next one fails; if not set, nothing fails.
+//                     With the way "reads", every read fails between the first two reports
 //
 // A record is a line "KIND INODE NUMBER LENGTH" and LENGTH bytes:
 //
@@ -36,7 +37,7 @@
 _Static_assert(sizeof(long) == 8, "a system of 64 bits");
 
 enum { PATIENCE_SECONDS = 120 };
-enum way { ONCE, LASTING, SHORT };
+enum way { ONCE, LASTING, SHORT, READS };
 
 static const char *watched, *told;
 static size_t watched_length;
@@ -48,6 +49,7 @@ static enum way way;
 // One call at a time, so that the records have an order.
 static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
 static long calls;
+static _Atomic long reports;
 // The file whose last write was cut short.
 static ino_t cut_short;
 
@@ -77,7 +79,7 @@ __attribute__((constructor)) static void take_order(void)
     if (fault && sscanf(fault, "%ld %d %15s", &fails_at, &fails_with, word) != 3)
         give_up("the fault is not understood");
     if (fault)
-        way = word[0] == 'l' ? LASTING : word[0] == 's' ? SHORT : ONCE;
+        way = word[0] == 'l' ? LASTING : word[0] == 's' ? SHORT : word[0] == 'r' ? READS : ONCE;
     trace = syscall(SYS_openat, AT_FDCWD, path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (trace < 0)
         give_up("the trace cannot be written");
@@ -267,6 +269,7 @@ static ssize_t write_any(int fd, const void *bytes, size_t length, off_t at)
     if (!name && !tells)
         return write_through(fd, bytes, length, at);
     pthread_mutex_lock(&turn);
+    reports += tells;
     int error = tells ? 0 : fault_of("write", name, file.st_ino);
     int flags = fcntl(fd, F_GETFL);
     int is_short = error && way == SHORT && file.st_ino != cut_short && part_of(length, flags) > 0;
@@ -312,6 +315,29 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t at) { return 
 ssize_t writev(int fd, const struct iovec *parts, int count) { return write_all(fd, parts, count, -1); }
 ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t at) { return write_all(fd, parts, count, at); }
 ssize_t pwritev64(int fd, const struct iovec *parts, int count, off64_t at) { return write_all(fd, parts, count, at); }
+
+// Whether a read of this file must fail. If so, errno is set.
+static int read_fails(int fd)
+{
+    char path[PATH_MAX];
+    const char *name = way == READS && reports == 1 && path_of(fd, path) ? inside(path) : NULL;
+    if (!name)
+        return 0;
+    char text[PATH_MAX + 32];
+    pthread_mutex_lock(&turn);
+    record('F', 0, calls, text, snprintf(text, sizeof text, "read %s", name));
+    failed(fails_with);
+    return 1;
+}
+
+ssize_t read(int fd, void *bytes, size_t length) { return read_fails(fd) ? -1 : syscall(SYS_read, fd, bytes, length); }
+
+ssize_t pread(int fd, void *bytes, size_t length, off_t at)
+{
+    return read_fails(fd) ? -1 : syscall(SYS_pread64, fd, bytes, length, at);
+}
+
+ssize_t pread64(int fd, void *bytes, size_t length, off64_t at) { return pread(fd, bytes, length, at); }
 
 // Lists the files that have only one name. A program may have renamed them by a system call of its own.
 static void record_names(const char *path, ino_t inode)

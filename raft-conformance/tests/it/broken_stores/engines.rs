@@ -3,17 +3,26 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use bytes::Buf;
 use raft_backends::{Changes, KeyValueEngine, KeyValueStore, StoreProvider, register_store};
-use raft_conformance::{RegisteredStore, explained, log, reading};
+use raft_conformance::{RegisteredStore, explained, log, reading, stable};
 
 use crate::quiet::quietly;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 enum Fault {
     CommitsEachChange,
+    CommitsEvery1000Changes,
+    FsyncsEvery1000Changes,
+    SwallowsReadErrors,
+    DeletesTheEndOfARange,
+    KeepsTheOldValue,
+    /// Not a fault. It stands for a mapped lock file.
+    WritesItsLockUnseen,
+    WritesItsDataUnseen,
     SkipsTheFsync,
     IgnoresDeletions,
     Takes32766Puts,
@@ -23,6 +32,7 @@ enum Fault {
 
 /// Keeps everything in memory, and appends each commit to a file.
 struct Journal {
+    path: PathBuf,
     file: File,
     values: BTreeMap<Vec<u8>, Vec<u8>>,
     fault: Option<Fault>,
@@ -36,12 +46,19 @@ impl KeyValueEngine for Journal {
     type Settings = Option<Fault>;
 
     fn open(path: &Path, fault: &Option<Fault>) -> io::Result<Self> {
+        if *fault == Some(Fault::WritesItsLockUnseen) {
+            let lock = path.with_extension("lock");
+            File::create(&lock)?;
+            append_unseen(&lock, b"reader")?;
+        }
+
         let mut options = File::options();
         let mut file = options.read(true).append(true).create(true).open(path)?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
 
         let mut journal = Self {
+            path: path.to_owned(),
             file,
             values: BTreeMap::new(),
             fault: *fault,
@@ -59,7 +76,11 @@ impl KeyValueEngine for Journal {
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.values.get(key).cloned())
+        // This stands for the read of the value.
+        match (&self.file).read(&mut [0]) {
+            Err(_) if self.fault == Some(Fault::SwallowsReadErrors) => Ok(None),
+            read => read.map(|_| self.values.get(key).cloned()),
+        }
     }
 
     fn commit(&mut self, changes: Changes) -> io::Result<()> {
@@ -67,15 +88,28 @@ impl KeyValueEngine for Journal {
 
         let puts = changes.puts.into_iter();
         let mut all: Vec<Change> = puts.map(|(key, value)| (key, Some(value))).collect();
+        if self.fault == Some(Fault::KeepsTheOldValue) {
+            all.retain(|(key, _)| !self.values.contains_key(key));
+        }
         if self.fault != Some(Fault::IgnoresDeletions) {
             for range in changes.deletions {
+                if self.fault == Some(Fault::DeletesTheEndOfARange) {
+                    all.push((range.end.clone(), None));
+                }
                 all.extend(self.values.range(range).map(|(key, _)| (key.clone(), None)));
             }
         }
 
-        let is_split = self.fault == Some(Fault::CommitsEachChange);
-        for part in all.chunks(if is_split { 1 } else { usize::MAX }) {
+        let changes_max = match self.fault {
+            Some(Fault::CommitsEachChange) => 1,
+            Some(Fault::CommitsEvery1000Changes | Fault::FsyncsEvery1000Changes) => 1000,
+            _ => usize::MAX,
+        };
+        for part in all.chunks(changes_max) {
             self.append(part)?;
+            if self.fault == Some(Fault::FsyncsEvery1000Changes) {
+                self.file.sync_data()?;
+            }
         }
         if self.fault != Some(Fault::SkipsTheFsync) {
             self.file.sync_data()?;
@@ -119,6 +153,9 @@ impl Journal {
 
         let mut bytes = crc32c::crc32c(&frame).to_le_bytes().to_vec();
         put(&mut bytes, &frame);
+        if self.fault == Some(Fault::WritesItsDataUnseen) {
+            return append_unseen(&self.path, &bytes);
+        }
         self.file.write_all(&bytes)
     }
 
@@ -128,6 +165,17 @@ impl Journal {
             None => self.values.remove(&key),
         };
     }
+}
+
+/// Writes by a process without the shim, because mapped memory needs unsafe code.
+fn append_unseen(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut source = tempfile::NamedTempFile::new()?;
+    source.write_all(bytes)?;
+
+    let target = File::options().append(true).open(path)?;
+    let mut cat = Command::new("cat");
+    cat.arg(source.path()).env_remove("LD_PRELOAD");
+    cat.stdout(target).status().map(drop)
 }
 
 /// The first frame, and the bytes after it.
@@ -171,6 +219,30 @@ fn an_engine_that_ignores_a_range_deletion_is_found() {
     assert!(
         said.contains("Usual cause: The engine ignores `Changes::deletions`"),
         "{said}"
+    );
+}
+
+#[test]
+fn the_mistake_of_an_engine_is_explained_by_its_own_contract() {
+    let check = |fault, name, property: fn(&mut dyn raft_conformance::Backend), cause| {
+        let mut backend = registered("mistaken", Some(fault)).backend();
+        let said = quietly(|| explained(name, &mut || property(&mut backend))).unwrap_err();
+
+        assert!(said.contains("KeyValueEngine::commit: "), "{said}");
+        assert!(said.contains(cause) && !said.contains("Store:"), "{said}");
+    };
+
+    check(
+        Fault::DeletesTheEndOfARange,
+        "purging_in_the_middle_keeps_the_rest",
+        log::purging_in_the_middle_keeps_the_rest,
+        "Usual cause: A range deletion also removes the end",
+    );
+    check(
+        Fault::KeepsTheOldValue,
+        "a_record_is_replaced_as_a_whole",
+        stable::a_record_is_replaced_as_a_whole,
+        "Usual cause: A put does not overwrite",
     );
 }
 
@@ -220,6 +292,39 @@ mod losing_power {
             let said = outcome.unwrap_err();
             assert!(said.contains(cause), "{said}");
         }
+    }
+
+    /// Makes a test for each row: the outcome of the property, with this size, must have these words.
+    macro_rules! outcomes {
+        ($($test:ident: $fault:expr => $property:ident($size:literal), $words:literal;)*) => {$(
+            #[test]
+            fn $test() {
+                let test = concat!(module_path!(), "::", stringify!($test));
+                let store = KeyValueStore::<Journal>::new($fault);
+                let outcome = quietly(|| disk::$property(test, directory, &|path| store.open(path), $size));
+
+                if std::env::var_os("RAFT_CONFORMANCE_CHILD").is_none() {
+                    assert!(format!("{outcome:?}").contains($words), "{outcome:?}");
+                }
+            }
+        )*};
+    }
+
+    outcomes! {
+        a_whole_large_commit_passes: None =>
+            a_large_commit_of_an_engine_is_atomic(2_500), "Ok(Held)";
+        a_split_commit_with_one_fsync_is_found: Some(Fault::CommitsEvery1000Changes) =>
+            a_large_commit_of_an_engine_is_atomic(2_500), "only a part of a commit";
+        a_split_commit_with_many_fsyncs_is_found: Some(Fault::FsyncsEvery1000Changes) =>
+            a_large_commit_of_an_engine_is_atomic(2_500), "only a part of a commit";
+        a_returned_read_error_passes: None =>
+            a_failed_read_of_an_engine_starts_no_repair(10), "Ok(Held)";
+        a_swallowed_read_error_is_found: Some(Fault::SwallowsReadErrors) =>
+            a_failed_read_of_an_engine_starts_no_repair(10), "which was reported as";
+        a_lock_file_that_the_shim_cannot_see_passes: Some(Fault::WritesItsLockUnseen) =>
+            a_loss_of_power_at_any_call_leaves_what_was_acknowledged(16), "Ok(())";
+        data_that_the_shim_cannot_see_is_named: Some(Fault::WritesItsDataUnseen) =>
+            a_loss_of_power_at_any_call_leaves_what_was_acknowledged(16), "without the shim seeing it";
     }
 
     #[test]
