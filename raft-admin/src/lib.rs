@@ -28,14 +28,14 @@
 //!
 //! ```
 //! use clap::Parser;
-//! use raft_admin::OfflineCommand;
+//! use raft_admin::{OfflineCommand, WithConfig};
 //!
 //! #[derive(Parser)]
 //! enum Orders {
 //!     /// Run a node.
 //!     Serve,
 //!     #[command(flatten)]
-//!     Offline(OfflineCommand),
+//!     Offline(WithConfig<OfflineCommand>),
 //! }
 //! ```
 
@@ -65,9 +65,11 @@ pub mod server;
 #[cfg(feature = "server")]
 pub mod signals;
 
+#[doc(hidden)]
+pub use cli::config_source;
 #[cfg(feature = "certs")]
 pub use cli::offline::certs;
-pub use cli::offline::{DescribeCommand, OfflineCommand, inspect, migrate, recover};
+pub use cli::offline::{DescribeCommand, OfflineCommand, WithConfig, inspect, migrate, recover};
 #[cfg(feature = "client")]
 pub use cli::online;
 #[cfg(feature = "client")]

@@ -82,6 +82,8 @@ mod transport;
 
 pub use address::{Address, InvalidAddress};
 pub use config::BackendConfig;
+#[doc(hidden)]
+pub use config::StoreSettings;
 pub use key_value::{Changes, KeyValueEngine, KeyValueStore};
 pub use kinds::{NotCompiled, StoreKind, TransportKind, UnknownWord};
 pub use names::{StoreName, TransportName, register_store, register_transport};

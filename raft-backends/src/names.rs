@@ -27,11 +27,10 @@ pub struct TransportName(&'static str);
 /// Makes a store known to the whole process. Call it before a configuration or a command line is read.
 ///
 /// `store = "NAME"` then selects it, and the section of that name is deserialized as a `P`. `provider` itself serves if there is
-/// no such section, and in the offline commands, which read no configuration. Data directories record the name, so it must
+/// no such section, and in an offline command without `--config`. Data directories record the name, so it must
 /// never change. Registering the same type again replaces the provider.
 ///
-/// Environment variables override the keys of the section like any others, and its paths reach the provider as they are written. Take
-/// a secret that the store always needs from the environment, because the offline commands have no section.
+/// Environment variables override the keys of the section like any others, and its paths reach the provider as they are written.
 ///
 /// The record is the empty file `raft-store-NAME`, or `raft-store-NAME.host`; a built-in store is known by its main file, such as
 /// `raft.wal`. A store that a service opens without a name is recorded as `raft-store-unnamed`. To name it, register it, and set

@@ -2,6 +2,8 @@
 
 mod backup_input;
 mod bulk;
+#[doc(hidden)]
+pub mod config_source;
 mod dry_run;
 pub mod failure;
 mod group_ref;

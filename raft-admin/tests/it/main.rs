@@ -41,6 +41,7 @@ mod reexports;
 mod salvage;
 mod scheduled_backups;
 mod site;
+mod store_settings;
 mod tls_versions;
 mod usage;
 mod verification;

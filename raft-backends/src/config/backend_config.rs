@@ -246,7 +246,7 @@ impl BackendConfig {
     /// The settings of the store alone, which can also [rebuild](StoreConfig::rebuild) it.
     pub fn store_config(&self) -> StoreConfig {
         let mut config = StoreConfig::named(self.store_name(), &self.directory);
-        config.settings = self.sections.get(self.store_name().as_str()).cloned();
+        config.sections.clone_from(&self.sections);
         config.redb.clone_from(&self.redb);
         config.wal.clone_from(&self.wal);
         config.rocksdb.clone_from(&self.rocksdb);

@@ -71,7 +71,7 @@ impl<'de> Visitor<'de> for ConfigVisitor {
 struct NodeAddress(#[serde(deserialize_with = "Address::deserialize_any_form")] Address);
 
 /// Rejects an unknown key while it is read, so that the error has its line.
-struct KnownKey;
+pub(super) struct KnownKey;
 
 impl<'de> DeserializeSeed<'de> for KnownKey {
     type Value = &'static str;
@@ -104,7 +104,7 @@ impl Visitor<'_> for KnownKey {
 }
 
 /// Checks the section of the named backend while it is read, so that the error has its line.
-struct SectionOf(&'static str);
+pub(super) struct SectionOf(pub(super) &'static str);
 
 impl<'de> DeserializeSeed<'de> for SectionOf {
     type Value = Settings;

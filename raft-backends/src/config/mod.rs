@@ -2,5 +2,7 @@
 
 mod backend_config;
 mod keys;
+mod store_settings;
 
 pub use backend_config::BackendConfig;
+pub use store_settings::StoreSettings;

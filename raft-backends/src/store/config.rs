@@ -1,5 +1,6 @@
 //! Opens the configured store.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -39,8 +40,8 @@ pub struct StoreConfig {
     /// Settings for [`StoreKind::Rocksdb`].
     pub rocksdb: RocksdbSection,
     registered: Option<StoreName>,
-    /// The section of a registered store.
-    pub(crate) settings: Option<Settings>,
+    /// The sections of registered backends, by name.
+    pub(crate) sections: BTreeMap<&'static str, Settings>,
 }
 
 impl StoreConfig {
@@ -58,7 +59,7 @@ impl StoreConfig {
             wal: WalSection::default(),
             rocksdb: RocksdbSection::default(),
             registered: name.kind().is_none().then_some(name),
-            settings: None,
+            sections: BTreeMap::new(),
         }
     }
 
@@ -313,7 +314,7 @@ impl StoreConfig {
     fn provider(&self) -> Result<Arc<dyn StoreProvider>, OpenError> {
         match registry::store(self.name().as_str()) {
             Some(factory) => factory
-                .provider(self.settings.as_ref())
+                .provider(self.sections.get(self.name().as_str()))
                 .map_err(|error| OpenError::of(&self.directory, misuse(&self.directory, &error))),
             None => Ok(built_in::store(
                 self.kind,

@@ -12,6 +12,7 @@ pub use servers::ServersOptions;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use raft_admin::WithConfig;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::online::{AdminClient, OnlineCommand};
 use raft_admin::terminal::say;
@@ -30,13 +31,16 @@ pub fn main() -> ExitCode {
 
 /// Carries out the command, and returns its exit code: 0 done, 1 not done (or no such key), 3 unknown.
 pub fn run(options: KvOptions) -> ExitCode {
-    run_any(AnyCommand::Public(options.command))
+    run_any(AnyCommand::Public(options.command.into()))
 }
 
 fn run_any(command: AnyCommand) -> ExitCode {
     let log = Log::start(command.log_format());
     let mut builder = match command {
-        AnyCommand::Public(KvCommand::Serve { .. }) => server_runtime(),
+        AnyCommand::Public(WithConfig {
+            command: KvCommand::Serve { .. },
+            ..
+        }) => server_runtime(),
         _ => Builder::new_current_thread(),
     };
     let runtime = builder
@@ -84,8 +88,8 @@ async fn carry_out_any(command: AnyCommand) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn carry_out(command: KvCommand) -> Result<ExitCode, Failure> {
-    let done = match command {
+async fn carry_out(given: WithConfig<KvCommand>) -> Result<ExitCode, Failure> {
+    let done = match given.command {
         KvCommand::Serve {
             config,
             stop_with_parent,
@@ -106,7 +110,9 @@ async fn carry_out(command: KvCommand) -> Result<ExitCode, Failure> {
             OnlineCommand::Transfer { to: node, client }
         }),
         KvCommand::Demo(options) => demo::run(options).await,
-        KvCommand::Offline(command) => command.run(describe),
+        KvCommand::Offline(command) => {
+            command.run_with_config(given.config.as_deref(), "kv", describe)
+        }
     };
     done.map(|()| ExitCode::SUCCESS)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use raft_admin::OfflineCommand;
+use raft_admin::{OfflineCommand, WithConfig};
 use raft_service::logging::LogFormat;
 
 use super::change::Cas;
@@ -33,7 +33,7 @@ pub struct KvOptions {
 pub(super) enum AnyCommand {
     // A public enum cannot grow, so further commands are here.
     #[command(flatten)]
-    Public(KvCommand),
+    Public(WithConfig<KvCommand>),
     /// Set or remove a key only if it is as expected (compare-and-set). Fails with exit code 1 if it is not.
     Cas(Cas),
     /// Print keys with their versions and values, in order.
@@ -129,7 +129,10 @@ impl AnyCommand {
     /// The format of the command's log.
     pub(super) fn log_format(&self) -> LogFormat {
         match self {
-            Self::Public(KvCommand::Serve { log_format, .. }) => *log_format,
+            Self::Public(WithConfig {
+                command: KvCommand::Serve { log_format, .. },
+                ..
+            }) => *log_format,
             _ => LogFormat::Text,
         }
     }

@@ -1,9 +1,8 @@
 //! The text of a configuration, and the environment variables that override its keys.
 
-use std::ffi::OsString;
-use std::path::Path;
-
-use raft_admin::failure::{Failure, OrFail};
+use raft_admin::config_source::{document, variable_prefix};
+pub(crate) use raft_admin::config_source::{read_text, variables};
+use raft_admin::failure::Failure;
 use raft_backends::{TomlDocument, TomlError};
 use serde::de::DeserializeOwned;
 
@@ -55,12 +54,7 @@ impl Source {
     }
 
     pub(super) fn document(&self) -> Result<TomlDocument<'_>, TomlError> {
-        let mut file = TomlDocument::parse(&self.text)?;
-        for (name, value) in &self.variables {
-            let path = name.split("__").skip(1).map(str::to_ascii_lowercase);
-            file.set(name, path, value);
-        }
-        Ok(file)
+        document(&self.text, &self.variables)
     }
 
     pub(super) fn is_for_first_release(&self) -> bool {
@@ -76,45 +70,4 @@ pub(crate) fn take_app<A: DeserializeOwned>(file: &mut TomlDocument<'_>) -> Resu
 /// The prefix of the variables for the section `[app]`.
 pub(crate) fn app_prefix(service: &str) -> String {
     variable_prefix(service) + "APP__"
-}
-
-pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
-    let name = path.display();
-    let bytes = std::fs::read(path).or_fail(|| format!("cannot read {name}"))?;
-    let text = String::from_utf8(bytes)
-        .ok()
-        .filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| {
-        Failure::new(format!(
-            "{name} is in UTF-16 or a different encoding, or is not text: save it as UTF-8"
-        ))
-    })
-}
-
-/// The prefix of a service's variables. It has two underscores, because Kubernetes sets `NAME_PORT` and others.
-fn variable_prefix(service: &str) -> String {
-    service
-        .replace(|char: char| !char.is_ascii_alphanumeric(), "_")
-        .to_ascii_uppercase()
-        + "__"
-}
-
-/// The variables of a service.
-pub(super) fn variables(
-    service: &str,
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Vec<(String, String)>, Failure> {
-    let prefix = variable_prefix(service);
-    let mut variables = Vec::new();
-    for (name, value) in environment {
-        let name = name.to_string_lossy().into_owned();
-        if name.starts_with(&prefix) {
-            let not_text =
-                |_| Failure::new(format!("the environment variable {name} is not UTF-8"));
-            let value = value.into_string().map_err(not_text)?;
-            variables.push((name, value));
-        }
-    }
-    variables.sort();
-    Ok(variables)
 }

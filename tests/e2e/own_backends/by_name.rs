@@ -176,7 +176,10 @@ fn corrupt_first_byte(file: &Path) {
 
 async fn migrates_both_ways(is_host: bool) {
     let mut tickets = Tickets::used(is_host).await;
-    fails(&tickets.run("inspect 1"), &["in use"]);
+    fails(
+        &tickets.run("inspect 1"),
+        &["in use", "[raft.file] is not read"],
+    );
 
     for (from, old_store, to, new_store) in [
         ("1", "file", "on-wal", "wal"),
@@ -311,8 +314,14 @@ async fn recovers(is_host: bool) {
 
     tickets.processes.kill(1);
     corrupt_first_byte(&log);
-    let told = succeeds(&tickets.run(&format!("recover 1 --yes{}", tickets.group_flag())));
+    let config = tickets.config(1, "file", &tickets.data(1));
+    fs::write(tickets.data(1).with_file_name("node.toml"), config).unwrap();
+    let command = format!("recover 1 --config node.toml --yes{}", tickets.group_flag());
+    let told = succeeds(&tickets.run(&command));
     mentions(&told, &["node 1, corrupt"]);
+    if !is_host {
+        mentions(&told, &["recover ITS-DIRECTORY --config ITS-FILE"]);
+    }
     tickets.start(1, "file", &tickets.data(1));
     tickets.draw().await;
 }

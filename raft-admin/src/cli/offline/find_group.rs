@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use raft_backends::StoreConfig;
+use raft_backends::{StoreConfig, StoreSettings};
 use raft_core::host::StoredGroup;
 use raft_core::id::GroupId;
 use raft_core::internal::stores::LOST_RECORD;
@@ -24,9 +24,10 @@ pub(super) fn find(store: &StoreConfig, group: &GroupRef) -> Result<GroupId, Fai
     };
 
     if !is_settled {
+        let settings = StoreSettings::of(store);
         for earlier in set_aside(&store.directory)?
             .iter()
-            .filter_map(StoreConfig::detect)
+            .filter_map(|directory| settings.detect(directory))
         {
             if hosted::is_of_host(&earlier) {
                 found.extend(select(&hosted::read(&earlier)?, group));

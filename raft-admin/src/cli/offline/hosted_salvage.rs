@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use raft_backends::StoreConfig;
+use raft_backends::{StoreConfig, StoreSettings};
 use raft_core::Identity;
 use raft_core::host::StoredGroup;
 use raft_core::id::{GroupId, NodeId};
@@ -87,7 +87,7 @@ impl<'a> Survivor<'a> {
 
     /// Joins what is left of the replica with the directories `others`. The result keeps the stores open for reading.
     pub(super) fn join(&mut self, others: &[PathBuf]) -> Result<JoinedLog, Failure> {
-        salvage::join(self.read_remains()?, others)
+        salvage::join(self.read_remains()?, others, &StoreSettings::of(self.store))
     }
 
     /// Makes up for a lost record, with the group's label from the directories `others`, or else `given`. The label selects
@@ -99,7 +99,8 @@ impl<'a> Survivor<'a> {
     ) -> Result<(), Failure> {
         let group = self.group;
         let mut record = self.record.clone();
-        for store in others.iter().filter_map(StoreConfig::detect) {
+        let settings = StoreSettings::of(self.store);
+        for store in others.iter().filter_map(|other| settings.detect(other)) {
             if record.is_none() && hosted::is_of_host(&store) {
                 record = salvage::read_hosted(&store, group)?.record;
             }
@@ -188,6 +189,6 @@ impl<'a> Survivor<'a> {
         while path(number).exists() {
             number += 1;
         }
-        StoreConfig::named(self.store.name(), path(number))
+        StoreSettings::of(self.store).named(self.store.name(), path(number))
     }
 }

@@ -4,6 +4,7 @@
 pub(crate) mod backups;
 #[cfg(feature = "certs")]
 pub mod certs;
+mod config_option;
 mod find_group;
 mod hosted;
 mod hosted_salvage;
@@ -13,14 +14,19 @@ pub mod recover;
 mod salvage;
 mod staged;
 
+pub use config_option::WithConfig;
 pub use inspect::entries::DescribeCommand;
 
+use std::path::Path;
+
 use clap::Subcommand;
+use raft_backends::{StoreConfig, StoreKind, StoreName, StoreSettings};
 
 use self::inspect::InspectOptions;
 use self::migrate::MigrateOptions;
 use self::recover::RecoverOptions;
 use crate::cli::failure::Failure;
+use crate::cli::terminal::complain;
 
 /// Commands for the directory of a stopped node.
 #[derive(Clone, Debug, Subcommand)]
@@ -46,15 +52,60 @@ pub enum OfflineCommand {
 }
 
 impl OfflineCommand {
-    /// Carries out the command. `describe` describes the commands in the log.
+    /// Carries out the command, with the default or registered settings of each store. `describe` describes the commands in the log.
     ///
     /// # Errors
     /// [`Failure`] says what was not done, and gives the remedy.
     pub fn run(&self, describe: DescribeCommand) -> Result<(), Failure> {
+        self.run_on(&StoreSettings::default(), describe)
+    }
+
+    /// As [`Self::run`], with the stores' sections below `[raft]` in the TOML file `config`, which [`WithConfig`] reads from the
+    /// command line. The environment variables of the service `name` override that file. Without a file, it warns before it opens
+    /// a registered store.
+    ///
+    /// # Errors
+    /// As [`Self::run`], and if the file cannot be read or is invalid.
+    pub fn run_with_config(
+        &self,
+        config: Option<&Path>,
+        name: &str,
+        describe: DescribeCommand,
+    ) -> Result<(), Failure> {
+        if let Some(path) = config {
+            return self.run_on(&config_option::read_settings(path, name)?, describe);
+        }
+
+        if let Some(store) = self.registered_store() {
+            complain(format_args!(
+                "warning: without --config, the section [raft.{store}] is not read: if the node's file has one, add --config FILE"
+            ));
+        }
+        self.run(describe)
+    }
+
+    /// A store of the node that is not built in. Only the settings of such a store may decide whether its data can be read.
+    fn registered_store(&self) -> Option<StoreName> {
+        let (directory, created) = match self {
+            Self::Inspect(options) => (&options.directory, None),
+            Self::Migrate(options) => (&options.from, Some(options.to_store)),
+            Self::Recover(options) => (&options.directory, options.store),
+            #[cfg(feature = "certs")]
+            Self::Certs(_) => return None,
+        };
+
+        let found = StoreConfig::detect(directory).map(|store| store.name());
+        created
+            .into_iter()
+            .chain(found)
+            .find(|name| !StoreKind::ALL.map(StoreName::from).contains(name))
+    }
+
+    fn run_on(&self, settings: &StoreSettings, describe: DescribeCommand) -> Result<(), Failure> {
         match self {
-            Self::Inspect(options) => inspect::run(options, describe),
-            Self::Migrate(options) => migrate::run(options),
-            Self::Recover(options) => recover::run(options),
+            Self::Inspect(options) => inspect::run_on(options, settings, describe),
+            Self::Migrate(options) => migrate::run_on(options, settings),
+            Self::Recover(options) => recover::run_on(options, settings),
             #[cfg(feature = "certs")]
             Self::Certs(options) => certs::run(options),
         }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use raft_backends::StoreConfig;
+use raft_backends::{StoreConfig, StoreSettings};
 use raft_core::FormerIncarnations;
 use raft_core::host::ReplicaCopy;
 use raft_core::id::GroupId;
@@ -37,22 +37,29 @@ pub(super) fn lacks_data(mut stores: ReadOnlyStores) -> bool {
 }
 
 /// The remains of `directory`, and then those of the stores that were set aside in it.
-pub(crate) fn read_with_set_aside(directory: &Path) -> Result<Vec<Remains>, Failure> {
-    let own = read(directory)?;
+pub(crate) fn read_with_set_aside(
+    directory: &Path,
+    settings: &StoreSettings,
+) -> Result<Vec<Remains>, Failure> {
+    let own = read(directory, settings)?;
     let set_aside = own.set_aside().or_fail(|| cannot_read(directory))?;
-    let set_aside = set_aside.iter().map(|directory| read(directory));
+    let set_aside = set_aside.iter().map(|directory| read(directory, settings));
     std::iter::once(Ok(own)).chain(set_aside).collect()
 }
 
 /// Joins the remains of a node with those of the directories `others`, which may be those of hosts.
-pub(crate) fn join(own: Vec<Remains>, others: &[PathBuf]) -> Result<JoinedLog, Failure> {
+pub(crate) fn join(
+    own: Vec<Remains>,
+    others: &[PathBuf],
+    settings: &StoreSettings,
+) -> Result<JoinedLog, Failure> {
     let cannot = || "cannot join the logs".to_owned();
     let owner = own.iter().find_map(Remains::identity);
     let owner = owner.ok_or(RecoverError::NoIdentity).or_fail(cannot)?;
     let mut remains = Vec::new();
     for directory in others {
         hosted::reject_unknown_store(directory)?;
-        match StoreConfig::detect(directory) {
+        match settings.detect(directory) {
             Some(store) if hosted::is_of_host(&store) => {
                 remains.extend(read_hosted(&store, owner.group)?.remains);
             }
@@ -67,7 +74,7 @@ pub(crate) fn join(own: Vec<Remains>, others: &[PathBuf]) -> Result<JoinedLog, F
                     directory.display()
                 )));
             }
-            Some(_) | None => remains.extend(read_with_set_aside(directory)?),
+            Some(_) | None => remains.extend(read_with_set_aside(directory, settings)?),
         }
     }
     JoinedLog::new(own, remains).or_fail(cannot)
@@ -86,12 +93,13 @@ pub(super) fn read_hosted(store: &StoreConfig, group: GroupId) -> Result<Hosted,
     let (own, mut record) = read_group(store, group)?;
     let set_aside = own.set_aside().or_fail(|| cannot_read(&store.directory))?;
     let mut remains = Vec::new();
-    for store in set_aside.iter().rev().filter_map(StoreConfig::detect) {
+    let settings = StoreSettings::of(store);
+    for store in set_aside.iter().rev().filter_map(|it| settings.detect(it)) {
         let is_of_host = hosted::is_of_host(&store);
         let (earlier, its_record) = if is_of_host {
             read_group(&store, group)?
         } else {
-            (read(&store.directory)?, None)
+            (read(&store.directory, &settings)?, None)
         };
         let is_of_group = earlier
             .identity()
@@ -117,8 +125,8 @@ fn read_group(store: &StoreConfig, group: GroupId) -> Result<(Remains, Option<By
     Ok((remains, record.cloned()))
 }
 
-fn read(directory: &Path) -> Result<Remains, Failure> {
-    match StoreConfig::detect(directory) {
+fn read(directory: &Path, settings: &StoreSettings) -> Result<Remains, Failure> {
+    match settings.detect(directory) {
         Some(store) => store.salvage().map_err(|error| Failure::of(&error)),
         None => Remains::read(directory, None).or_fail(|| cannot_read(directory)),
     }

@@ -9,8 +9,8 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 
 use crate::cli::failure::Failure;
-use crate::cli::offline::OfflineCommand;
 use crate::cli::offline::backups::Backups;
+use crate::cli::offline::{OfflineCommand, WithConfig};
 use crate::cli::online::{CanStop, DebugBundle, HostCommand, OnlineCommand, Verify, Wait};
 use crate::cli::terminal::complain;
 
@@ -36,7 +36,7 @@ enum Command {
     Debug(DebugBundle),
     Backups(Backups),
     #[command(flatten)]
-    Offline(OfflineCommand),
+    Offline(WithConfig<OfflineCommand>),
     /// Print a script that completes these commands in a shell.
     ///
     /// For bash: `source <(raftctl completions bash)`
@@ -82,7 +82,9 @@ impl Raftctl {
             Command::Verify(command) => command.run(),
             Command::Debug(command) => command.run(),
             Command::Backups(command) => command.run(),
-            Command::Offline(command) => command.run(|_| None),
+            Command::Offline(WithConfig { command, config }) => {
+                command.run_with_config(config.as_deref(), name, |_| None)
+            }
             Command::Completions { shell } => {
                 generate(shell, &mut Self::command(), name, &mut stdout());
                 Ok(())

@@ -29,7 +29,7 @@ use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{progress, say_json, say_text};
-use raft_backends::{OpenError, StoreConfig, StoreKind};
+use raft_backends::{OpenError, StoreConfig, StoreKind, StoreSettings};
 
 /// The directory, and what to show.
 #[derive(Clone, Debug, Args)]
@@ -62,6 +62,14 @@ pub struct InspectOptions {
 /// [`Failure`] if a node has the directory open, there is no store, or data is corrupt. The report about the
 /// intact data is printed all the same.
 pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Failure> {
+    run_on(options, &StoreSettings::default(), describe)
+}
+
+pub(super) fn run_on(
+    options: &InspectOptions,
+    settings: &StoreSettings,
+    describe: DescribeCommand,
+) -> Result<(), Failure> {
     let directory = &options.directory;
     #[cfg(feature = "client")]
     if StoreConfig::detect(directory).is_none() && cluster_backup::is_at(directory) {
@@ -81,8 +89,10 @@ pub fn run(options: &InspectOptions, describe: DescribeCommand) -> Result<(), Fa
     }
 
     hosted::reject_unknown_store(directory)?;
-    let named = options.store.map(|kind| StoreConfig::new(kind, directory));
-    let Some(store) = named.or_else(|| StoreConfig::detect(directory)) else {
+    let named = options
+        .store
+        .map(|kind| settings.named(kind.into(), directory));
+    let Some(store) = named.or_else(|| settings.detect(directory)) else {
         return Err(Failure::new(format!(
             "{} holds no store: name the directory that a node's configuration names, or a backup file",
             directory.display()

@@ -8,7 +8,6 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 
 use indicatif::ProgressBar;
-use raft_backends::StoreConfig;
 use raft_core::Identity;
 use raft_core::internal::stores::copy_replica_with_progress;
 use raft_core::migrate::{MigrateError, MigrationPaths, MigrationReport, Progress, Stage, migrate};
@@ -47,7 +46,7 @@ pub(super) fn run(migration: &Migration) -> Result<MigrationReport, Failure> {
     }
 
     // This compares the tickets of both stores. It also completes a migration that 0.1.4 has begun, which had no other marks.
-    let target = StoreConfig::named(migration.store, &migration.to);
+    let target = migration.new_store_in(&migration.to);
     let mut target = migration.attempt(target.open())?;
     let paths = MigrationPaths {
         from: &migration.source.directory.display().to_string(),

@@ -16,20 +16,20 @@ use self::procedure::Migration;
 use super::hosted::reject_unknown_store;
 use crate::cli::failure::{Failure, OrFail};
 use crate::cli::terminal::{say, say_json};
-use raft_backends::{StoreConfig, StoreName};
+use raft_backends::{StoreConfig, StoreName, StoreSettings};
 
 /// The data to move, and its new place.
 #[derive(Clone, Debug, Args)]
 pub struct MigrateOptions {
     /// The directory of the node or host. It must be stopped, and cannot be started there again.
     #[arg(long)]
-    from: PathBuf,
+    pub(super) from: PathBuf,
     /// The directory to move to. It must be new, or belong to an attempt that was interrupted.
     #[arg(long)]
     to: PathBuf,
     /// The new store backend.
     #[arg(long)]
-    to_store: StoreName,
+    pub(super) to_store: StoreName,
     /// Only check the directories and the groups.
     #[arg(long)]
     dry_run: bool,
@@ -59,6 +59,10 @@ struct Report {
 /// # Errors
 /// [`Failure`], with the remedy. It is always safe to repeat the move.
 pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
+    run_on(options, &StoreSettings::default())
+}
+
+pub(super) fn run_on(options: &MigrateOptions, settings: &StoreSettings) -> Result<(), Failure> {
     let absolute = |path: &Path| {
         let named = || format!("cannot use {}", path.display());
         std::path::absolute(path).or_fail(named)
@@ -71,7 +75,7 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
             "--from and --to are the same directory: move into a new one, and rename it afterwards";
         return Err(Failure::new(text));
     }
-    let target = StoreConfig::named(options.to_store, &to);
+    let target = settings.named(options.to_store, &to);
     if !target.is_durable() {
         return Err(Failure::new(
             "a store in memory is gone with its process: move to a durable one",
@@ -81,7 +85,7 @@ pub fn run(options: &MigrateOptions) -> Result<(), Failure> {
         reject_unknown_store(directory)?;
     }
 
-    let Some(source) = StoreConfig::detect(&from) else {
+    let Some(source) = settings.detect(&from) else {
         return Err(Failure::new(format!(
             "{} holds no store: name the directory that the node's configuration names",
             from.display()

@@ -15,7 +15,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use raft_backends::{StoreConfig, StoreName};
+use raft_backends::{StoreConfig, StoreName, StoreSettings};
 use raft_core::internal::stores::UNFINISHED_FILE;
 use raft_core::store::create_directory;
 
@@ -44,6 +44,11 @@ impl Migration {
         source.directory = resolve(&source.directory)?;
         let to = resolve(to)?;
         Ok(Self { source, to, store })
+    }
+
+    /// The new store, with its section of the node's file.
+    pub(super) fn new_store_in(&self, directory: &Path) -> StoreConfig {
+        StoreSettings::of(&self.source).named(self.store, directory)
     }
 
     /// Names the migration in the error of one of its steps.
@@ -82,7 +87,7 @@ impl Migration {
         self.attempt(create_directory(&self.to))?;
         self.attempt(files::mark(&self.to, UNFINISHED_FILE, from))?;
 
-        let staging = StoreConfig::named(self.store, self.to.join(STAGING));
+        let staging = self.new_store_in(&self.to.join(STAGING));
         if StoreConfig::detect(&staging.directory).is_some_and(|it| it.name() != self.store) {
             // The operator has corrected --to-store.
             self.attempt(fs::remove_dir_all(&staging.directory))?;

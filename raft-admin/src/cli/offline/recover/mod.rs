@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use raft_backends::{StoreConfig, StoreName};
+use raft_backends::{StoreConfig, StoreName, StoreSettings};
 use raft_core::address::AddressForm;
 use raft_core::id::{GroupId, LogIndex, NodeId};
 use raft_core::membership::Membership;
@@ -24,6 +24,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::many::{ManyOptions, Recovery};
+use super::config_option;
 use super::find_group;
 use super::hosted;
 use super::hosted_salvage::Survivor;
@@ -39,7 +40,7 @@ use crate::printable;
 #[command(arg = dry_run::instead_of_yes().conflicts_with("write_survey"))]
 pub struct RecoverOptions {
     /// The directory of the node or host that survived. It must be stopped.
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     /// In the directory of a host: the id or the name of the group to recover. The other groups stay as they are, unless the
     /// host's store is corrupt: that is rebuilt first, as by `self_repair`.
     #[arg(long)]
@@ -74,7 +75,7 @@ pub struct RecoverOptions {
     node: Option<u64>,
     /// With --follow and an empty directory: the store of the new node, as in its configuration.
     #[arg(long, requires = "follow")]
-    store: Option<StoreName>,
+    pub(super) store: Option<StoreName>,
     /// The node had stopped to protect its data, and the cause is fixed: let it start again on its current
     /// data.
     #[arg(long, conflicts_with_all = ["membership", "new_disks", "follow"])]
@@ -99,6 +100,10 @@ pub struct RecoverOptions {
 /// # Errors
 /// [`Failure`] if the stores or the files cannot be used, or do not belong together.
 pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
+    run_on(options, &StoreSettings::default())
+}
+
+pub(super) fn run_on(options: &RecoverOptions, settings: &StoreSettings) -> Result<(), Failure> {
     if Remains::is_set_aside(&options.directory) {
         return Err(Failure::new(format!(
             "{} was set aside by a rebuild: name the node's directory around it, and it is read too",
@@ -107,7 +112,10 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     }
     hosted::reject_unknown_store(&options.directory)?;
 
-    match StoreConfig::detect(&options.directory).filter(StoreConfig::is_of_host) {
+    match settings
+        .detect(&options.directory)
+        .filter(StoreConfig::is_of_host)
+    {
         Some(store) if options.many.is_given() => {
             let recovery = Recovery {
                 options: &options.many,
@@ -134,9 +142,9 @@ pub fn run(options: &RecoverOptions) -> Result<(), Failure> {
     }
 
     if let Some(path) = &options.follow {
-        return follow_plan(options, &read(path)?);
+        return follow_plan(options, settings, &read(path)?);
     }
-    let Some(store) = StoreConfig::detect(&options.directory) else {
+    let Some(store) = settings.detect(&options.directory) else {
         let directory = options.directory.display();
         return Err(Failure::new(format!(
             "{directory} holds no store: there is nothing to recover"
@@ -275,7 +283,7 @@ fn on_host(options: &RecoverOptions, store: &StoreConfig) -> Result<(), Failure>
     print(&plan, joined.as_ref(), options.json)?;
     told(
         options.json,
-        &next_steps_on_hosts(&plan, &survivor.name(), &file),
+        &next_steps_on_hosts(&plan, &survivor.name(), &file, store),
     )
 }
 
@@ -325,8 +333,13 @@ fn joined_log(options: &RecoverOptions, store: &StoreConfig) -> Result<Option<Jo
     if options.from.is_empty() && !salvage::has_lost_data(store)? {
         return Ok(None);
     }
-    let own = salvage::read_with_set_aside(&store.directory)?;
-    salvage::join(own, &options.from).map(Some)
+    join_directories(options, store).map(Some)
+}
+
+fn join_directories(options: &RecoverOptions, store: &StoreConfig) -> Result<JoinedLog, Failure> {
+    let settings = StoreSettings::of(store);
+    let own = salvage::read_with_set_aside(&store.directory, &settings)?;
+    salvage::join(own, &options.from, &settings)
 }
 
 /// Opens the node's stores, with the joined log in them. A corrupt store is set aside first.
@@ -340,8 +353,7 @@ fn open_joined(
         joined.close_own_store();
         let rebuilt = store.rebuild("a recovery has found the store corrupt");
         drop(rebuilt.map_err(|error| Failure::of(&error))?);
-        let own = salvage::read_with_set_aside(&store.directory)?;
-        *joined = salvage::join(own, &options.from)?;
+        *joined = join_directories(options, store)?;
         check_complete(options, joined)?;
     }
     let mut stores = open(store)?;
@@ -367,7 +379,7 @@ fn carry_out(
     let name = format!("recovery-{}.json", plan.epoch);
     let file = force(options, &mut stores, &plan, &name)?;
     print(&plan, joined.as_ref(), options.json)?;
-    told(options.json, &next_steps(&plan, &file, store.name()))
+    told(options.json, &next_steps(&plan, &file, store))
 }
 
 /// Carries out a plan, and returns its file. By default that is beside the directory, which belongs to the store.
@@ -399,7 +411,9 @@ fn not_recovered() -> String {
 }
 
 /// The next steps for the operator, each with its command.
-fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreName) -> String {
+fn next_steps(plan: &RecoveryPlan, file: &Path, store: &StoreConfig) -> String {
+    let config = config_option::for_other_node(store);
+    let store = store.name();
     let own = plan.found.identity.node;
     let epoch = plan.epoch;
     let mut steps = format!("done: node {own} begins recovery epoch {epoch}. Next:\n");
@@ -413,7 +427,7 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreName) -> String {
     let others = plan.membership.members().iter();
     for (node, member) in others.filter(|(node, _)| **node != own) {
         step(format!(
-            "on node {node} ({}): {} recover ITS-DIRECTORY --follow {} --yes",
+            "on node {node} ({}): {} recover ITS-DIRECTORY{config} --follow {} --yes",
             member.address,
             program(),
             file.display()
@@ -421,7 +435,7 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreName) -> String {
     }
     step("start every member".into());
     step(format!(
-        "before a node is added later, also with an old number and an empty directory: {} recover ITS-DIRECTORY \
+        "before a node is added later, also with an old number and an empty directory: {} recover ITS-DIRECTORY{config} \
          --follow {} --node NUMBER --store {store} --yes",
         program(),
         file.display()
@@ -432,7 +446,13 @@ fn next_steps(plan: &RecoveryPlan, file: &Path, store: StoreName) -> String {
 
 /// As [`next_steps`], for a group of hosts. The commands have its id, because a stopped host cannot know whether the name has
 /// gone to a newer group.
-fn next_steps_on_hosts(plan: &RecoveryPlan, name: &GroupRef, file: &Path) -> String {
+fn next_steps_on_hosts(
+    plan: &RecoveryPlan,
+    name: &GroupRef,
+    file: &Path,
+    store: &StoreConfig,
+) -> String {
+    let config = config_option::for_other_node(store);
     let identity = plan.found.identity;
     let program = program();
     let own = identity.node;
@@ -457,7 +477,7 @@ fn next_steps_on_hosts(plan: &RecoveryPlan, name: &GroupRef, file: &Path) -> Str
     let others = plan.membership.members().iter();
     for (node, member) in others.filter(|(node, _)| **node != own && old.contains(**node)) {
         steps.push(format!(
-            "on host {node} ({}), stopped: {program} recover ITS-DIRECTORY --follow {} --yes",
+            "on host {node} ({}), stopped: {program} recover ITS-DIRECTORY{config} --follow {} --yes",
             member.address,
             file.display()
         ));
@@ -499,11 +519,15 @@ fn json(plan: &RecoveryPlan, joined: Option<&JoinedLog>) -> Result<Vec<u8>, Fail
     json.map(|json| [json.as_slice(), b"\n"].concat())
 }
 
-fn follow_plan(options: &RecoverOptions, plan: &RecoveryPlan) -> Result<(), Failure> {
+fn follow_plan(
+    options: &RecoverOptions,
+    settings: &StoreSettings,
+    plan: &RecoveryPlan,
+) -> Result<(), Failure> {
     let named = options
         .store
-        .map(|name| StoreConfig::named(name, &options.directory));
-    let store = match (StoreConfig::detect(&options.directory), named) {
+        .map(|name| settings.named(name, &options.directory));
+    let store = match (settings.detect(&options.directory), named) {
         (Some(there), _) => there,
         (None, Some(named)) if named.is_durable() => named,
         (None, _) => {
