@@ -1,4 +1,7 @@
 # docker build -f raft-kv/deploy/Dockerfile -t kv .
+#
+# start-node.sh lists the container's variables. For your own program, copy both files, put its package and name into the
+# lines that build and copy kv, and set PROGRAM.
 FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -14,4 +17,5 @@ COPY raft-kv/deploy/start-node.sh /usr/local/bin/start-node
 # A new volume gets the owner of this directory.
 RUN install -d -o 1000 /data
 USER 1000
+ENV PROGRAM=kv
 CMD ["start-node"]

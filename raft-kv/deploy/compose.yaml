@@ -11,6 +11,7 @@ x-node: &node
     NODES: kv-1 kv-2 kv-3
     OPERATORS: ann
     TOKEN: "${TOKEN:-}" # TOKEN=... docker compose up: for the dashboard at https://127.0.0.1:8001/raft
+    WRITE_TOKEN: "${WRITE_TOKEN:-}" # For the application.
 services:
   kv-1:
     <<: *node

@@ -5,7 +5,9 @@
 #   kubectl apply -f raft-kv/deploy/kubernetes.yaml
 # Clients verify the name of the Service kv-client, so replace `default` with your namespace.
 # More nodes join by themselves: put their certificates (--node 4,5, with the same --host) into the secret, and scale the
-# set to 5. Before you scale it down, remove its last nodes: raftctl remove 5
+# set to 5. Before you scale it down, remove its last nodes: raftctl remove 5 (for hosts: raftctl hosts remove 5)
+# Afterwards delete their claims, or a later pod starts on the data of a removed node: kubectl delete pvc data-kv-4
+# Do not leave that to a retention policy of the set, which would erase all data at zero replicas.
 apiVersion: v1
 kind: Service
 metadata: { name: kv }
@@ -44,8 +46,13 @@ spec:
   template:
     metadata: { labels: { app: kv } }
     spec:
-      terminationGracePeriodSeconds: 30
-      securityContext: { fsGroup: 1000 }
+      terminationGracePeriodSeconds: 35 # Includes preStop.
+      # With the container's context, this meets the Pod Security level `restricted`.
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        fsGroup: 1000
+        seccompProfile: { type: RuntimeDefault }
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -63,12 +70,21 @@ spec:
           image: kv
           # An image without a tag would always be pulled, so one that was loaded into the cluster would not start.
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
+          # The node keeps serving until the Service has stopped sending it new connections.
+          lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }
           env:
             - { name: CLUSTER, value: orders }
             - { name: NODES, value: kv-0.kv kv-1.kv kv-2.kv }
             - { name: OPERATORS, value: ann }
             # For the dashboard of each node: kubectl create secret generic kv-token --from-literal=token=...
             - { name: TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: token, optional: true } } }
+            # For the application: add --from-literal=write-token=...
+            - { name: WRITE_TOKEN, valueFrom: { secretKeyRef: { name: kv-token, key: write-token, optional: true } } }
+            # Only for hosts. Check that your cluster copies this label from the machine to the pod.
+            # - { name: ZONE, valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
           ports:
             - { name: raft, containerPort: 7001 }
             - { name: http, containerPort: 8001 }

@@ -1,24 +1,40 @@
 #!/bin/sh
 # Starts one node of a cluster in a container. All nodes have the same settings; each finds itself by its name.
 #
-#   CLUSTER   the name of the cluster
-#   NODES     the host names of the initial members, in their order: "kv-0.kv kv-1.kv kv-2.kv". Never change them. A node
-#             with a later number in its name joins these: kv-3 is node 4
-#   NAME      the host name of this node (default: hostname)
-#   CERTS     the directory with authority.pem, node-1.pem, node-1.key, node-2.pem ... (default: /certs)
-#   DATA      the directory of this node's data, which must outlive the container (default: /data)
-#   LISTEN    the address to listen on (default: 0.0.0.0)
-#   OPERATORS the clients that may make changes, by the names in their certificates: "ann, ben"
-#   TOKEN     a secret with the same permission, for browsers and other clients without a certificate
-#   READ_TOKEN  a secret with read permission, for instance for Prometheus
+#   PROGRAM      the program to run (default: kv). Its file, or the first word of its --version, has the name of its service
+#   CLUSTER      the name of the cluster
+#   NODES        the host names of the initial members, in their order: "kv-0.kv kv-1.kv kv-2.kv". Never change them. A node
+#                with a later number in its name joins these: kv-3 is node 4
+#   NAME         the host name of this node (default: hostname)
+#   ZONE         the zone of this host, only for a program with many groups
+#   CERTS        the directory with authority.pem, node-1.pem, node-1.key, node-2.pem ... (default: /certs)
+#   DATA         the directory of this node's data, which must outlive the container (default: /data)
+#   LISTEN       the address to listen on (default: 0.0.0.0)
+#   OPERATORS    the clients that may change the cluster, by the names in their certificates: "ann, ben"
+#   TOKEN        a secret with the same permission, for browsers and other clients without a certificate
+#   WRITE_TOKEN  a secret with write permission, for the application
+#   READ_TOKEN   a secret with read permission, for instance for Prometheus
 #
-# Variables such as KV__RAFT__TUNING__ELECTION_TIMEOUT set any other key.
+# Variables such as KV__RAFT__TUNING__ELECTION_TIMEOUT set any other key. They begin with the name of the service.
 set -euf
 : "${CLUSTER:?}" "${NODES:?}"
 
-# Prints a text as a TOML string. kv rejects a line break within it.
+# Prints a text as a TOML string. The node rejects a line break within it.
 quote() { printf '"%s"' "$(printf '%s\n' "$1" | sed 's/[\\"]/\\&/g')"; }
 
+# Sets the key $1 of [access], unless the token $2 is empty. Tokens stay out of the file, and so out of the volume.
+export_token() {
+  [ -n "$2" ] || return 0
+  # The variable begins with the name of the service. Service::run prints that before the version.
+  version="$("$program" --version 2>/dev/null)" ||
+    printf 'warning: %s has no --version, so %s works only if its service has the same name\n' "$program" "$1" >&2
+  for service in "${program##*/}" "${version%% *}"; do
+    prefix="$(printf '%s' "$service" | tr -c '[:alnum:]' _ | tr '[:lower:]' '[:upper:]')"
+    case "$prefix" in [[:upper:]]*) export "${prefix}__ACCESS__$1=$2" ;; esac
+  done
+}
+
+program="${PROGRAM:-kv}"
 name="${NAME:-$(hostname)}" certs="${CERTS:-/certs}" data="${DATA:-/data}" listen="${LISTEN:-0.0.0.0}"
 id=0 number=0 peers='' members='' operators=''
 for node in $NODES; do
@@ -46,9 +62,13 @@ fi
 for operator in $(printf '%s' "${OPERATORS:-}" | tr ",\"'" '   '); do
   operators="$operators$(quote "$operator"), "
 done
-# The tokens stay out of the file, and so out of the volume.
-[ -z "${TOKEN:-}" ] || export KV__ACCESS__OPERATE_TOKEN="$TOKEN"
-[ -z "${READ_TOKEN:-}" ] || export KV__ACCESS__READ_TOKEN="$READ_TOKEN"
+zone=
+[ -z "${ZONE:-}" ] || zone="placement.zone = $(quote "$ZONE")"
+
+export_token OPERATE_TOKEN "${TOKEN:-}"
+export_token WRITE_TOKEN "${WRITE_TOKEN:-}"
+export_token READ_TOKEN "${READ_TOKEN:-}"
+
 umask 077
 mkdir -p -- "$data"
 cat >"$data/node.toml" <<END
@@ -57,6 +77,7 @@ id = $id
 http = $(quote "$listen:8001")
 https = true
 $join
+$zone
 
 [access]
 operators = [$operators]
@@ -71,4 +92,4 @@ key = $(quote "$certs/node-$id.key")
 authorities = $(quote "$certs/authority.pem")
 $peers
 END
-exec kv serve --config "$data/node.toml"
+exec "$program" serve --config "$data/node.toml"

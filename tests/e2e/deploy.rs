@@ -18,6 +18,8 @@ const NODES: [&str; 3] = ["127.0.71.1", "127.0.71.2", "127.0.71.3"];
 const FOURTH: &str = "127.0.71.4";
 /// The address of a node that is a cluster of its own.
 const ALONE: &str = "127.0.71.5";
+/// The same for a host.
+const HOST: &str = "127.0.71.6";
 
 /// Starts a container.
 fn start(place: &Path, name: &str) -> Killed {
@@ -71,7 +73,7 @@ fn containers_form_a_cluster_and_come_back_without_their_disk() {
 fn pods_are_numbered_from_zero_and_later_ones_join() {
     let place = tempfile::tempdir().unwrap();
     let script = std::fs::read_to_string(SCRIPT).unwrap();
-    let (script, _) = script.split_once("exec kv serve").unwrap();
+    let (script, _) = script.split_once("\nexec ").unwrap();
     for (pod, id, joins) in [("kv-0", 1, false), ("kv-2", 3, false), ("kv-3", 4, true)] {
         let written = Command::new("sh")
             .args(["-c", script])
@@ -89,8 +91,8 @@ fn pods_are_numbered_from_zero_and_later_ones_join() {
 fn settings_reach_the_node_as_text() {
     let place = tempfile::tempdir().unwrap();
     let script = std::fs::read_to_string(SCRIPT).unwrap();
-    let (script, _) = script.split_once("exec kv serve").unwrap();
-    let script = format!("{script}printenv KV__ACCESS__OPERATE_TOKEN");
+    let (script, _) = script.split_once("\nexec ").unwrap();
+    let script = format!("{script}\nprintenv KV__ACCESS__OPERATE_TOKEN");
     let text = r#"a" \n $HOME `b` #"#;
     let data = place.path().join(text);
 
@@ -116,6 +118,43 @@ fn settings_reach_the_node_as_text() {
         assert_eq!(config.raft.directory, data.join("node"));
         assert_eq!(config.access.operators, ["ann", "*"]);
         assert!(!file.contains("secret"), "{file}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn a_different_program_gets_its_tokens_and_its_zone_whatever_its_file_is_called() {
+    let place = tempfile::tempdir().unwrap();
+    let place = place.path();
+    let certs = format!("kv certs --cluster orders --node 1 --directory certs --host {HOST}");
+    succeeds(&bash(place, &certs).output().unwrap());
+    let program = place.join("server");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_tenants"), &program).unwrap();
+
+    let mut command = bash(place, &format!("exec sh '{SCRIPT}'"));
+    command
+        .envs([("CLUSTER", "orders"), ("ZONE", "rack-7")])
+        .envs(["NODES", "NAME", "LISTEN"].map(|name| (name, HOST)))
+        .env("TOKEN", "secret-of-the-operator")
+        .env("WRITE_TOKEN", "secret-of-the-writer")
+        .env("READ_TOKEN", "secret-of-the-reader")
+        .env("PROGRAM", program)
+        .env("CERTS", place.join("certs"))
+        .env("DATA", place.join("data"));
+    let _host = Killed(command.spawn().unwrap());
+
+    for (client, method, path, expected) in [
+        ("operator", "GET", "raft/hosts", "rack-7"),
+        ("reader", "PUT", "tenants/acme", "status 403"),
+        ("writer", "PUT", "tenants/acme", "status 20"),
+    ] {
+        let request = format!(
+            "curl -sS -w 'status %{{http_code}}' --noproxy '*' --cacert certs/authority.pem -X {method} \
+             -H 'Authorization: Bearer secret-of-the-{client}' https://{HOST}:8001/{path}"
+        );
+        let mut request = bash(place, &request);
+        let printed = || String::from_utf8(request.output().unwrap().stdout).unwrap();
+        repeat(printed, |text| text.contains(expected));
     }
 }
 
@@ -208,4 +247,30 @@ fn the_systemd_unit_may_write_to_the_backup_directory_of_the_manual() {
     let directory = names_after(manual, "directory = ")[0].trim_matches('"');
     let unit = include_str!("../../raft-kv/deploy/kv.service");
     assert_eq!(names_after(unit, "\nReadWritePaths=-"), [directory]);
+}
+
+#[test]
+fn the_systemd_unit_hides_the_data_from_other_users() {
+    let unit = include_str!("../../raft-kv/deploy/kv.service");
+    assert_eq!(names_after(unit, "\nStateDirectoryMode="), ["0700"]);
+    assert_eq!(names_after(unit, "\nUMask="), ["0077"]);
+}
+
+#[test]
+fn a_restricted_namespace_admits_the_pods() {
+    for setting in [
+        "runAsNonRoot: true",
+        "seccompProfile: { type: RuntimeDefault }",
+        "allowPrivilegeEscalation: false",
+        "capabilities: { drop: [ALL] }",
+    ] {
+        let mut lines = KUBERNETES.lines();
+        assert!(lines.any(|line| line.trim() == setting), "{setting}");
+    }
+}
+
+#[test]
+fn a_pod_that_ends_serves_a_while_longer_and_keeps_its_volume() {
+    assert!(KUBERNETES.contains("preStop: { exec: { command: [sleep, "));
+    assert!(!KUBERNETES.contains("persistentVolumeClaimRetentionPolicy"));
 }
