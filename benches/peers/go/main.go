@@ -5,7 +5,7 @@
 // measurement begins and one when it ends, so that `bench` can sample the machine's counters, and then the result
 // as JSON.
 //
-// It also measures the puts of the servers `kv` and etcd with Go's ordinary clients. Those nodes are separate processes.
+// It also measures the puts and gets of the servers `kv` and etcd with Go's ordinary clients. Those nodes are separate processes.
 package main
 
 import (
@@ -28,6 +28,10 @@ type options struct {
 	time      time.Duration
 	// program is the server of the peers kv and etcd.
 	program string
+	// gets replaces the puts to a server by linearizable reads.
+	gets bool
+	// http2 makes the clients of kv share a connection.
+	http2 bool
 	// groups is zero for the writes to a single group.
 	groups          uint64
 	electionTimeout time.Duration
@@ -60,6 +64,8 @@ func run() error {
 	var o options
 	peer := flag.String("peer", "", "a library, hashicorp-raft or dragonboat, or a server, kv or etcd")
 	flag.StringVar(&o.program, "program", "", "the program of a server")
+	flag.BoolVar(&o.gets, "gets", false, "measure the linearizable reads of a server, and not its puts")
+	flag.BoolVar(&o.http2, "http2", false, "share an HTTP/2 connection to kv, which needs its feature grpc")
 	flag.IntVar(&o.nodes, "nodes", 3, "the number of nodes")
 	flag.IntVar(&o.writers, "writers", 1, "the number of closed-loop writers")
 	flag.IntVar(&o.payload, "payload", 256, "the size of a write, in bytes")
@@ -79,6 +85,10 @@ func run() error {
 		return errors.New("-directory is missing: name an empty directory")
 	case o.nodes < 1 || o.writers < 1 || o.payload < 0 || o.time <= 0:
 		return errors.New("-nodes, -writers and -millis must be positive, and -payload must not be negative")
+	case o.gets && *peer != "kv" && *peer != "etcd":
+		return errors.New("only kv and etcd have -gets")
+	case o.http2 && *peer != "kv":
+		return errors.New("only kv has -http2")
 	case o.groups > 0 && *peer != "dragonboat":
 		return errors.New("only dragonboat has -groups")
 	case o.groups > 0:

@@ -34,21 +34,32 @@ var (
 	leaderMetric = regexp.MustCompile(`(?m)^(raft|etcd_server)_is_leader(\{.*\})? 1$`)
 )
 
-// startKV writes to the service `kv` through net/http, with a connection for each writer.
+// startKV calls the service `kv` through net/http. With HTTP/1.1, each writer has its own connection.
 func startKV(o options) (writeFunc, error) {
 	leader, err := startServers(o, kvArguments, "/raft/metrics")
 	if err != nil {
 		return nil, err
 	}
 
-	client := http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: o.writers}, Timeout: writeDeadline}
-	return func(value []byte) error {
+	transport := &http.Transport{MaxIdleConnsPerHost: o.writers}
+	if o.http2 {
+		transport.Protocols = new(http.Protocols)
+		transport.Protocols.SetUnencryptedHTTP2(true)
+	}
+	client := http.Client{Transport: transport, Timeout: writeDeadline}
+
+	put := func(value []byte) error {
 		_, err := call(&client, http.MethodPut, "http://"+leader.client+"/kv/"+nextKey(), value)
 		return err
-	}, nil
+	}
+	get := func([]byte) error {
+		_, err := call(&client, http.MethodGet, "http://"+leader.client+"/kv/"+nextKey(), nil)
+		return err
+	}
+	return prepare(o, put, get)
 }
 
-// startEtcd writes to etcd through its own client library, whose writers share one connection.
+// startEtcd calls etcd through its own client library, whose writers share one connection.
 func startEtcd(o options) (writeFunc, error) {
 	leader, err := startServers(o, etcdArguments, "/metrics")
 	if err != nil {
@@ -59,12 +70,35 @@ func startEtcd(o options) (writeFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(value []byte) error {
+
+	put := func(value []byte) error {
 		deadline, cancel := context.WithTimeout(context.Background(), writeDeadline)
 		defer cancel()
 		_, err := client.Put(deadline, nextKey(), string(value))
 		return err
-	}, nil
+	}
+	get := func([]byte) error {
+		deadline, cancel := context.WithTimeout(context.Background(), writeDeadline)
+		defer cancel()
+		_, err := client.Get(deadline, nextKey())
+		return err
+	}
+	return prepare(o, put, get)
+}
+
+// prepare returns the call to measure. Its puts open the connection that the writers share, and create the keys to read.
+func prepare(o options, put, get writeFunc) (writeFunc, error) {
+	value := make([]byte, o.payload)
+	if !o.gets {
+		return put, put(value)
+	}
+
+	for range keyCount {
+		if err := put(value); err != nil {
+			return nil, err
+		}
+	}
+	return get, nil
 }
 
 func kvArguments(o options, own member, all []member) ([]string, error) {
