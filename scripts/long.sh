@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits years rolling cluster s3 complete loom seeds mutations mutants coverage simulation directory fuzz)
+steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits years rolling cluster s3 grpcio complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -27,6 +27,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
   cluster      300 tenants under load: 3, 9 and 6 hosts; a zone, the directory and all machines are lost
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
+  grpcio       Python's gRPC client calls a tonic service on the only port of a node
   complete     every test with all features and without sampling: every disk fault, every flipped byte
   loom         the interleavings of the sequence lock behind published reads
   seeds        random scenarios, property tests and kills, with the seeds of today
@@ -130,6 +131,13 @@ step_s3() {
   need_nextest
   scripts/with-s3.sh cargo nextest run --profile long "${everything[@]}" --run-ignored all \
     -E 'test(/^scheduled_backups::s3_server::/)'
+}
+
+step_grpcio() {
+  export PYTHON="${PYTHON:-/usr/bin/python3}"
+  "$PYTHON" -c 'import grpc' 2>/dev/null || apt_install python3-grpcio ||
+    fail "grpcio is missing: set PYTHON to an interpreter that has it (Debian: apt-get install python3-grpcio)"
+  run_tests --run-ignored all -E 'test(/grpc_calls::grpcio_/)'
 }
 
 step_complete() {

@@ -119,6 +119,30 @@ impl<'a> TomlDocument<'a> {
         }
     }
 
+    /// Gives the key at `path` the value at `source`, if its table exists and lacks it.
+    #[doc(hidden)]
+    pub fn default_to(&mut self, path: &[&str], source: &[&str]) {
+        if let Some((key, parents)) = path.split_last()
+            && let Some((source_key, source_parents)) = source.split_last()
+            && let Some(value) = self
+                .table_at(source_parents)
+                .and_then(|it| it.get(*source_key).cloned())
+            && let Some(table) = self.table_at(parents)
+        {
+            let key = Spanned::new(value.span(), (*key).to_owned().into());
+            table.entry(key).or_insert(value);
+        }
+    }
+
+    fn table_at(&mut self, path: &[&str]) -> Option<&mut DeTable<'a>> {
+        path.iter().try_fold(&mut self.root, |table, key| {
+            match table.get_mut(*key)?.get_mut() {
+                DeValue::Table(inner) => Some(inner),
+                _ => None,
+            }
+        })
+    }
+
     /// Removes a top-level key and reads it. `None` if it is missing.
     ///
     /// # Errors

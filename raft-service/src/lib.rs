@@ -79,8 +79,9 @@
 //!
 //! # Features
 //!
-//! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic` and `tcp`. The
-//! defaults are `wal`, `tls` and `tcp`. The feature `certs` adds the command `certs`.
+//! Each backend is compiled by the feature of its name: `wal`, `redb` and `rocksdb`; `tls`, `quic`, `grpc` and `tcp`. The
+//! defaults are `wal`, `tls` and `tcp`. The feature `certs` adds the command `certs`. With `grpc`, the port also takes HTTP/2,
+//! so the routes may include tonic services.
 
 mod app;
 pub mod backends;

@@ -242,7 +242,7 @@ impl<A> Service<A> {
     }
 
     /// Sets the permission that a request to your routes needs. `None` lets anybody make the request. By default the safe
-    /// methods, such as `GET`, need [`Right::Read`], and all others [`Right::Write`].
+    /// methods, such as `GET`, need [`Right::Read`], and all others [`Right::Write`]. Every gRPC call is a `POST` to `/SERVICE/METHOD`.
     pub fn permission(
         mut self,
         needed: impl Fn(&Request) -> Option<Right> + Send + Sync + 'static,
@@ -381,16 +381,6 @@ impl Parts {
     /// Whether the log survives a restart. A store of the application is assumed to.
     pub(crate) fn is_durable(&self, config: &ServiceConfig) -> bool {
         !self.has_configured_store() || config.raft.store_config().is_durable()
-    }
-
-    pub(crate) fn bind_transport(
-        &self,
-        config: &ServiceConfig,
-    ) -> Result<Box<dyn Transport>, Failure> {
-        match &self.transport {
-            Some(bind) => bind(config),
-            None => (config.backends().bind_transport()).map_err(|error| Failure::of(&error)),
-        }
     }
 }
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
-use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, EXPECT};
+use axum::http::{StatusCode, Version};
 use axum::response::{IntoResponse as _, Response};
 use axum::{BoxError, Router};
 use bytes::Bytes;
@@ -95,12 +95,14 @@ fn with_timeout(
 async fn meter(mut router: Router, request: Request, buffers: Buffers) -> Response {
     let exceeded = Arc::new(OnceLock::new());
     let is_sending = !request.headers().contains_key(EXPECT);
+    let can_reset = request.version() == Version::HTTP_2;
     let request = request.map(|body| {
         Body::from_stream(Metered {
             parts: Some(body.into_data_stream()),
             buffers: buffers.clone(),
             exceeded: Arc::clone(&exceeded),
             is_sending,
+            can_reset,
         })
     });
     let Ok(mut response) = router.call(request).await;
@@ -125,6 +127,8 @@ struct Metered {
     exceeded: Arc<OnceLock<Problem>>,
     /// False while the client waits for `100 Continue`.
     is_sending: bool,
+    /// Whether the client can be told to stop sending, without the loss of its connection.
+    can_reset: bool,
 }
 
 impl Metered {
@@ -167,7 +171,10 @@ impl Drop for Metered {
     /// Discards the rest of a rejected body for a while. If the connection were closed, a client that is still sending
     /// would get a broken pipe instead of the response.
     fn drop(&mut self) {
-        if let Some(mut parts) = self.parts.take().filter(|_| self.is_sending)
+        if let Some(mut parts) = self
+            .parts
+            .take()
+            .filter(|_| self.is_sending && !self.can_reset)
             && let Ok(runtime) = Handle::try_current()
         {
             let discard = async move { while let Some(Ok(_)) = parts.next().await {} };
@@ -181,7 +188,7 @@ fn is_timeout(error: &(dyn Error + 'static)) -> bool {
     causes.any(|cause| cause.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::TimedOut))
 }
 
-fn paused() -> Problem {
+pub(super) fn paused() -> Problem {
     let text = "the request body paused for longer than idle_timeout: send the request again";
     Problem::new(StatusCode::REQUEST_TIMEOUT, "unavailable", &text)
 }

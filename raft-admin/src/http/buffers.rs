@@ -76,7 +76,7 @@ impl Buffers {
             return Ok(bytes.into());
         };
         bytes.shrink_to_fit();
-        account.grow(bytes.len() + OVERHEAD_BYTES)?;
+        account.resize(|usage| usage.held += bytes.len() + OVERHEAD_BYTES)?;
         let account = Arc::clone(account);
         Ok(Bytes::from_owner(Held { bytes, account }))
     }
@@ -88,6 +88,15 @@ impl Buffers {
         }
     }
 
+    /// Counts a buffer of the handler with this many bytes of the body, in place of its previous one.
+    #[cfg(feature = "http2")]
+    pub(super) fn count_copy(&self, bytes: usize) -> Result<(), Problem> {
+        match &self.0 {
+            Some(account) => account.resize(|usage| usage.copied = bytes),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn release_body(&self) {
         if let Some(account) = &self.0 {
             account.shrink(|usage| usage.copied = 0);
@@ -96,20 +105,23 @@ impl Buffers {
 }
 
 impl Account {
-    fn grow(&self, bytes: usize) -> Result<(), Problem> {
+    fn resize(&self, change: impl FnOnce(&mut Usage)) -> Result<(), Problem> {
         let mut usage = lock(&self.usage);
-        let held = usage.held + bytes;
-        let (before, after) = (usage.counted(), Usage { held, ..*usage }.counted());
-        if after > before {
+        let mut changed = *usage;
+        change(&mut changed);
+
+        let before = usage.counted();
+        let after = changed.counted();
+        if after != before {
             let max = self.budget.limits.borrow().buffer_bytes_max;
             let mut used = lock(&self.budget.used);
             let others = *used - before;
-            if others > 0 && (others + after) as u64 > max.0 {
+            if after > before && others > 0 && (others + after) as u64 > max.0 {
                 return Err(exhausted(max));
             }
             *used = others + after;
         }
-        usage.held = held;
+        *usage = changed;
         Ok(())
     }
 

@@ -52,7 +52,7 @@ pub(super) struct Capacity {
     overflow: Notify,
 }
 
-/// The place of one connection.
+/// The place of one connection, or of a further request on it.
 pub(super) struct Place {
     capacity: Arc<Capacity>,
     since: Instant,
@@ -106,6 +106,22 @@ impl Capacity {
             since: Instant::now(),
             is_regular: watch::Sender::new(is_regular),
             for_cluster: Mutex::new(None),
+        }
+    }
+
+    /// Counts a further request of an HTTP/2 connection. `None` unless half of the reserve stays free for new connections.
+    #[cfg(feature = "http2")]
+    pub(super) fn enter_stream(self: &Arc<Self>) -> Option<Place> {
+        let has_room = *self.in_reserve.borrow() < RESERVE / 2;
+        has_room.then(|| self.enter())
+    }
+
+    /// Waits until no place is taken.
+    pub(super) async fn emptied(&self) {
+        // In this order, because connections move up from the reserve.
+        for places in [&self.in_reserve, &self.regular] {
+            // It cannot fail, because `self` has the sender.
+            let _ = places.subscribe().wait_for(|count| *count == 0).await;
         }
     }
 
@@ -226,9 +242,19 @@ impl Caller {
     }
 }
 
-/// The handler of the requests for which the server is [`Full`].
-pub(super) async fn reject() -> Response {
-    let text = "all connections of this node are in use: retry with backoff, use a different node, or raise connections_max";
+/// The response to a request for which the server is [`Full`].
+pub(super) fn full() -> Response {
+    unhandled(
+        "all connections of this node are in use: retry with backoff, use a different node, or raise connections_max",
+    )
+}
+
+/// The response of a port that is still open only for the peers.
+pub(super) fn stopping() -> Response {
+    unhandled("this node is stopping: use a different node")
+}
+
+fn unhandled(text: &str) -> Response {
     let headers = [(UNHANDLED, "true"), (RETRY_AFTER, "1")];
     (headers, Problem::unavailable(&text)).into_response()
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::Version;
-use axum::http::header::HOST;
+use axum::http::header::{CONNECTION, HOST};
 use axum::http::uri::{PathAndQuery, Scheme, Uri};
 use axum::response::Response;
 use hyper::body::{Body as _, Incoming};
@@ -49,8 +49,15 @@ impl Pool {
     }
 }
 
-/// The scheme, the host and the port of a server, and the chosen address of the host.
-type Origin = (Option<String>, Option<String>, Option<SocketAddr>);
+/// A server, and the way to reach it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Origin {
+    scheme: Option<String>,
+    authority: Option<String>,
+    /// One of several addresses of the host.
+    chosen: Option<SocketAddr>,
+    is_http2: bool,
+}
 
 /// An extension of a request: the address to connect to, out of several that the host of the URL has.
 #[derive(Clone, Copy, Debug)]
@@ -98,8 +105,12 @@ impl RequestError {
             true => "does not answer in HTTP (use the node's HTTP address, not its Raft address)",
             false => "has not answered",
         };
+        let is_unsent = http_error.is_some_and(hyper::Error::is_canceled);
+        #[cfg(feature = "http2")]
+        let is_unsent = is_unsent || http_error.is_some_and(is_unprocessed);
+
         Self {
-            is_unsent: http_error.is_some_and(hyper::Error::is_canceled),
+            is_unsent,
             url: url.to_string(),
             what,
             source: text.into(),
@@ -162,14 +173,28 @@ impl HttpClient {
         let url = request.uri().clone();
         let absolute = absolute(&url).map_err(|error| RequestError::unreached(&url, error.into()));
         *request.uri_mut() = absolute?;
-        // A forwarded request still has the host and the protocol version with which it arrived.
-        *request.version_mut() = Version::HTTP_11;
+
+        // A forwarded request still has the host and the protocol version with which it arrived. Only gRPC needs HTTP/2.
+        #[cfg(feature = "http2")]
+        let is_http2 = super::grpc::is_call(&request);
+        #[cfg(not(feature = "http2"))]
+        let is_http2 = false;
+        if is_http2 {
+            request.headers_mut().remove(CONNECTION);
+        } else {
+            *request.version_mut() = Version::HTTP_11;
+        }
         if request.extensions().get::<Proxied>().is_none() {
             request.headers_mut().remove(HOST);
         }
 
         let chosen = request.extensions().get::<ConnectTo>();
-        let origin = origin(&url, chosen.map(|ConnectTo(address)| *address));
+        let origin = Origin {
+            scheme: url.scheme_str().map(str::to_owned),
+            authority: url.authority().map(ToString::to_string),
+            chosen: chosen.map(|ConnectTo(address)| *address),
+            is_http2,
+        };
         let known = self.pools().get(&origin).cloned();
         let repetition = known.as_ref().and_then(|_| repetition(&request));
         let answer = match (self.exchange(&origin, known, request).await, repetition) {
@@ -210,14 +235,24 @@ impl HttpClient {
         Ok(answer.map(Body::new))
     }
 
-    fn new_pool(&self, (.., chosen): &Origin, reuse: Duration) -> Pool {
+    fn new_pool(&self, origin: &Origin, reuse: Duration) -> Pool {
         let mut builder = Client::builder(TokioExecutor::new());
         builder.pool_idle_timeout(reuse);
         if reuse.is_zero() {
             builder.pool_max_idle_per_host(0);
         }
-        let (trust, chosen) = (self.trust.clone(), *chosen);
-        let client = builder.build(Connector { trust, chosen });
+        // The largest window for the connection, so that a client that does not read holds up only its own call.
+        #[cfg(feature = "http2")]
+        builder
+            .http2_only(origin.is_http2)
+            .http2_initial_stream_window_size(256 << 10)
+            .http2_initial_connection_window_size(u32::MAX / 2);
+
+        let client = builder.build(Connector {
+            trust: self.trust.clone(),
+            chosen: origin.chosen,
+            is_http2: origin.is_http2,
+        });
         Pool { client, reuse }
     }
 
@@ -237,9 +272,16 @@ fn absolute(url: &Uri) -> io::Result<Uri> {
     Uri::from_parts(parts).map_err(io::Error::other)
 }
 
-fn origin(url: &Uri, chosen: Option<SocketAddr>) -> Origin {
-    let authority = url.authority().map(ToString::to_string);
-    (url.scheme_str().map(str::to_owned), authority, chosen)
+/// Whether an HTTP/2 server has declined a stream unseen (RFC 9113, section 8.7).
+#[cfg(feature = "http2")]
+fn is_unprocessed(error: &hyper::Error) -> bool {
+    let cause = error
+        .source()
+        .and_then(|cause| cause.downcast_ref::<h2::Error>());
+    cause.is_some_and(|cause| {
+        let is_after_end = cause.is_go_away() && cause.reason() == Some(h2::Reason::NO_ERROR);
+        cause.is_remote() && (is_after_end || cause.reason() == Some(h2::Reason::REFUSED_STREAM))
+    })
 }
 
 /// How long the server keeps the connection of this answer when it is idle, if it tells.

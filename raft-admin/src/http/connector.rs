@@ -27,11 +27,15 @@ use super::trusted::WhileTrusted;
 /// The time for a connection and its TLS handshake. A machine that is off is noticed soon.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
+/// The name of HTTP/2 in a TLS handshake.
+pub(super) const ALPN_HTTP2: &[u8] = b"h2";
+
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
     pub(super) trust: Trust,
     /// The address to connect to. Without it, all addresses of the host are tried.
     pub(super) chosen: Option<SocketAddr>,
+    pub(super) is_http2: bool,
 }
 
 /// The certificates for HTTPS.
@@ -83,10 +87,13 @@ impl Connector {
             None => connect_to_any(lookup_host((host, port)).await?, TcpStream::connect).await?,
         };
         socket::prepare(&stream)?;
-        let Some(config) = config else {
+        let Some(mut config) = config else {
             return Ok(Box::new(stream));
         };
 
+        if self.is_http2 {
+            Arc::make_mut(&mut config).alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+        }
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(config).connect(name, stream).await?;
 

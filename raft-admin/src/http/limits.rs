@@ -11,6 +11,8 @@ pub struct HttpLimits {
     /// The maximum number of open connections. Default 1000. If another client connects, connections without a request
     /// are closed to make room. If there are none, it waits in a reserve of 32 further connections, and gets status 503
     /// if that overflows. Health probes, other nodes and requests below `/raft` are served within the reserve.
+    ///
+    /// Each concurrent request of an HTTP/2 connection beyond its first counts as a connection.
     pub connections_max: usize,
     /// The memory that all request bodies and [held](super::Buffers) responses share, such as the lines of watches.
     /// Default 128 MiB. A request that needs more gets status 429. The first 64 KiB of each request are not counted.

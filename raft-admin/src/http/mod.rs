@@ -1,4 +1,5 @@
-//! An HTTP server and a client for services on [`raft_core`]: HTTP/1.1, with or without TLS.
+//! An HTTP server and a client for services on [`raft_core`]: HTTP/1.1, with or without TLS. With the feature `http2`, the
+//! server also takes HTTP/2 and gRPC on the same port.
 //!
 //! [`HttpServer`] serves any axum [`Router`] and keeps its resources within [`HttpLimits`], whatever the clients
 //! do. With TLS it uses the same files as the nodes' transport, and reads them again when they change. A client
@@ -36,10 +37,17 @@ mod buffers;
 mod capacity;
 mod client;
 mod connector;
+#[cfg(feature = "http2")]
+#[doc(hidden)]
+pub mod grpc;
+#[cfg(feature = "http2")]
+mod http2;
 mod limits;
+mod peers;
 mod preconditions;
 mod retry;
 mod server;
+mod shared;
 mod socket;
 mod streams;
 mod trusted;
@@ -51,10 +59,13 @@ pub(crate) use client::{ConnectTo, Proxied};
 pub use client::{HttpClient, RequestError};
 pub(crate) use connector::host_and_port;
 pub use limits::HttpLimits;
+#[doc(hidden)]
+pub use peers::{Mounted, PeerProof, PeerRoute};
 pub use preconditions::without_entity_tags;
 pub use raft_transport_stream::tls::{ClientCertificate, Credentials, TlsConfig, TlsError};
 pub use retry::Retry;
-pub use server::{HttpServer, OpenConnections};
+pub use server::HttpServer;
+pub use shared::OpenConnections;
 pub use streams::{OpenStream, Streams, TooManyStreams};
 
 #[cfg(doc)]

@@ -4,14 +4,13 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, FromRequestParts, Request};
+use axum::extract::Request;
 use axum::http::header::{CONNECTION, UPGRADE};
-use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use futures_util::FutureExt as _;
@@ -19,7 +18,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use raft_transport_stream::tls::{ClientCertificate, Credentials};
+use raft_transport_stream::tls::Credentials;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
@@ -28,53 +27,30 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::body::respond;
-use super::buffers::Budget;
-use super::capacity::{self, Caller, Capacity, FIRST_REQUEST_WITHIN, Full, Place};
+use super::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Full, Place};
+use super::connector::ALPN_HTTP2;
 use super::limits::HttpLimits;
+use super::peers::PeerRoute;
+use super::shared::{Client, Shared};
 use super::socket::{self, WriteLimit};
-use super::streams::Streams;
 use super::trusted::WhileTrusted;
+#[cfg(feature = "http2")]
+use super::{connector::Stream, http2};
 
 /// Serves an axum [`Router`]. See the [module](super) for an example.
 #[derive(Debug)]
 pub struct HttpServer {
     listener: TcpListener,
+    peers: PeerRoute,
     tls: Option<Arc<Credentials>>,
     limits: watch::Receiver<HttpLimits>,
 }
 
-/// The part of the server that all connections share.
-struct Shared {
-    router: Router,
-    budget: Arc<Budget>,
-    tls: Option<Arc<Credentials>>,
-    limits: watch::Receiver<HttpLimits>,
-    capacity: Arc<Capacity>,
-    /// Whether the server is stopping.
-    stopping: watch::Sender<bool>,
-    streams: Streams,
-}
-
-/// Counts the open connections of the server. A handler gets this as an argument.
-#[derive(Clone, Debug, Default)]
-pub struct OpenConnections(Weak<Shared>);
-
-impl OpenConnections {
-    /// The current number. `None` if the server has ended, or is of another kind.
-    pub fn count(&self) -> Option<u64> {
-        // The server holds one itself, and each connection holds one.
-        let holders = self.0.strong_count();
-        holders.checked_sub(1).map(|open| open as u64)
-    }
-}
-
-impl<S: Sync> FromRequestParts<S> for OpenConnections {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let connections = parts.extensions.get::<Self>();
-        Ok(connections.cloned().unwrap_or_default())
-    }
+/// The rest of a connection after its protocol is known.
+enum Next {
+    Close,
+    #[cfg(feature = "http2")]
+    Http2(Box<dyn Stream>, Client),
 }
 
 /// The first byte of a TLS record that begins a handshake.
@@ -88,6 +64,7 @@ impl HttpServer {
     pub fn new(listener: TcpListener) -> Self {
         Self {
             listener,
+            peers: PeerRoute::default(),
             tls: None,
             limits: watch::channel(HttpLimits::default()).1,
         }
@@ -114,6 +91,14 @@ impl HttpServer {
         self
     }
 
+    /// Shares the port with a Raft transport.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn peers(mut self, route: PeerRoute) -> Self {
+        self.peers = route;
+        self
+    }
+
     /// Serves until `stop` is ready. Running requests then have the [`HttpLimits::stop_timeout`] to finish. If
     /// the future is dropped, all connections are closed at once.
     pub async fn serve(self, router: Router, stop: impl Future<Output = ()>) {
@@ -124,18 +109,7 @@ impl HttpServer {
             }
         };
 
-        let stopping = watch::Sender::new(false);
-        let shared = Arc::new(Shared {
-            // Without a state, axum would build a handler and its layers again for each request.
-            router: router.with_state(()),
-            budget: Budget::new(self.limits.clone()),
-            tls: self.tls.clone(),
-            capacity: Capacity::new(self.limits.clone()),
-            streams: Streams::new(stopping.subscribe(), self.limits.clone()),
-            stopping,
-            limits: self.limits,
-        });
-
+        let shared = Shared::new(router, self.peers, self.tls.clone(), self.limits);
         let mut open = JoinSet::new();
         tokio::select! {
             () = stop => {}
@@ -143,18 +117,47 @@ impl HttpServer {
             () = accept(&self.listener, &shared, &mut open) => {}
         }
 
-        // Clients that have connected already get an answer.
-        while let Some(Ok((stream, address))) = self.listener.accept().now_or_never() {
-            shared.serve(stream, address, &mut open);
-        }
-        drop(self.listener);
+        Box::pin(drain(self.listener, shared, open)).await;
+    }
+}
 
+/// Lets the running requests finish.
+async fn drain(listener: TcpListener, shared: Arc<Shared>, mut open: JoinSet<()>) {
+    // Clients that have connected already get an answer.
+    while let Some(Ok((stream, address))) = listener.accept().now_or_never() {
+        shared.serve(stream, address, &mut open);
+    }
+
+    let within = shared.limits.borrow().stop_timeout.0;
+    if !shared.peers.is_mounted() {
+        drop(listener);
         shared.stopping.send_replace(true);
+
         let finish = async { while open.join_next().await.is_some() {} };
         // The requests that are not finished by then are aborted.
-        let within = shared.limits.borrow().stop_timeout.0;
         let _ = timeout(within, finish).await;
+        return;
     }
+
+    // The requests need the peers, so the port stays open for those.
+    let no_routes = Router::new().fallback(async || capacity::stopping());
+    let for_peers = Shared::new(
+        no_routes,
+        shared.peers.clone(),
+        shared.tls.clone(),
+        shared.limits.clone(),
+    );
+    for_peers.stopping.send_replace(true);
+    shared.stopping.send_replace(true);
+
+    let finish = timeout(within, shared.capacity.emptied());
+    let mut rest = Box::pin(async move { accept(&listener, &for_peers, &mut open).await });
+    tokio::select! {
+        _ = finish => {}
+        () = &mut rest => {} // It never ends.
+    }
+    shared.overdue.cancel();
+    shared.peers.keep_serving(rest);
 }
 
 async fn accept(listener: &TcpListener, shared: &Arc<Shared>, open: &mut JoinSet<()>) {
@@ -181,12 +184,7 @@ impl Shared {
         let shared = Arc::clone(self);
         let place = self.capacity.enter();
         open.spawn(async move {
-            let ended = tokio::select! {
-                biased;
-                never = place.move_up() => match never {},
-                ended = shared.connected(stream, address, &place) => ended,
-            };
-            if let Err(error) = ended {
+            if let Err(error) = shared.connected(stream, address, place).await {
                 tracing::debug!(%address, %error, "an HTTP connection failed");
             }
         });
@@ -196,45 +194,88 @@ impl Shared {
         self: &Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
-        place: &Place,
+        place: Place,
     ) -> io::Result<()> {
+        let next = tokio::select! {
+            biased;
+            never = place.move_up() => match never {},
+            next = self.negotiate(stream, address, &place) => next?,
+        };
+
+        match next {
+            Next::Close => Ok(()),
+            #[cfg(feature = "http2")]
+            Next::Http2(stream, client) => {
+                Box::pin(http2::serve(self, stream, client, place)).await
+            }
+        }
+    }
+
+    /// Finds out which protocol the client speaks, and serves it if that is HTTP/1.1.
+    async fn negotiate(
+        self: &Arc<Self>,
+        stream: TcpStream,
+        address: SocketAddr,
+        place: &Place,
+    ) -> io::Result<Next> {
         socket::prepare(&stream)?;
+        let mut client = Client {
+            address,
+            certificate: None,
+        };
+
         let Some(credentials) = &self.tls else {
-            return self.converse(stream, address, None, place).await;
+            #[cfg(feature = "http2")]
+            tokio::select! {
+                biased;
+                is_http2 = http2::has_preface(&stream) => if is_http2? {
+                    return Ok(Next::Http2(Box::new(stream), client));
+                },
+                () = self.gives_up_on(place) => return Ok(Next::Close),
+            }
+            self.converse(stream, &client, place).await?;
+            return Ok(Next::Close);
         };
 
         let within = self.limits.borrow().handshake_timeout.0;
         let secured = tokio::select! {
             biased;
             secured = timeout(within, secure(stream, credentials)) => secured,
-            () = place.must_give_way() => return Ok(()),
+            () = place.must_give_way() => return Ok(Next::Close),
+            () = self.overdue.cancelled() => return Ok(Next::Close),
         };
         let Some(stream) = secured.map_err(|_| io::ErrorKind::TimedOut)?? else {
-            return Ok(());
+            return Ok(Next::Close);
         };
+
         let chain = stream.get_ref().1.peer_certificates();
-        let certificate = credentials.client_certificate(chain);
+        client.certificate = credentials.client_certificate(chain);
         let distrusted = match chain {
             Some(chain) => Arc::clone(credentials)
                 .client_distrusted(chain.to_vec())
                 .boxed(),
             None => std::future::pending().boxed(),
         };
-        let stream = WhileTrusted::new(stream, distrusted);
-        self.converse(stream, address, certificate, place).await
+
+        #[cfg(feature = "http2")]
+        if stream.get_ref().1.alpn_protocol() == Some(ALPN_HTTP2) {
+            let stream = WhileTrusted::new(stream, distrusted);
+            return Ok(Next::Http2(Box::new(stream), client));
+        }
+        self.converse(WhileTrusted::new(stream, distrusted), &client, place)
+            .await?;
+        Ok(Next::Close)
     }
 
     /// Serves the requests of a connection, one after the other.
     async fn converse(
         self: &Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        address: SocketAddr,
-        certificate: Option<ClientCertificate>,
+        client: &Client,
         place: &Place,
     ) -> io::Result<()> {
         let limits = self.limits.borrow().clone();
         let stream = WriteLimit::new(stream, limits.unread_timeout.0);
-        let connections = OpenConnections(Arc::downgrade(self));
         let reusable = reusable_for(limits.idle_timeout.0);
 
         let has_asked = Notify::new();
@@ -243,13 +284,7 @@ impl Shared {
             has_asked.notify_one();
             asks_for_upgrade.store(request.headers().contains_key(UPGRADE), Ordering::Relaxed);
 
-            let extensions = request.extensions_mut();
-            extensions.insert(connections.clone());
-            extensions.insert(self.streams.clone());
-            extensions.insert(ConnectInfo(address));
-            if let Some(certificate) = &certificate {
-                extensions.insert(certificate.clone());
-            }
+            self.describe(&mut request, client);
 
             let answered = self.answer(request, place, limits.idle_timeout.0);
             let reusable = reusable.clone();
@@ -274,8 +309,7 @@ impl Shared {
             biased;
             ended = connection.as_mut() => return ended.map_err(io::Error::other),
             () = has_asked.notified() => {}
-            () = place.must_give_way() => return Ok(()),
-            () = self.stops().then(|()| sleep(FIRST_REQUEST_WITHIN)) => return Ok(()),
+            () = self.gives_up_on(place) => return Ok(()),
         }
 
         let must_make_room = async {
@@ -294,7 +328,8 @@ impl Shared {
 
         // Ends now if there is no request, otherwise after the answer.
         connection.as_mut().graceful_shutdown();
-        connection.await.map_err(io::Error::other)
+        let ended = self.overdue.run_until_cancelled(connection).await;
+        ended.unwrap_or(Ok(())).map_err(io::Error::other)
     }
 
     async fn answer(
@@ -310,7 +345,7 @@ impl Shared {
         };
         let router = match admitted {
             Ok(()) => self.router.clone(),
-            Err(Full) => Router::new().fallback(capacity::reject),
+            Err(Full) => Router::new().fallback(async || capacity::full()),
         };
 
         let mut response = respond(router, request, self.budget.buffers(), idle_timeout).await;
@@ -320,12 +355,6 @@ impl Shared {
             response.headers_mut().insert(CONNECTION, close);
         }
         response
-    }
-
-    async fn stops(&self) {
-        let mut stopping = self.stopping.subscribe();
-        // It cannot fail, because `self` has the sender.
-        let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
     }
 }
 
@@ -347,8 +376,14 @@ async fn secure(
         stream.write_all(PLAIN_TEXT_REFUSED).await?;
         return Ok(None);
     }
-    let acceptor = TlsAcceptor::from(credentials.https_server());
-    acceptor.accept(stream).await.map(Some)
+
+    let mut config = credentials.https_server();
+    if cfg!(feature = "http2") {
+        Arc::make_mut(&mut config)
+            .alpn_protocols
+            .insert(0, ALPN_HTTP2.to_vec());
+    }
+    TlsAcceptor::from(config).accept(stream).await.map(Some)
 }
 
 const PLAIN_TEXT_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\n\

@@ -1,18 +1,19 @@
 //! Access control of the admin API.
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use axum::Router;
-use axum::body::{Body, HttpBody as _};
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN, REFERER};
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
-use futures_util::StreamExt as _;
-use futures_util::future::select_all;
-use futures_util::stream::unfold;
+use futures_util::future::{BoxFuture, select_all};
+use hyper::body::Frame;
 use raft_core::id::ClusterId;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -242,7 +243,7 @@ impl Proof {
         };
         Self {
             from: extensions.get().map(|ConnectInfo(from)| *from),
-            host: headers.get(HOST).cloned(),
+            host: host_of(request),
             is_proxied: headers.keys().map(HeaderName::as_str).any(is_forwarding),
             authorization: headers.get(AUTHORIZATION).cloned(),
             certificate: extensions.get().cloned(),
@@ -263,13 +264,16 @@ impl Admission<'_> {
     }
 
     fn limit(&self, body: &mut Body) {
-        if body.size_hint().exact().is_none() {
+        if body.size_hint().exact().is_none() && !body.is_end_stream() {
             let grant = Grant {
                 access: self.access.clone(),
                 right: self.right,
                 proof: self.proof.clone(),
             };
-            *body = grant.limit(std::mem::take(body));
+            *body = Body::new(WhileGranted {
+                body: std::mem::take(body),
+                revoked: Some(Box::pin(grant.end())),
+            });
         }
     }
 }
@@ -280,21 +284,38 @@ impl std::fmt::Debug for Admission<'_> {
     }
 }
 
-impl Grant {
-    /// Makes a streamed body fail when the permission ends. A regular end would pass for a complete body.
-    fn limit(self, body: Body) -> Body {
-        let open = (body.into_data_stream(), Box::pin(self.end()));
-        let parts = unfold(Some(open), async |open| {
-            let (mut parts, mut end) = open?;
-            tokio::select! {
-                biased;
-                refusal = &mut end => Some((Err(axum::Error::new(refusal)), None)),
-                part = parts.next() => Some((part?, Some((parts, end)))),
-            }
-        });
-        Body::from_stream(parts.fuse())
-    }
+/// A streamed body that fails when the permission ends. A regular end would pass for a complete body.
+struct WhileGranted {
+    body: Body,
+    /// `None` after the end of the body.
+    revoked: Option<BoxFuture<'static, Problem>>,
+}
 
+impl HttpBody for WhileGranted {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let Some(revoked) = &mut self.revoked else {
+            return Poll::Ready(None);
+        };
+        let next = match revoked.as_mut().poll(context) {
+            Poll::Ready(refusal) => Some(Err(axum::Error::new(refusal))),
+            Poll::Pending => ready!(Pin::new(&mut self.body).poll_frame(context)),
+        };
+
+        if !matches!(next, Some(Ok(_))) {
+            self.revoked = None;
+            self.body = Body::empty();
+        }
+        Poll::Ready(next)
+    }
+}
+
+impl Grant {
     /// Waits until the rule no longer grants the permission.
     async fn end(self) -> Problem {
         loop {
@@ -349,13 +370,24 @@ fn check_site(right: Right, request: &Request) -> Result<(), Problem> {
 fn is_of_another_site(request: &Request) -> bool {
     let headers = request.headers();
     // An authority is HOST:PORT, and compares without regard to case.
-    let authority = |name: &HeaderName| url(headers.get(name))?.into_parts().authority;
-    let differs = |name| headers.contains_key(&name) && authority(&name) != authority(&HOST);
+    let authority = |value: Option<&HeaderValue>| url(value)?.into_parts().authority;
+    let differs = |name| {
+        headers.contains_key(&name)
+            && authority(headers.get(&name)) != authority(host_of(request).as_ref())
+    };
     differs(ORIGIN)
         || match headers.get("sec-fetch-site") {
             Some(site) => site != "same-origin" && site != "none",
             None => differs(REFERER),
         }
+}
+
+/// A server of a different kind leaves the host of an HTTP/2 request in its URL.
+fn host_of(request: &Request) -> Option<HeaderValue> {
+    match request.headers().get(HOST) {
+        Some(host) => Some(host.clone()),
+        None => request.uri().authority()?.as_str().parse().ok(),
+    }
 }
 
 fn url(header: Option<&HeaderValue>) -> Option<Uri> {
@@ -540,6 +572,7 @@ impl std::fmt::Debug for AccessConfig {
 mod tests {
     use axum::routing::any;
     use futures_util::FutureExt as _;
+    use futures_util::StreamExt as _;
     use futures_util::stream::{pending, repeat};
     use raft_transport_stream::tls::NamePattern;
     use tower_service::Service as _;

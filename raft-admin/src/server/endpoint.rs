@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
@@ -13,6 +13,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use hyper_util::client::legacy::connect::capture_connection;
+use raft_core::Transport;
 use raft_core::id::{ClusterId, GroupId, NodeId};
 use raft_core::store::StoreError;
 use raft_transport_stream::tls::Credentials;
@@ -44,6 +45,8 @@ pub(crate) struct Endpoint {
     pub(super) migration_failures: MigrationFailures,
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
+    /// The transport of a lone node, if it takes the addresses that others announce.
+    transport: Option<Weak<dyn Transport>>,
     /// The hosts with which this one has no working Raft link. Empty on a lone node.
     pub(super) links_down: watch::Sender<BTreeSet<u64>>,
     /// Held while the files are measured, so that a stalled disk blocks only one thread.
@@ -97,6 +100,7 @@ impl Endpoint {
             engine: options.engine.clone(),
             migration_failures: options.migration_failures.clone(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
+            transport: options.transport.clone(),
             links_down: watch::Sender::default(),
             measuring: Arc::default(),
             connections: OnceLock::new(),
@@ -106,6 +110,10 @@ impl Endpoint {
             _follows_files: follows_files,
             access: options.access.clone(),
         }
+    }
+
+    pub(super) fn transport(&self) -> Option<Arc<dyn Transport>> {
+        self.transport.as_ref()?.upgrade()
     }
 
     pub(super) fn about(&self, group: GroupId) -> About {

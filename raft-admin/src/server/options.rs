@@ -1,8 +1,9 @@
 //! The options of the admin API.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use raft_core::Transport;
 use raft_core::id::GroupId;
 use raft_transport_stream::tls::Credentials;
 
@@ -32,6 +33,7 @@ pub struct AdminOptions {
     pub(super) backups: BackupConfig,
     pub(super) directory: Option<DirectoryOptions>,
     pub(super) joins_at: Option<String>,
+    pub(super) transport: Option<Weak<dyn Transport>>,
     pub(super) fence: Fence,
     pub(super) state_bytes: Option<StateBytes>,
     pub(super) rebalance_every: Option<std::time::Duration>,
@@ -59,6 +61,7 @@ impl AdminOptions {
             backups: BackupConfig::default(),
             directory: None,
             joins_at: None,
+            transport: None,
             fence: Fence::default(),
             state_bytes: None,
             rebalance_every: None,
@@ -96,6 +99,15 @@ impl AdminOptions {
     #[must_use]
     pub fn migration_failures(mut self, failures: MigrationFailures) -> Self {
         self.migration_failures = failures;
+        self
+    }
+
+    /// Lets a lone node exchange Raft addresses with the other APIs, and give them to this transport as fallbacks. Only
+    /// `raft-service` of the same version may call this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn transport(mut self, transport: Option<&Arc<dyn Transport>>) -> Self {
+        self.transport = transport.map(Arc::downgrade);
         self
     }
 

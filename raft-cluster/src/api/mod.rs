@@ -1,6 +1,8 @@
 //! The requests and responses of the admin API. `raft-admin` serves them as JSON.
 
 pub(crate) mod directory;
+#[cfg(feature = "grpc")]
+mod grpc;
 pub(crate) mod host;
 pub(crate) mod host_health;
 mod members;

@@ -74,7 +74,7 @@ pub struct ServerConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerConfig {
-    /// The address for the other nodes, in the form of the transport.
+    /// The address for the other nodes, in the form of the transport. With `grpc`, a file may leave it out if it is `http`.
     #[serde(deserialize_with = "Address::deserialize_any_form")]
     pub raft: Address,
     /// The address for clients.
@@ -137,6 +137,11 @@ impl ServerConfig {
             *advertise = self.own().raft.to_string();
         }
         backends
+    }
+
+    /// Whether the transport shares the HTTP port.
+    pub(crate) fn has_one_port(&self) -> bool {
+        self.raft.can_mount_transport() && self.raft.listen == self.http
     }
 
     /// Whether the node repairs corrupt data by itself.
@@ -226,9 +231,9 @@ impl ServerConfig {
         if self.cluster.trim().is_empty() {
             return Err("cluster is empty: give the cluster a name, the same on every node".into());
         }
-        if self.raft.listen == self.http {
+        if self.raft.listen == self.http && !self.has_one_port() {
             return Err(format!(
-                "raft.listen and http are both {}: nodes and clients need a port each",
+                "raft.listen and http are both {}: nodes and clients need a port each, unless transport is \"grpc\"",
                 self.http
             ));
         }
@@ -271,10 +276,15 @@ impl ServerConfig {
     fn check_reachable(&self) -> Result<(), String> {
         let (id, own) = (self.id, self.own());
         let vague = [&own.raft, &own.http].into_iter().find(|own| is_any(own));
+        let raft = if self.has_one_port() {
+            ""
+        } else {
+            "raft = \"HOST:PORT\"\n"
+        };
         vague.map_or(Ok(()), |vague| {
             Err(format!(
                 "others cannot reach this node at {vague}: add its addresses, with the name of this machine:\n\
-                 [peers.{id}]\nraft = \"HOST:PORT\"\nhttp = \"HOST:PORT\""
+                 [peers.{id}]\n{raft}http = \"HOST:PORT\""
             ))
         })
     }
@@ -286,7 +296,16 @@ impl ServerConfig {
                 .check_address(peer.raft.as_str())
                 .map_err(|error| format!("[peers.{}] raft: {error}", name.0))?;
 
-            for address in [&peer.raft, &peer.http] {
+            let has_one_port = self.raft.can_mount_transport() && peer.raft == peer.http;
+            if has_one_port && name.0 == self.id && !self.has_one_port() {
+                return Err(format!(
+                    "raft.listen is {}, but [peers.{}] sends the other nodes to the HTTP port: remove raft.listen, or add its address there as `raft`",
+                    self.raft.listen, self.id
+                ));
+            }
+
+            let raft = (!has_one_port).then_some(&peer.raft);
+            for address in raft.into_iter().chain([&peer.http]) {
                 if !taken.insert(address) {
                     return Err(format!(
                         "[peers.{}] uses {address} again: every address must be unique",

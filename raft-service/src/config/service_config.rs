@@ -7,7 +7,7 @@ use std::path::Path;
 use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::PlacementConfig;
 use raft_admin::failure::{Failure, OrFail};
-use raft_backends::{Address, BackendConfig, TomlError};
+use raft_backends::{Address, BackendConfig, TomlDocument, TomlError, TransportName};
 use raft_core::membership::Membership;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -187,7 +187,15 @@ impl ServiceConfig {
         let backup = file.take_section("backup")?;
         let placement = file.take_section("placement")?;
         let raft = file.clone().take::<Table>("raft").ok().flatten();
-        let has_host_section = HasSection(raft.is_some_and(|raft| raft.contains_key("host")));
+        let has_host_section =
+            HasSection(raft.as_ref().is_some_and(|raft| raft.contains_key("host")));
+        let transport = raft
+            .as_ref()
+            .and_then(|raft| raft.get("transport")?.as_str());
+        if transport == Some(TransportName::GRPC.as_str()) {
+            default_to_http_addresses(&mut file);
+        }
+
         let accept_shape = file.take("accept_shape")?;
         let accept_loss = file.take("accept_loss")?.unwrap_or_default();
         // Only these calls list the names in the error about a misspelt key.
@@ -280,6 +288,17 @@ impl ServiceConfig {
             keys.extend(others.map(|others| ("others".into(), others)));
         }
         Ok(keys.into())
+    }
+}
+
+/// Fills in the Raft addresses that a file leaves out. The public types require them.
+fn default_to_http_addresses(file: &mut TomlDocument<'_>) {
+    file.default_to(&["raft", "listen"], &["http"]);
+
+    // The reading of the whole file reports any error.
+    let peers: Table = file.clone().take_section("peers").unwrap_or_default();
+    for id in peers.keys() {
+        file.default_to(&["peers", id, "raft"], &["peers", id, "http"]);
     }
 }
 

@@ -86,6 +86,14 @@ impl IdempotencyKey {
     }
 }
 
+/// The key in the metadata `idempotency-key` of a gRPC call, or no key if the call lacks that.
+#[cfg(feature = "grpc")]
+impl<T> From<&tonic::Request<T>> for IdempotencyKey {
+    fn from(request: &tonic::Request<T>) -> Self {
+        Self::of(request.metadata().as_ref())
+    }
+}
+
 impl<S: Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = Infallible;
 

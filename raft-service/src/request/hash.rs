@@ -93,7 +93,7 @@ fn hash_of_headers(headers: &HeaderMap) -> u64 {
 /// which is worse than rejecting a retry. `asker.rs` takes the site from those that name it.
 fn varies_between_attempts(name: &str) -> bool {
     const PREFIXES: [&str; 4] = ["raft-", "x-b3-", "x-datadog-", "x-envoy-"];
-    const NAMES: [&str; 28] = [
+    const NAMES: [&str; 32] = [
         "b3",
         "baggage",
         "cf-ray",
@@ -102,6 +102,10 @@ fn varies_between_attempts(name: &str) -> bool {
         "date",
         "expect",
         "forwarded",
+        "grpc-previous-rpc-attempts",
+        "grpc-tags-bin",
+        "grpc-timeout",
+        "grpc-trace-bin",
         "host",
         "http2-settings",
         "keep-alive",
@@ -124,4 +128,17 @@ fn varies_between_attempts(name: &str) -> bool {
         "x-request-id",
     ];
     NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_retry_of_a_grpc_call_has_the_same_hash() {
+        let mut retry = HeaderMap::new();
+        retry.insert("grpc-timeout", "950m".parse().unwrap());
+        retry.insert("grpc-previous-rpc-attempts", 1.into());
+        assert_eq!(hash_of_headers(&retry), hash_of_headers(&HeaderMap::new()));
+    }
 }

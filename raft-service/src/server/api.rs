@@ -4,10 +4,10 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
-use raft_admin::http::{Credentials, HttpClient, HttpLimits, HttpServer};
+use raft_admin::http::{Credentials, HttpClient, HttpLimits, HttpServer, PeerRoute};
 use raft_admin::server::{Access, AdminOptions, CurrentAccess, HostAdmin, Right, router};
 use raft_core::id::ClusterId;
-use raft_core::{Host, Membership};
+use raft_core::{Host, Membership, Transport};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -30,17 +30,19 @@ pub(super) struct Api {
     files_per_client: usize,
     access: CurrentAccess,
     limits: watch::Sender<HttpLimits>,
+    pub(super) peers: PeerRoute,
     /// Known once the application is open.
     engine: OnceLock<Engine>,
 }
 
 impl Api {
-    /// `limits` is given, because the HTTP server of an application outlasts a restart of its node.
+    /// `limits` and `peers` are given, because the HTTP server of an application outlasts a restart of its node.
     pub(super) fn new(
         parts: &Parts,
         config: &ServiceConfig,
         credentials: Option<Arc<Credentials>>,
         limits: watch::Sender<HttpLimits>,
+        peers: PeerRoute,
     ) -> Self {
         // A forwarded request has a second connection.
         let files_per_client = if parts.routing.is_some() { 2 } else { 1 };
@@ -52,6 +54,7 @@ impl Api {
             files_per_client,
             access: CurrentAccess::new(access_of(parts, config)),
             limits,
+            peers,
             engine: OnceLock::new(),
         }
     }
@@ -70,7 +73,9 @@ impl Api {
     }
 
     pub(super) fn http_server(&self, listener: TcpListener) -> HttpServer {
-        let server = HttpServer::new(listener).current_limits(self.limits.subscribe());
+        let server = HttpServer::new(listener)
+            .current_limits(self.limits.subscribe())
+            .peers(self.peers.clone());
         match self.credentials.clone().filter(|_| self.is_https) {
             Some(credentials) => server.tls(credentials),
             None => server,
@@ -83,9 +88,13 @@ impl Api {
         parts: &Parts,
         config: &ServiceConfig,
         replica: &Replica,
+        transport: Option<&Arc<dyn Transport>>,
         routes: Router,
     ) -> Router {
-        let options = self.admin_options(parts, config).fence(replica.fence());
+        let options = self
+            .admin_options(parts, config)
+            .fence(replica.fence())
+            .transport(transport);
         // Only a node that was given no initial members asks.
         let options = options.join(config.joins_at());
         let admin = router(replica.node().clone(), (parts.admin)(options));

@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use raft_admin::failure::Failure;
-use raft_admin::http::HttpServer;
+use raft_admin::http::{HttpServer, PeerProof, PeerRoute};
 use raft_admin::reload::Reloaded;
 use raft_admin::server::Problem;
 use serde::de::DeserializeOwned;
@@ -152,13 +152,18 @@ impl Embedded {
     ///
     /// The permissions need the address or the certificate of each client. [`Embedded::http_server`] gives both, and
     /// `axum::serve` gives the address with `into_make_service_with_connect_info::<SocketAddr>()`.
+    ///
+    /// If the transport `grpc` shares the HTTP port, its calls are among these routes. A server of your own must then take HTTP/2,
+    /// put no timeout or body limit around them, and run until [`Embedded::shutdown`] has returned.
     pub fn router(&self) -> Router {
         Router::new()
             .fallback(respond)
-            .with_state(self.serving.clone())
+            .with_state((self.serving.clone(), self.api.peers.clone()))
     }
 
     /// An HTTP server with `https` and `[limits]` of the file. With a different server, those are your task.
+    ///
+    /// If the transport `grpc` shares the port, that stays open for the other nodes after the server's stop, until the service stops.
     pub fn http_server(&self, listener: TcpListener) -> HttpServer {
         self.api.http_server(listener)
     }
@@ -223,9 +228,14 @@ impl fmt::Debug for Embedded {
 }
 
 async fn respond(
-    State(serving): State<watch::Receiver<Option<Serving>>>,
+    State((serving, peers)): State<(watch::Receiver<Option<Serving>>, PeerRoute)>,
     request: Request,
 ) -> Response {
+    // Only a server of a different kind passes these calls on.
+    if let Some(answer) = peers.at(request.uri().path()) {
+        return answer(request, PeerProof::default());
+    }
+
     let routes = serving.borrow().as_ref().map(|it| it.routes.clone());
     match routes {
         Some(mut routes) => routes.call(request).await.into_response(),

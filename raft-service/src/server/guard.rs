@@ -144,9 +144,15 @@ async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Ne
                 || forwarded_within.is_some_and(|host| host.has_peer_named(name))
         }),
     };
+    #[cfg(feature = "grpc")]
+    let is_call = raft_admin::http::grpc::is_call(&request);
     let (answer, record) = record.during(pin!(guard.run(request, next))).await;
 
-    let mut answer = errors::complete(answer.into_response(), &record).await;
+    let mut answer = match answer.into_response() {
+        #[cfg(feature = "grpc")]
+        answer if is_call => Box::pin(errors::complete_call(answer, &record)).await,
+        answer => errors::complete(answer, &record).await,
+    };
     if let Target::Lone(lone) = &guard.target {
         lone.state.add_to(&mut answer);
     }
@@ -183,7 +189,7 @@ impl Guard {
                 // Only the handler knows all groups that it uses, so `Replicas::get` checks the fence.
                 let answer = IS_WRITE.scope(is_write, Box::pin(host.run(request, next)));
                 let answer = Retry::scope(preferred, answer).await;
-                if answer.status() == StatusCode::NOT_FOUND {
+                if errors::is_not_found(&answer) {
                     let checked = Box::pin(host.replicas.check_lookups()).await;
                     checked.inspect_err(note_failure)?;
                 }

@@ -16,6 +16,7 @@ mod run;
 mod start;
 mod startup;
 mod stored_states;
+mod transport;
 mod tuning;
 mod upgrades;
 

@@ -23,6 +23,7 @@ use super::repair::{End, StateRepairs, await_closed};
 use super::start::{Start, Started};
 use super::startup::{announce, credentials, history, prepare, warn_of};
 use super::stored_states;
+use super::transport::SharedPort;
 use super::upgrades::{snapshot_before_stop, watch_builds};
 use crate::boxed::Boxed;
 use crate::config::{Members, ServiceConfig, Source, app_prefix, read_text};
@@ -70,6 +71,7 @@ struct Lasting<'a> {
     front: Front,
     reloads: Reloads,
     limits: watch::Sender<HttpLimits>,
+    port: SharedPort,
     epoch: RecoveryEpoch,
     handles: Option<Attachment>,
     repairs: StateRepairs,
@@ -184,6 +186,7 @@ impl<'a> Runtime<'a> {
             front,
             reloads,
             limits: watch::Sender::default(),
+            port: SharedPort::default(),
             epoch: RecoveryEpoch::default(),
             handles: None,
             repairs: StateRepairs::default(),
@@ -193,7 +196,9 @@ impl<'a> Runtime<'a> {
         // Only a full disk is retried without limit: the number of repairs is bounded, and each recovery epoch is joined once.
         loop {
             let served = self.serve_once(&file, &mut lasting, told_to_stop.as_mut());
-            let Err(end) = Box::pin(served).await else {
+            let served = Box::pin(served).await;
+            lasting.port.close().await;
+            let Err(end) = served else {
                 return Ok(());
             };
 
@@ -224,7 +229,13 @@ impl<'a> Runtime<'a> {
     ) -> Result<(), End> {
         let parts = self.parts;
         let credentials = prepare(config)?;
-        let api = Api::new(parts, config, credentials, lasting.limits.clone());
+        let api = Api::new(
+            parts,
+            config,
+            credentials,
+            lasting.limits.clone(),
+            lasting.port.route.clone(),
+        );
 
         // Before the port is bound, or nodes that start together would wait for each other's answers.
         let mut history = history(parts, config)?;
@@ -235,6 +246,7 @@ impl<'a> Runtime<'a> {
             parts,
             config,
             api: &api,
+            port: &mut lasting.port,
             history,
             epoch: lasting.epoch,
             bad_state: lasting.repairs.awaited.take(),

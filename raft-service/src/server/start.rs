@@ -19,6 +19,7 @@ use super::instance::Instance;
 use super::known_addresses::difference;
 use super::repair::{End, corrupt_state_or, corrupt_stores_or};
 use super::stored_states;
+use super::transport::{Opened, SharedPort};
 use super::tuning::Tuning;
 use crate::app::App;
 use crate::config::{ServiceConfig, Source};
@@ -34,6 +35,7 @@ pub(super) struct Start<'a> {
     pub(super) parts: &'a Parts,
     pub(super) config: &'a ServiceConfig,
     pub(super) api: &'a Api,
+    pub(super) port: &'a mut SharedPort,
     pub(super) history: History<'a>,
     /// The recovery epoch that the node has learnt from its cluster.
     pub(super) epoch: RecoveryEpoch,
@@ -60,7 +62,7 @@ impl Start<'_> {
     ) -> Result<Started, End> {
         let config = self.config;
         config.backup.check().map_err(|error| Failure::of(&error))?;
-        let transport = self.parts.bind_transport(config)?;
+        let opened = self.port.open_transport(self.parts, config)?;
 
         let unused = UnusedDirectory::at(&config.raft.directory);
         let is_new = unused.is_some() && self.parts.has_configured_store();
@@ -72,12 +74,12 @@ impl Start<'_> {
                     Some(fault) => Ok(App::stand_in(fault)),
                     None => open(config, source),
                 };
-                self.node(stores, transport, app, is_new).await
+                self.node(stores, opened, app, is_new).await
             }
             Open::Host(open) => {
                 let store = self.open_host_store()?;
                 self.prepare_states()?;
-                self.host(store, transport, open(config, source), is_new)
+                self.host(store, opened.transport, open(config, source), is_new)
                     .await
             }
         };
@@ -160,7 +162,10 @@ impl Start<'_> {
     async fn node(
         &mut self,
         stores: Stores,
-        transport: Box<dyn Transport>,
+        Opened {
+            transport,
+            built_in,
+        }: Opened,
         app: Result<App, Failure>,
         is_new: bool,
     ) -> Result<Started, End> {
@@ -224,7 +229,9 @@ impl Start<'_> {
 
         let replica = Replica::with_limits(node.clone(), self.parts.sessions);
         let routes = (app.routes)(replica.clone());
-        let routes = self.api.of_node(self.parts, config, &replica, routes);
+        let routes = self
+            .api
+            .of_node(self.parts, config, &replica, built_in.as_ref(), routes);
         Ok(self.started(Instance::Node(node), routes, exchange, builds))
     }
 

@@ -99,6 +99,15 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
         );
     }
 
+    let own = config.own();
+    if config.has_one_port() && own.raft != own.http {
+        tracing::warn!(
+            "node {id} listens only on {}, but its peers dial {}: remove `raft` from [peers.{id}], unless a proxy forwards that address",
+            config.http,
+            own.raft
+        );
+    }
+
     let transport = config.raft.transport_provider();
     if parts.transport.is_none() && transport.is_ok_and(|transport| !transport.is_secure()) {
         let unused = match config.raft.tls {

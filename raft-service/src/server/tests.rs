@@ -8,9 +8,13 @@ mod corrupt_state;
 mod embedded;
 mod faulty_programs;
 mod forwarding;
+#[cfg(feature = "grpc")]
+mod grpc_calls;
 mod like_a_lone_service;
 mod new_build;
 mod one_handle;
+#[cfg(feature = "grpc")]
+mod one_port;
 mod openapi;
 mod requests;
 mod rollouts;

@@ -12,6 +12,7 @@ use axum::http::{Method, StatusCode};
 use futures_util::future::{join, join_all};
 use raft_core::host::{GroupQuery, Host, LinkState, PeerHost};
 use raft_core::id::GroupId;
+use raft_core::membership::Peer;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -36,6 +37,9 @@ pub(crate) struct Announcement {
     /// The sender's recovery epoch. Absent if its group was never recovered, or if the sender is too old to tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery_epoch: Option<u64>,
+    /// The Raft address of a lone node. If all members move at once, one that has joined has no other way to find them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    address: Option<String>,
     /// Between hosts: the recovery epochs of the sender's recovered groups.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     recovered: BTreeMap<u64, u64>,
@@ -73,6 +77,7 @@ impl Announcer<'_> {
             group: None,
             known: self.urls.known().clone(),
             recovery_epoch: None,
+            address: None,
             recovered: BTreeMap::new(),
         };
         let Self::Replica(api) = self else {
@@ -88,6 +93,8 @@ impl Announcer<'_> {
         // While this node asks to join, a member may have its id. The URL of that member counts.
         if api.joins && api.is_new().await {
             own.known.remove(&own.from);
+        } else {
+            own.address = api.transport().and_then(|it| it.stated_address());
         }
         own
     }
@@ -130,6 +137,16 @@ async fn record_of_group(api: &Api, news: Announcement) {
     let group = own.group;
     let epoch = news.recovery_epoch.unwrap_or(0);
     let is_own_epoch = epoch == own.recovery_epoch;
+
+    if is_own_epoch
+        && own.members.iter().any(|member| member.id == news.from)
+        && let Some(address) = news.address
+        && let Some(transport) = api.transport()
+    {
+        let id = news.from.into();
+        transport.set_fallback_addresses(&[Peer { id, address }]);
+    }
+
     let urls_count = recovered::learn(&api.admin, news.from, epoch, own);
     match api.replicas {
         Replicas::Lone(_) if urls_count => api.urls.learn(news.known),

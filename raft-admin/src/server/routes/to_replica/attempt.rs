@@ -88,7 +88,7 @@ impl Outgoing {
 
         match api.relay(&url, request, silence).await {
             Ok(response) if response.headers().contains_key(UNHANDLED) => Err(Failure::TryNext(
-                format!("host {host} has reached connections_max"),
+                format!("host {host} is stopping, or has reached connections_max"),
             )),
             Ok(mut response) => {
                 // The handler may still read the body, but the client must get this response instead of `100 Continue`.

@@ -189,7 +189,9 @@ impl Envelope {
 }
 
 fn make_absolute(uri: &mut Uri, origin: &str) {
-    if let Ok(absolute) = format!("{origin}{uri}").parse() {
+    if let Some(path) = uri.path_and_query()
+        && let Ok(absolute) = format!("{origin}{path}").parse()
+    {
         *uri = absolute;
     }
 }

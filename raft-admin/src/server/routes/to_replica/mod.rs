@@ -178,8 +178,13 @@ impl ReplicaFinder {
             .and_then(|leader| leader.to_str().ok()?.parse::<u64>().ok())
             .filter(|leader| api.urls.known().get(leader).is_none_or(|it| it.is_host));
 
+        let is_unavailable = response.status() == StatusCode::SERVICE_UNAVAILABLE;
+        #[cfg(feature = "http2")]
+        let is_unavailable = is_unavailable
+            || crate::http::grpc::has_failed_with(response, tonic::Code::Unavailable);
+
         let mut experience = self.experience();
-        let hint = if was_detour || response.status() == StatusCode::SERVICE_UNAVAILABLE {
+        let hint = if was_detour || is_unavailable {
             Hint::Search
         } else {
             let reachable = leader.filter(|leader| !experience.has_failed(*leader));

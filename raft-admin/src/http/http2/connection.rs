@@ -1,0 +1,325 @@
+//! Admits the streams of one connection, and decides when it ends.
+//!
+//! A request needs a place within `connections_max`, as it does with HTTP/1.1. One at a time borrows that of its connection, and
+//! each further one takes its own. A connection on which a peer has proved its identity needs none.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use h2::Reason;
+use h2::server::{Builder, SendResponse};
+use tokio::io::BufWriter;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::exchange::{self, Exchange, NOTICE_WITHIN};
+use super::receive::request_of;
+use super::send::send;
+use crate::http::capacity::{self, FIRST_REQUEST_WITHIN, Place};
+use crate::http::connector::Stream;
+use crate::http::limits::HttpLimits;
+use crate::http::peers::{Answer, PeerProof};
+use crate::http::shared::{Client, Shared};
+use crate::http::socket::WriteLimit;
+
+/// The bytes of one request that may wait for its handler.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// Several handlers that do not read leave room for the other streams.
+const CONNECTION_WINDOW: u32 = 16 * STREAM_WINDOW;
+const FRAME_BYTES_MAX: u32 = 128 << 10;
+const HEADER_BYTES_MAX: u32 = 64 << 10;
+const SEND_BUFFER_BYTES: usize = 128 << 10;
+/// Joins a frame of the usual size with its header.
+const WRITE_BUFFER_BYTES: usize = 32 << 10;
+/// Clients assume this many streams until they know the limit.
+const STREAMS_MIN: usize = 100;
+/// The calls of the transport on one connection whose callers have not proved their identity yet.
+const UNPROVEN_CALLS_MAX: usize = 32;
+
+type Wire = h2::server::Connection<WriteLimit<BufWriter<Box<dyn Stream>>>, Bytes>;
+
+struct Connection<'a> {
+    server: &'a Arc<Shared>,
+    client: Client,
+    limits: HttpLimits,
+    /// `None` once a peer has used the connection.
+    place: Option<Arc<Place>>,
+    /// Held by the request that uses `place`.
+    loan: Arc<Semaphore>,
+    requests: JoinSet<()>,
+    rejections: JoinSet<()>,
+    /// The calls of the transport.
+    calls: JoinSet<()>,
+    proven_calls: watch::Sender<usize>,
+    has_asked: bool,
+    idle_since: Instant,
+    /// The time at which the client was told to open no more streams.
+    closing_since: Option<Instant>,
+}
+
+/// The reason for which a connection will take the next step towards its end.
+enum Due {
+    Never,
+    After(Duration),
+    /// It has had no request yet, and is safe for this time.
+    Unused(Arc<Place>, Duration),
+    /// It makes room for others, or else stays for this time.
+    Idle(Duration),
+}
+
+pub(in crate::http) async fn serve(
+    server: &Arc<Shared>,
+    stream: Box<dyn Stream>,
+    client: Client,
+    place: Place,
+) -> io::Result<()> {
+    let limits = server.limits.borrow().clone();
+    // With vectored writes, `h2` makes a system call for each body of 256 bytes or more. Without them, it collects those below 1 KiB.
+    let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
+    let stream = WriteLimit::new(stream, limits.unread_timeout.0).without_vectors();
+
+    let streams_max = limits.connections_max.max(STREAMS_MIN);
+    let handshake = Builder::new()
+        .initial_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(FRAME_BYTES_MAX)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .max_send_buffer_size(SEND_BUFFER_BYTES)
+        .max_concurrent_streams(streams_max.try_into().unwrap_or(u32::MAX))
+        // All requests of a connection may time out together while this process is paused.
+        .max_pending_accept_reset_streams(streams_max)
+        .handshake(stream);
+
+    let wire = tokio::select! {
+        biased;
+        never = place.move_up() => match never {},
+        wire = handshake => wire.map_err(io::Error::other)?,
+        () = server.gives_up_on(&place) => return Ok(()),
+    };
+
+    let connection = Connection {
+        server,
+        client,
+        limits,
+        place: Some(Arc::new(place)),
+        loan: Arc::new(Semaphore::new(1)),
+        requests: JoinSet::new(),
+        rejections: JoinSet::new(),
+        calls: JoinSet::new(),
+        proven_calls: watch::Sender::new(0),
+        has_asked: false,
+        idle_since: Instant::now(),
+        closing_since: None,
+    };
+    connection.run(wire).await.map_err(io::Error::other)
+}
+
+impl Connection<'_> {
+    async fn run(mut self, mut wire: Wire) -> Result<(), h2::Error> {
+        let server = self.server;
+        let mut proofs = self.proven_calls.subscribe();
+        let mut moves_up = move_up(self.place.clone());
+        let mut stops = pin!(server.stops());
+        let mut is_stopping = false;
+
+        loop {
+            if self.place.is_some() && self.has_peer() && self.loan.available_permits() > 0 {
+                self.place = None;
+                moves_up = move_up(None);
+            }
+
+            let due = self.due(is_stopping);
+            let is_draining = is_stopping && !self.requests.is_empty();
+            tokio::select! {
+                biased;
+                Some(_) = self.requests.join_next() => self.collect_responses().await,
+                Some(_) = self.calls.join_next() => {}
+                accepted = wire.accept() => match accepted.transpose()? {
+                    Some((request, reply)) => self.begin(request_of(request), reply, is_stopping),
+                    None => return Ok(()),
+                },
+                never = &mut moves_up => match never {},
+                _ = proofs.changed() => {}
+                () = &mut stops, if !is_stopping => is_stopping = true,
+                () = server.overdue.cancelled(), if is_draining => self.requests.shutdown().await,
+                () = due.wait(server) => {
+                    if self.closing_since.is_some() {
+                        return self.flush(wire).await;
+                    }
+                    self.close(&mut wire);
+                }
+            }
+        }
+    }
+
+    fn has_peer(&self) -> bool {
+        *self.proven_calls.borrow() > 0
+    }
+
+    fn is_regular(&self) -> bool {
+        self.place.as_ref().is_some_and(|place| place.is_regular())
+    }
+
+    /// Lets the other requests run that are ready, so that one system call sends all their responses.
+    async fn collect_responses(&mut self) {
+        if !self.requests.is_empty() {
+            yield_now().await;
+            while self.requests.try_join_next().is_some() {}
+        }
+        self.idle_since = Instant::now();
+    }
+
+    fn due(&self, is_stopping: bool) -> Due {
+        if self.has_peer() {
+            return Due::Never;
+        }
+        if !self.requests.is_empty() {
+            let must_close = self.closing_since.is_none() && (is_stopping || !self.is_regular());
+            return if must_close {
+                Due::After(Duration::ZERO)
+            } else {
+                Due::Never
+            };
+        }
+
+        let rest_of = |time: Duration| time.saturating_sub(self.idle_since.elapsed());
+        match &self.place {
+            _ if self.closing_since.is_some() => Due::After(rest_of(NOTICE_WITHIN)),
+            None => Due::After(Duration::ZERO),
+            Some(_) if self.has_asked => Due::Idle(rest_of(self.limits.idle_timeout.0)),
+            Some(place) if self.calls.is_empty() => Due::Unused(Arc::clone(place), Duration::ZERO),
+            // A peer needs some round trips for its proof.
+            Some(place) => Due::Unused(Arc::clone(place), rest_of(FIRST_REQUEST_WITHIN)),
+        }
+    }
+
+    /// Tells the client which of its streams are still served, so that it can send the others elsewhere.
+    fn close(&mut self, wire: &mut Wire) {
+        self.closing_since = Some(Instant::now());
+        self.idle_since = Instant::now();
+
+        if self.has_asked || self.place.is_none() {
+            wire.graceful_shutdown();
+        } else {
+            wire.abrupt_shutdown(Reason::NO_ERROR);
+        }
+    }
+
+    /// The last responses may still be on their way to a slow client.
+    async fn flush(&self, mut wire: Wire) -> Result<(), h2::Error> {
+        if !self.is_regular() || !wire.has_streams() {
+            return Ok(());
+        }
+
+        let rest = async {
+            while let Some((_, mut reply)) = wire.accept().await.transpose()? {
+                reply.send_reset(Reason::REFUSED_STREAM);
+            }
+            Ok(())
+        };
+        timeout(self.limits.unread_timeout.0, rest)
+            .await
+            .unwrap_or(Ok(()))
+    }
+
+    fn begin(&mut self, mut request: Request, mut reply: SendResponse<Bytes>, is_stopping: bool) {
+        if self
+            .closing_since
+            .is_some_and(|since| since.elapsed() > NOTICE_WITHIN)
+        {
+            return reply.send_reset(Reason::REFUSED_STREAM);
+        }
+
+        self.server.describe(&mut request, &self.client);
+        if let Some(answer) = self.server.peers.at(request.uri().path()) {
+            return self.begin_call(&answer, request, reply);
+        }
+
+        self.has_asked = true;
+        // A proxy may put clients on the connection of a peer, which stays open.
+        if is_stopping && self.has_peer() {
+            return self.reject(request, reply, capacity::stopping());
+        }
+        let Some((place, loan)) = self.place_for_request() else {
+            return self.reject(request, reply, capacity::full());
+        };
+
+        let exchange = Exchange {
+            place,
+            loan,
+            router: self.server.router.clone(),
+            buffers: self.server.budget.buffers(),
+            idle_timeout: self.limits.idle_timeout.0,
+            unread_timeout: self.limits.unread_timeout.0,
+        };
+        self.requests.spawn(exchange.run(request, reply));
+    }
+
+    fn place_for_request(&self) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
+        if let Some(own) = &self.place
+            && let Ok(loan) = Arc::clone(&self.loan).try_acquire_owned()
+        {
+            return Some((Arc::clone(own), Some(loan)));
+        }
+        Some((Arc::new(self.server.capacity.enter_stream()?), None))
+    }
+
+    fn begin_call(&mut self, answer: &Answer, request: Request, mut reply: SendResponse<Bytes>) {
+        if self.calls.len() >= *self.proven_calls.borrow() + UNPROVEN_CALLS_MAX {
+            return reply.send_reset(Reason::REFUSED_STREAM);
+        }
+
+        let response = answer(request, PeerProof(self.proven_calls.clone()));
+        self.calls
+            .spawn(send(reply, response, self.limits.unread_timeout.0));
+    }
+
+    fn reject(&mut self, request: Request, mut reply: SendResponse<Bytes>, rejection: Response) {
+        let Ok(permit) = Arc::clone(&self.server.rejections).try_acquire_owned() else {
+            return reply.send_reset(Reason::REFUSED_STREAM);
+        };
+
+        while self.rejections.try_join_next().is_some() {}
+        self.rejections.spawn(async move {
+            exchange::reject(request, reply, rejection).await;
+            drop(permit);
+        });
+    }
+}
+
+impl Due {
+    async fn wait(self, server: &Shared) {
+        match self {
+            Self::Never => pending().await,
+            Self::After(Duration::ZERO) => {}
+            Self::After(time) => sleep(time).await,
+            Self::Unused(place, grace) => {
+                if !grace.is_zero() {
+                    sleep(grace).await;
+                }
+                server.gives_up_on(&place).await;
+            }
+            Self::Idle(time) => tokio::select! {
+                () = server.capacity.crowded() => {}
+                () = server.stops() => {}
+                () = sleep(time) => {}
+            },
+        }
+    }
+}
+
+fn move_up(place: Option<Arc<Place>>) -> BoxFuture<'static, Infallible> {
+    match place {
+        Some(place) => Box::pin(async move { place.move_up().await }),
+        None => Box::pin(pending()),
+    }
+}

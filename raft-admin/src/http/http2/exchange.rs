@@ -1,0 +1,116 @@
+//! Serves one request of a client.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::EXPECT;
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use h2::server::SendResponse;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+
+use super::send::{send, unless_reset};
+use crate::http::buffers::Buffers;
+use crate::http::capacity::{self, Caller, Place};
+use crate::http::{body, grpc};
+
+/// The time that a client has to notice a rejection, or the end of its connection.
+pub(super) const NOTICE_WITHIN: Duration = Duration::from_secs(1);
+
+pub(super) struct Exchange {
+    pub(super) place: Arc<Place>,
+    /// Set if the place is that of the connection.
+    pub(super) loan: Option<OwnedSemaphorePermit>,
+    pub(super) router: Router,
+    pub(super) buffers: Buffers,
+    pub(super) idle_timeout: Duration,
+    pub(super) unread_timeout: Duration,
+}
+
+impl Exchange {
+    pub(super) async fn run(self, request: Request, reply: SendResponse<Bytes>) {
+        if self.place.is_regular() {
+            self.serve(request, reply).await;
+        } else {
+            Box::pin(self.run_in_reserve(request, reply)).await;
+        }
+    }
+
+    async fn run_in_reserve(self, request: Request, mut reply: SendResponse<Bytes>) {
+        let place = Arc::clone(&self.place);
+        let is_borrowed = self.loan.is_some();
+        let moves_up = async {
+            // The connection moves its own place.
+            if is_borrowed {
+                pending().await
+            } else {
+                place.move_up().await
+            }
+        };
+
+        let served = async {
+            let caller = Caller::of(&request);
+            let admitted = unless_reset(&mut reply, pin!(place.admit(caller))).await;
+            match (admitted, caller) {
+                // Any client can send a probe, and must not occupy the reserve by leaving the response unread.
+                (Some(Ok(())), Caller::Probe) => {
+                    let brief = Self {
+                        unread_timeout: NOTICE_WITHIN,
+                        ..self
+                    };
+                    brief.serve(request, reply).await;
+                }
+                (Some(Ok(())), _) => self.serve(request, reply).await,
+                (Some(Err(_)), _) => reject(request, reply, capacity::full()).await,
+                (None, _) => {}
+            }
+        };
+
+        tokio::select! {
+            biased;
+            never = moves_up => match never {},
+            () = served => {}
+        }
+    }
+
+    async fn serve(self, mut request: Request, mut reply: SendResponse<Bytes>) {
+        // A rejection resets the stream, so an unwanted body costs little.
+        if request.headers_mut().remove(EXPECT).is_some() {
+            let mut proceed = Response::new(());
+            *proceed.status_mut() = StatusCode::CONTINUE;
+            // A failure of the stream shows again below.
+            let _ = reply.send_informational(proceed);
+        }
+
+        let response = if grpc::is_call(&request) {
+            let work = grpc::respond(self.router, request, self.buffers, self.idle_timeout);
+            unless_reset(&mut reply, Box::pin(work)).await
+        } else {
+            let work = body::respond(self.router, request, self.buffers, self.idle_timeout);
+            unless_reset(&mut reply, Box::pin(work)).await
+        };
+
+        if let Some(response) = response {
+            send(reply, response, self.unread_timeout).await;
+        }
+    }
+}
+
+/// Answers a request that no handler gets.
+pub(super) async fn reject(request: Request, reply: SendResponse<Bytes>, mut rejection: Response) {
+    if grpc::is_call(&request) {
+        rejection = grpc::complete(rejection);
+    } else if request.method() == Method::HEAD {
+        *rejection.body_mut() = Body::empty();
+    }
+    drop(request);
+
+    let _ = timeout(NOTICE_WITHIN, send(reply, rejection, NOTICE_WITHIN)).await;
+}

@@ -1,0 +1,40 @@
+//! Serves HTTP/2.
+//!
+//! It uses `h2` without hyper, which neither tells when a client stops reading one stream, nor lets a server reject one.
+
+mod connection;
+mod exchange;
+mod receive;
+mod send;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+pub(super) use connection::serve;
+
+/// The beginning of HTTP/2 in plain text. No request of HTTP/1.1 has this method.
+const PREFACE: &[u8] = b"PRI ";
+/// A socket with unread bytes cannot signal further ones.
+const PEEK_EVERY: Duration = Duration::from_millis(20);
+
+/// Whether a client without TLS begins with HTTP/2. Consumes nothing.
+pub(super) async fn has_preface(stream: &TcpStream) -> io::Result<bool> {
+    let mut buffer = [0; PREFACE.len()];
+    loop {
+        let length = stream.peek(&mut buffer).await?;
+        let (arrived, _) = buffer.split_at(length);
+
+        if arrived == PREFACE {
+            return Ok(true);
+        }
+        if arrived.is_empty() || !PREFACE.starts_with(arrived) {
+            return Ok(false);
+        }
+        sleep(PEEK_EVERY).await;
+    }
+}

@@ -1,0 +1,122 @@
+//! The part of a server that all its connections share.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+use axum::Router;
+use axum::extract::{ConnectInfo, FromRequestParts, Request};
+use axum::http::request::Parts;
+use futures_util::FutureExt as _;
+use raft_transport_stream::tls::{ClientCertificate, Credentials};
+#[cfg(feature = "http2")]
+use tokio::sync::Semaphore;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::buffers::Budget;
+use super::capacity::{Capacity, FIRST_REQUEST_WITHIN, Place};
+use super::limits::HttpLimits;
+use super::peers::PeerRoute;
+use super::streams::Streams;
+
+pub(super) struct Shared {
+    pub(super) router: Router,
+    pub(super) peers: PeerRoute,
+    pub(super) budget: Arc<Budget>,
+    pub(super) tls: Option<Arc<Credentials>>,
+    pub(super) limits: watch::Receiver<HttpLimits>,
+    pub(super) capacity: Arc<Capacity>,
+    /// Bounds the HTTP/2 streams that have no place, and are being told so.
+    #[cfg(feature = "http2")]
+    pub(super) rejections: Arc<Semaphore>,
+    /// Whether the server is stopping.
+    pub(super) stopping: watch::Sender<bool>,
+    /// Aborts the requests that have not finished within `stop_timeout`.
+    pub(super) overdue: CancellationToken,
+    streams: Streams,
+}
+
+/// The other end of a connection.
+pub(super) struct Client {
+    pub(super) address: SocketAddr,
+    pub(super) certificate: Option<ClientCertificate>,
+}
+
+#[cfg(feature = "http2")]
+const REJECTIONS_MAX: usize = 4096;
+
+impl Shared {
+    pub(super) fn new(
+        router: Router,
+        peers: PeerRoute,
+        tls: Option<Arc<Credentials>>,
+        limits: watch::Receiver<HttpLimits>,
+    ) -> Arc<Self> {
+        let stopping = watch::Sender::new(false);
+        Arc::new(Self {
+            // Without a state, axum would build a handler and its layers again for each request.
+            router: router.with_state(()),
+            peers,
+            budget: Budget::new(limits.clone()),
+            tls,
+            capacity: Capacity::new(limits.clone()),
+            #[cfg(feature = "http2")]
+            rejections: Arc::new(Semaphore::new(REJECTIONS_MAX)),
+            streams: Streams::new(stopping.subscribe(), limits.clone()),
+            stopping,
+            overdue: CancellationToken::new(),
+            limits,
+        })
+    }
+
+    /// Adds the extensions that handlers find in each request.
+    pub(super) fn describe<B>(self: &Arc<Self>, request: &mut Request<B>, client: &Client) {
+        let extensions = request.extensions_mut();
+        extensions.insert(OpenConnections(Arc::downgrade(self)));
+        extensions.insert(self.streams.clone());
+        extensions.insert(ConnectInfo(client.address));
+        if let Some(certificate) = &client.certificate {
+            extensions.insert(certificate.clone());
+        }
+    }
+
+    pub(super) async fn stops(&self) {
+        let mut stopping = self.stopping.subscribe();
+        // It cannot fail, because `self` has the sender.
+        let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    /// Waits until a connection that has sent no request yet is to be closed.
+    pub(super) async fn gives_up_on(&self, place: &Place) {
+        let idle_timeout = self.limits.borrow().idle_timeout.0;
+        tokio::select! {
+            () = place.must_give_way() => {}
+            () = self.stops().then(|()| sleep(FIRST_REQUEST_WITHIN)) => {}
+            () = sleep(idle_timeout) => {}
+        }
+    }
+}
+
+/// Counts the open connections of the server. A handler gets this as an argument.
+#[derive(Clone, Debug, Default)]
+pub struct OpenConnections(Weak<Shared>);
+
+impl OpenConnections {
+    /// The current number. `None` if the server has ended, or is of another kind.
+    pub fn count(&self) -> Option<u64> {
+        // The server holds one itself, and each connection holds one.
+        let holders = self.0.strong_count();
+        holders.checked_sub(1).map(|open| open as u64)
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for OpenConnections {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let connections = parts.extensions.get::<Self>();
+        Ok(connections.cloned().unwrap_or_default())
+    }
+}
