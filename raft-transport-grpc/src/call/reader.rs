@@ -22,6 +22,7 @@ pub(crate) struct Reader {
     prefix: Vec<u8>,
     /// The unread bytes of the current message.
     left: usize,
+    needs_status: bool,
     /// `None` once the body has ended.
     on_cut: Option<OnCut>,
 }
@@ -40,8 +41,15 @@ impl Reader {
             chunk: Bytes::new(),
             prefix: Vec::new(),
             left: 0,
+            needs_status: false,
             on_cut: Some(Box::new(on_cut)),
         }
+    }
+
+    /// For a response, which is also cut if it ends without a status. HAProxy ends one like that.
+    pub(crate) fn needing_status(mut self) -> Self {
+        self.needs_status = true;
+        self
     }
 
     /// Takes the body's next chunk, or its end.
@@ -52,7 +60,9 @@ impl Reader {
         budget.made_progress();
 
         let failure = match frame {
-            None => None,
+            None => self
+                .needs_status
+                .then(|| "it ended without a status".to_owned()),
             Some(Err(error)) => Some(error.to_string()),
             Some(Ok(frame)) => match frame.into_data() {
                 Ok(chunk) => {

@@ -78,7 +78,7 @@ impl Dialer {
                 lock(&route).cuts.add(&call.instance, began, reason);
             }
         };
-        let reader = Reader::new(call.response.boxed_unsync(), on_cut);
+        let reader = Reader::new(call.response.boxed_unsync(), on_cut).needing_status();
         let stream = tokio::io::join(reader, call.writer);
 
         let secured = connect_tls(stream, call.local, &self.credentials, peer).await;
@@ -94,24 +94,26 @@ impl Dialer {
     /// Tries each kind of outer TLS, beginning with the one that has last worked.
     async fn call(&self, address: &str, route: &Mutex<Route>) -> io::Result<Call> {
         let usual = lock(route).outer_tls;
-        let mut kinds = OuterTls::ALL;
-        kinds.sort_by_key(|kind| *kind != usual);
+        let kinds = OuterTls::ALL
+            .into_iter()
+            .cycle()
+            .skip_while(|kind| *kind != usual);
 
         let mut reasons = Vec::new();
-        for outer_tls in kinds {
+        for outer_tls in kinds.take(OuterTls::ALL.len()) {
             let tcp = self.options.connect(address).await?;
-            let outcome = match self.call_over(tcp, address, outer_tls).await {
-                Ok(call) => Ok(call),
-                Err(Failure::Unavailable(reason)) => Err(io::Error::other(reason)),
+            // On a slow link the dial may time out, and the next one then goes on from here.
+            lock(route).outer_tls = outer_tls;
+            match self.call_over(tcp, address, outer_tls).await {
+                Ok(call) => return Ok(call),
+                Err(Failure::Unavailable(reason)) => return Err(io::Error::other(reason)),
                 Err(Failure::Other(reason)) => {
                     reasons.push(format!("{}: {reason}", outer_tls.name()));
-                    continue;
                 }
-            };
-            lock(route).outer_tls = outer_tls;
-            return outcome;
+            }
         }
 
+        lock(route).outer_tls = usual;
         Err(io::Error::other(format!(
             "the address does not serve {PATH} over HTTP/2: check the peer's transport, and any proxy or middleware before it ({})",
             reasons.join("; ")

@@ -60,7 +60,11 @@ impl CallCut {
 impl LinkError {
     /// Whether this is a [`CallCut`].
     pub(crate) fn is_cut(&self) -> bool {
-        matches!(self, Self::Io(error) if error.get_ref().is_some_and(|inner| inner.is::<CallCut>()))
+        let Self::Io(error) = self else {
+            return false;
+        };
+        let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
+        matches!(inner, Some(CallCut(_)))
     }
 
     /// The refusal to tell the other end, if there is one.
