@@ -87,7 +87,7 @@ END
 need_toolchain
 need_zig
 use_minimum_rust
-features=raft-examples/redb,raft-examples/quic,raft-examples/s3,raft-admin/metrics
+features=raft-examples/redb,raft-examples/quic,raft-examples/grpc,raft-examples/s3,raft-admin/metrics
 
 echo "checking this machine, with the tests"
 cargo check --locked --features "$features,raft-examples/sqlite,raft-examples/fjall" --all-targets

@@ -3,7 +3,8 @@
 
 cache_directory="${RAFT_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/raft}"
 tools_directory="$cache_directory/tools"
-export PATH="$PATH:$tools_directory/bin"
+# Debian has nginx and HAProxy in /usr/sbin, which is only on the PATH of root.
+export PATH="$PATH:$tools_directory/bin:/usr/sbin"
 
 fail() {
   printf '\nFAILED: %s\n' "$*" >&2
@@ -166,6 +167,31 @@ need_promtool() {
   ) || true
   rm -rf "$scratch"
   command -v promtool >/dev/null || fail "promtool is missing: install Prometheus, and put promtool on the PATH"
+}
+
+# The tests of the transport `grpc` use nginx and HAProxy.
+need_proxies() {
+  need_server nginx
+  need_server haproxy
+}
+
+# need_server PROGRAM: unpacks it like promtool, and installs only the libraries that it needs.
+need_server() {
+  local program="$1" scratch libraries
+  "$program" -v >/dev/null 2>&1 && return
+  echo "unpacking $program into $tools_directory/bin"
+  mkdir -p "$tools_directory/bin"
+  scratch="$(mktemp -d)"
+  (
+    cd "$scratch" && command -v apt-get >/dev/null || exit
+    [ "$(id -u)" != 0 ] || apt-get update -qq
+    apt-get download -qq "$program"
+    dpkg-deb -x ./*.deb . && mv "usr/sbin/$program" "$tools_directory/bin"
+    read -ra libraries < <(dpkg-deb -f ./*.deb Depends | grep -oE '\blib[^ ,]+' | xargs)
+    "$program" -v >/dev/null 2>&1 || apt_install "${libraries[@]}"
+  ) || true
+  rm -rf "$scratch"
+  "$program" -v >/dev/null 2>&1 || fail "$program is missing: install it (Debian: apt-get install $program)"
 }
 
 # The default settings make the next build quick, and this one slow. These take much less time for a single build.

@@ -56,7 +56,7 @@ step_peers() {
 # The gate checks the examples without any feature.
 step_features() {
   local chosen package
-  for chosen in redb,tcp wal,sqlite quic; do
+  for chosen in redb,tcp wal,sqlite quic grpc; do
     cargo clippy --locked -p raft-examples --no-default-features --features "$chosen" -- -D warnings
   done
   for package in raft-transport-tcp raft-backends raft-cluster raft-sim; do
@@ -143,6 +143,7 @@ step_grpcio() {
 step_complete() {
   need_browser
   need_promtool
+  need_proxies
   RAFT_LONG=1 run_tests
   RAFT_LONG=1 run_tests --run-ignored only -E 'package(raft-examples) & test(/^(bench|demo)::/)'
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures how long the first write takes after the whole network was away: three nodes in a network namespace of
 # their own, in which every packet between them is dropped for a while. Needs iptables and util-linux, not root.
-#   scripts/outage.sh [tls|quic|tcp] [seconds...]
+#   scripts/outage.sh [tls|quic|grpc|tcp] [seconds...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/lib.sh

@@ -12,10 +12,10 @@ cd "$(dirname "$0")/.."
 # Every feature of a package that does not build RocksDB. Cargo refuses features of packages that are not selected.
 features_of() {
   case "$1" in
-    raft-examples) echo "$1/redb,$1/quic,$1/sqlite,$1/fjall," ;;
-    raft-kv | raft-service | raft-backends) echo "$1/redb,$1/quic," ;;
-    raft-admin) echo "$1/metrics," ;;
-    raft-transport-stream) echo "$1/tls," ;;
+    raft-examples) echo "$1/redb,$1/quic,$1/grpc,$1/sqlite,$1/fjall," ;;
+    raft-kv | raft-service | raft-backends) echo "$1/redb,$1/quic,$1/grpc," ;;
+    raft-admin) echo "$1/metrics,$1/http2," ;;
+    raft-transport-stream) echo "$1/tcp,$1/tls," ;;
   esac
 }
 
@@ -62,6 +62,10 @@ fi
 if ! command -v promtool >/dev/null; then
   skipped+=(--skip alerts::promtool_)
   left_out+=$'\nLeft out: the test of the alerts, because promtool is missing (Debian: apt-get install prometheus).'
+fi
+if ! command -v nginx >/dev/null || ! command -v haproxy >/dev/null; then
+  skipped+=(--skip through_proxies::)
+  left_out+=$'\nLeft out: the tests through proxies, because nginx or haproxy is missing (Debian: apt-get install nginx haproxy).'
 fi
 echo "$left_out"
 

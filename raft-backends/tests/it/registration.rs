@@ -6,8 +6,8 @@ use std::io;
 use std::path::Path;
 
 use raft_backends::{
-    BackendConfig, BindOptions, StoreProvider, TomlDocument, TransportProvider, from_toml,
-    register_store, register_transport,
+    BackendConfig, BindOptions, StoreProvider, TomlDocument, TransportName, TransportProvider,
+    from_toml, register_store, register_transport,
 };
 use raft_core::{StoreError, Stores, Transport};
 use serde::Deserialize;
@@ -142,4 +142,31 @@ fn a_name_must_be_free_and_plain() {
         let error = register_store(name, Echo::default()).unwrap_err();
         assert!(error.to_string().contains(&format!("{name:?}")), "{error}");
     }
+}
+
+/// Programs have registered this name before it was built in. No other test may use it, because the registry is global.
+#[test]
+fn grpc_is_built_in_until_a_program_registers_its_own() {
+    let text = "transport = 'grpc'\nlisten = '127.0.0.1:7001'\ndirectory = 'missing'";
+    let error = from_toml::<BackendConfig>(text).unwrap_err().to_string();
+    let remedy = if cfg!(feature = "grpc") {
+        "needs a section [tls]"
+    } else {
+        "--features raft-backends/grpc"
+    };
+    assert!(error.contains(remedy), "{error}");
+
+    let mut config = BackendConfig::new("missing", "127.0.0.1:7001".parse().unwrap());
+    assert!(!config.can_mount_transport());
+    config.set_transport(TransportName::GRPC);
+    assert!(config.can_mount_transport());
+
+    let own = Echo {
+        depth: 9,
+        ..Echo::default()
+    };
+    register_transport("grpc", own).unwrap();
+    assert!(!config.can_mount_transport());
+    let bound = config.bind_transport().err().unwrap().to_string();
+    assert!(bound.contains("depth 9"), "{bound}");
 }

@@ -1,0 +1,43 @@
+//! The integration tests of `raft-transport-grpc`. They are one program, because each program is compiled and linked separately.
+//!
+//! Some files of TCP's tests are used unchanged. The module `kind` has the differences.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "helpers of tests fail by panicking"
+)]
+
+#[path = "../tcp/secure/authority.rs"]
+#[expect(
+    dead_code,
+    reason = "TCP's tests cover the certificates in the shared handshake"
+)]
+mod authority;
+#[path = "../tcp/conformance/backend.rs"]
+mod backend;
+#[path = "../tcp/conformance/chance.rs"]
+mod chance;
+mod conformance;
+#[path = "../tcp/loopback/end.rs"]
+#[expect(dead_code, reason = "only some of TCP's tests run here")]
+mod end;
+#[path = "../tcp/loopback/joining.rs"]
+mod joining;
+mod kind;
+mod mounted;
+#[cfg(unix)]
+mod proxy;
+#[path = "../tcp/conformance/relay.rs"]
+mod relay;
+#[path = "../tcp/conformance/rough.rs"]
+mod rough;
+#[path = "../tcp/loopback/snapshots.rs"]
+mod snapshots;
+mod strangers;
+#[cfg(unix)]
+mod through_proxies;
+mod warnings;
+
+use end::{End, PATIENCE, Setup, identity};
+use kind::Carrier;

@@ -1,0 +1,182 @@
+//! The transport through real proxies. Needs `nginx` and `haproxy`.
+
+use std::future::pending;
+use std::io::Cursor;
+
+use bytes::Bytes;
+use raft_conformance::cluster::Parts;
+use raft_core::id::Term;
+use raft_core::transport::{OutboundSnapshot, Transport};
+use raft_core::units::HumanDuration;
+use raft_test_support::{soon, succeeds};
+use tokio::io::copy_bidirectional;
+use tokio::net::TcpStream;
+
+use crate::kind::{bind, listener, mount};
+use crate::proxy::Program::{Haproxy, Nginx};
+use crate::proxy::{Front, Proxy};
+use crate::relay::relay;
+use crate::rough::Rough;
+use crate::snapshots::{meta, on_files, outcome, state};
+use crate::warnings::Warnings;
+use crate::{End, PATIENCE, Setup};
+
+/// Node 1, which learns nothing from timeouts.
+fn patient() -> End {
+    End::start_with(1, |config| {
+        config.answer_timeout = HumanDuration(10 * PATIENCE);
+        config.keepalive = HumanDuration(10 * PATIENCE);
+        config.idle_timeout = HumanDuration(20 * PATIENCE);
+    })
+}
+
+/// Keeps the proxy until the test's runtime ends, and returns its address.
+fn keep(proxy: Proxy) -> String {
+    let address = proxy.address.clone();
+    tokio::spawn(async move {
+        let _proxy = proxy;
+        pending::<()>().await;
+    });
+    address
+}
+
+#[tokio::test]
+async fn the_lines_of_the_manual_carry_large_entries_with_any_front() {
+    let warnings = Warnings::collect();
+    for program in [Nginx, Haproxy] {
+        for front in [Front::Plain, Front::Tls, Front::MutualTls] {
+            let mut two = End::over(2, Setup::default(), mount);
+            let proxy = Proxy::start(program, front, &two.peer().address);
+            let peer = two.peer_at(&proxy.address);
+
+            let one = patient();
+            one.beat(&peer, 1);
+            one.append(&peer, 3 << 20);
+            assert_eq!(two.round().await, 1);
+            assert!(two.bulk().await.bytes() > 3 << 20);
+            assert_eq!(one.transport.stats().dialed, 2, "{program:?}, {front:?}");
+        }
+    }
+    warnings.none();
+}
+
+#[tokio::test]
+async fn a_killed_node_is_reported_without_a_timeout_although_its_proxy_answers() {
+    for program in [Nginx, Haproxy] {
+        let warnings = Warnings::collect();
+        let mut two = End::start(2);
+        let node = two.transport.listen_address();
+
+        // The end of `process` closes the connection without a word, as the end of a process does.
+        let (listener, address) = listener();
+        let proxy = Proxy::start(program, Front::Plain, &address);
+        let peer = two.peer_at(&proxy.address);
+        let mut one = patient();
+        one.beat(&peer, 1);
+        let (mut from_proxy, _) = succeeds(listener.accept()).await;
+        let mut to_node = succeeds(TcpStream::connect(node)).await;
+        let process =
+            tokio::spawn(async move { copy_bidirectional(&mut from_proxy, &mut to_node).await });
+        assert_eq!(two.round().await, 1);
+
+        process.abort();
+        one.told_unreachable(2).await;
+
+        // The port stays bound, so that no other test gets it.
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+        one.beat(&peer, 2);
+        one.told_unreachable(2).await;
+        warnings.only("its server or proxy answers with HTTP status 50");
+    }
+}
+
+#[tokio::test]
+async fn calls_move_to_the_new_workers_of_a_reloaded_proxy() {
+    let warnings = Warnings::collect();
+    for program in [Nginx, Haproxy] {
+        let mut two = End::start(2);
+        let mut proxy = Proxy::start(program, Front::Tls, &two.peer().address);
+        let peer = two.peer_at(&proxy.address);
+        let one = patient();
+        one.beat(&peer, 1);
+        assert_eq!(two.round().await, 1);
+
+        proxy.reload();
+        let stats = one.counts(|stats| stats.outbound_open == 0).await;
+        assert!(program == Haproxy || stats.renewed == 1, "{stats:?}");
+
+        one.beat(&peer, 2);
+        assert_eq!(two.round().await, 2);
+    }
+    warnings.none();
+}
+
+#[tokio::test]
+async fn a_limit_that_keeps_cutting_calls_causes_one_warning() {
+    let warnings = Warnings::collect();
+    let two = End::start(2);
+    let proxy = Proxy::cutting(&two.peer().address, "1m");
+
+    let mut one = patient();
+    for _ in 0..6 {
+        one.append(&two.peer_at(&proxy.address), 4 << 20);
+        one.told_unreachable(2).await;
+    }
+    warnings.only("keep being cut");
+}
+
+#[tokio::test]
+async fn a_snapshot_resumes_after_each_cut() {
+    let directory = tempfile::tempdir().unwrap();
+    let two = on_files(directory.path());
+    let proxy = Proxy::cutting(&two.peer().address, "4m");
+    let bytes = Bytes::from(state(12 << 20));
+
+    let mut one = patient();
+    soon(async {
+        loop {
+            let snapshot = OutboundSnapshot {
+                term: Term::new(3),
+                meta: meta(&bytes),
+                data: Box::new(Cursor::new(bytes.clone())),
+            };
+            one.transport
+                .send_snapshot(&two.peer_at(&proxy.address), snapshot);
+            if outcome(&mut one).await.is_ok() {
+                break;
+            }
+        }
+    })
+    .await;
+
+    assert_eq!(two.snapshots.list().unwrap().len(), 1);
+    assert!(one.transport.stats().snapshots_resumed + two.transport.stats().snapshots_resumed > 0);
+}
+
+mod nginx {
+    use super::*;
+
+    raft_conformance::cluster_tests!(Parts::in_memory().network(Rough::new(mount, |weather| {
+        keep(Proxy::start(Nginx, Front::Tls, &relay(weather)))
+    })));
+}
+
+mod long {
+    use super::*;
+
+    mod nginx_that_cuts_calls {
+        use super::*;
+
+        raft_conformance::cluster_tests!(Parts::in_memory().network(Rough::new(bind, |weather| {
+            keep(Proxy::cutting(&relay(weather), "1m"))
+        })));
+    }
+
+    mod haproxy {
+        use super::*;
+
+        raft_conformance::cluster_tests!(Parts::in_memory().network(Rough::new(bind, |weather| {
+            keep(Proxy::start(Haproxy, Front::Plain, &relay(weather)))
+        })));
+    }
+}
