@@ -201,6 +201,14 @@ fn a_registered_store_has_a_row_of_its_own() {
     assert_eq!(kinds.last().unwrap().as_str(), Some("store file"));
 }
 
+#[cfg(feature = "grpc")]
+#[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
+fn a_different_transport_has_a_row_of_its_own() {
+    let lines = writes("0", &["--beside-transport", "grpc"]);
+    assert_eq!(lines.last().unwrap()["kind"], "transport grpc");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "takes long; scripts/long.sh runs it"]

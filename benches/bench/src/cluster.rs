@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use raft_admin::failure::{Failure, OrFail};
-use raft_backends::{BackendConfig, StoreName};
+use raft_backends::{BackendConfig, StoreName, TransportKind, TransportName};
 use raft_core::change::MembershipChange;
 use raft_core::config::Config;
 use raft_core::consensus::RoleName;
@@ -47,6 +47,8 @@ pub(super) struct Shape {
     pub(super) shares_runtime: bool,
     /// The name of the store that replaces that of the setting.
     pub(super) other_store: Option<String>,
+    /// The transport that replaces that of the setting.
+    pub(super) other_transport: Option<TransportName>,
     /// The time that is added to a round trip between two nodes.
     pub(super) delay: Duration,
 }
@@ -102,6 +104,7 @@ impl Shape {
             machine: Machine::Sink,
             shares_runtime: false,
             other_store: None,
+            other_transport: None,
             delay: Duration::ZERO,
         }
     }
@@ -316,8 +319,13 @@ impl Place {
             let name = name.parse::<StoreName>();
             config.set_store(name.or_fail(|| "cannot use --beside-store".into())?);
         }
-        config.transport = transport;
-        config.tls = certified(CLUSTER, self.id, transport, &self.directory)?;
+
+        config.set_transport(self.shape.other_transport.unwrap_or(transport.into()));
+        let provider = config.transport_provider();
+        if provider.is_ok_and(|provider| provider.needs_certificate()) {
+            config.tls = certified(CLUSTER, self.id, TransportKind::Tls, &self.directory)?;
+        }
+
         let stores = config.open_stores();
         let stores = stores.map_err(|error| Failure::of(&error))?;
         let transport = config.bind_transport();

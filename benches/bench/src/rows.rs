@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
+use raft_backends::TransportName;
 
 use super::setting::Setting;
 
@@ -19,6 +20,9 @@ pub struct WriteRows {
     /// `fjall` with the feature of that name.
     #[arg(long, value_name = "STORE")]
     beside_store: Option<String>,
+    /// Adds a row for each of these transports to each setting with a network. `grpc` needs the feature of that name.
+    #[arg(long, value_name = "TRANSPORTS", value_delimiter = ',')]
+    beside_transport: Vec<TransportName>,
     /// Add this many milliseconds to each round trip between the members, for `writes` and `reads`.
     #[arg(long, value_name = "MS", value_parser = value_parser!(u16).range(..=1_000))]
     delay_ms: Option<u16>,
@@ -42,6 +46,9 @@ pub(super) enum Row {
     /// On the store of `--beside-store`.
     #[value(skip)]
     OtherStore,
+    /// Over a transport of `--beside-transport`.
+    #[value(skip)]
+    OtherTransport(TransportName),
 }
 
 const STATE_MIB: u32 = 256;
@@ -63,6 +70,13 @@ impl WriteRows {
         self.beside_store.as_deref()
     }
 
+    pub(super) fn other_transports(&self) -> impl Iterator<Item = Row> {
+        self.beside_transport
+            .iter()
+            .copied()
+            .map(Row::OtherTransport)
+    }
+
     pub(super) fn state_mib(&self) -> u64 {
         self.state_mib.unwrap_or(STATE_MIB).into()
     }
@@ -82,6 +96,7 @@ impl WriteRows {
             Row::Execute => "Replica::execute".to_owned(),
             Row::SharedRuntime => "nodes on the caller's runtime".to_owned(),
             Row::OtherStore => format!("store {}", self.other_store().unwrap_or_default()),
+            Row::OtherTransport(name) => format!("transport {name}"),
         }
     }
 }

@@ -87,8 +87,12 @@ pub(super) fn subjects(options: &BenchOptions) -> Vec<Subject> {
 /// The rows in which these writes are measured.
 pub(super) fn rows_of(subject: &Subject, options: &BenchOptions, rows: &WriteRows) -> Vec<Row> {
     let has_other_store = rows.other_store().is_some() && subject.setting.is_durable();
+    let other_transports = rows
+        .other_transports()
+        .filter(|_| subject.setting.has_network());
     let mut rows = rows.of(subject.setting);
     rows.extend(has_other_store.then_some(Row::OtherStore));
+    rows.extend(other_transports);
     // The Go libraries run all nodes and the writer on one scheduler. That matters most to a single writer.
     let is_single = subject.load == Load::Callers(1);
     if options.peers && is_single && subject.setting.has_network() && !subject.processes {
@@ -108,14 +112,20 @@ pub(super) async fn measure_writes(
         shares_runtime: row == Row::SharedRuntime,
         machine: match row {
             Row::Session | Row::Execute => Machine::SinkInSessions,
-            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime | Row::OtherStore => {
-                Machine::Sink
-            }
+            Row::Plain
+            | Row::Aged
+            | Row::State
+            | Row::SharedRuntime
+            | Row::OtherStore
+            | Row::OtherTransport(_) => Machine::Sink,
         },
         ..Shape::new(subject.setting, subject.nodes, options).with_delay(rows.delay())
     };
     if row == Row::State {
         shape.state_bytes = rows.state_mib() << 20;
+    }
+    if let Row::OtherTransport(name) = row {
+        shape.other_transport = Some(name);
     }
     if row == Row::OtherStore {
         shape.other_store = rows.other_store().map(str::to_owned);
@@ -195,9 +205,12 @@ impl Through {
                 Self::Session(opened.await.or_fail(|| "cannot open a session".into())?)
             }
             Row::Execute => Self::Replica(Replica::new(leader)),
-            Row::Plain | Row::Aged | Row::State | Row::SharedRuntime | Row::OtherStore => {
-                Self::Node
-            }
+            Row::Plain
+            | Row::Aged
+            | Row::State
+            | Row::SharedRuntime
+            | Row::OtherStore
+            | Row::OtherTransport(_) => Self::Node,
         })
     }
 }
