@@ -1,6 +1,7 @@
 //! Sends requests to nodes, and finds the leader among them.
 
 mod groups;
+mod reach;
 mod retries;
 mod routes;
 

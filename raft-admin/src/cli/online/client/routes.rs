@@ -1,19 +1,12 @@
-//! Reaches each node through a given one, if the URL that the nodes use among themselves does not work from here.
+//! Remembers which hosts a session reaches directly, and which through a given URL.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesOrdered;
-
-use super::{Session, for_node};
-use crate::api::{HostReport, HostView, NodeReport, NodeView};
 
 /// The way to the URLs of hosts, and to all below them. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct Routes(Arc<Mutex<BTreeMap<String, Route>>>);
 
-#[derive(Clone, PartialEq, Eq)]
 enum Route {
     Direct,
     Relayed { via: String, host: u64 },
@@ -47,68 +40,16 @@ impl Routes {
             .insert(url.to_owned(), Route::Relayed { via, host });
     }
 
+    pub(super) fn note_direct(&self, url: &str) {
+        self.all().insert(url.to_owned(), Route::Direct);
+    }
+
+    /// `None` if the URL was not tried yet.
+    pub(super) fn is_direct(&self, url: &str) -> Option<bool> {
+        Some(matches!(self.all().get(url)?, Route::Direct))
+    }
+
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Route>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Session<'_> {
-    /// Makes the URL of a host that answers usable in this session.
-    ///
-    /// The direct way is tried once, and preferred: it outlasts the gateway, and a host up to 0.1.5 passes on only `?node=`.
-    pub(super) async fn find_route(&self, host: &mut HostView, gateway: &Gateway) {
-        let Some(report) = &host.report else {
-            return;
-        };
-
-        let is_given = |url: &&String| self.nodes.iter().any(|it| it.trim_end_matches('/') == *url);
-        let Some(url) = host.url.as_ref().filter(|url| !is_given(url)) else {
-            // A given URL keeps its meaning.
-            if gateway.is_own {
-                host.url = Some(gateway.url.clone());
-            }
-            return;
-        };
-
-        let known = self.routes.all().get(url).cloned();
-        let is_direct = match known {
-            _ if gateway.is_own => false,
-            Some(route) => route == Route::Direct,
-            None => self
-                .look::<HostReport>(url, "/host")
-                .await
-                .is_ok_and(|it| it.id == report.id && it.cluster == report.cluster),
-        };
-
-        if is_direct {
-            self.routes.all().insert(url.clone(), Route::Direct);
-        } else {
-            self.routes.relay(url, &gateway.url, host.id);
-        }
-    }
-
-    /// A URL for requests [`for_node`]: that of the node itself, or else a given one. `None` if none reaches it.
-    pub(crate) async fn url_of_node(&self, node: &NodeView) -> Option<String> {
-        let path = for_node(node.id, "/status");
-        let mut answers: FuturesOrdered<_> = node
-            .url
-            .iter()
-            .chain(&self.nodes)
-            .map(async |url| (url, self.look::<NodeReport>(url, &path).await))
-            .collect();
-
-        let is_node = |found: NodeReport| {
-            found.id == node.id
-                && node
-                    .report
-                    .as_ref()
-                    .is_none_or(|it| it.cluster == found.cluster)
-        };
-        loop {
-            let (url, answer) = answers.next().await?;
-            if answer.is_ok_and(is_node) {
-                return Some(url.clone());
-            }
-        }
     }
 }

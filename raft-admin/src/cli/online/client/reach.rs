@@ -1,0 +1,68 @@
+//! Reaches each node through a given one, if the URL that the nodes use among themselves does not work from here.
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
+
+use super::routes::Gateway;
+use super::{Session, for_node};
+use crate::api::{HostReport, HostView, NodeReport, NodeView};
+
+impl Session<'_> {
+    /// Makes the URL of a host that answers usable in this session.
+    ///
+    /// The direct way is tried once, and preferred: it outlasts the gateway, and a host up to 0.1.5 passes on only `?node=`.
+    pub(super) async fn find_route(&self, host: &mut HostView, gateway: &Gateway) {
+        let Some(report) = &host.report else {
+            return;
+        };
+
+        let is_given = |url: &&String| self.nodes.iter().any(|it| it.trim_end_matches('/') == *url);
+        let Some(url) = host.url.as_ref().filter(|url| !is_given(url)) else {
+            // A given URL keeps its meaning.
+            if gateway.is_own {
+                host.url = Some(gateway.url.clone());
+            }
+            return;
+        };
+
+        let is_direct = match self.routes.is_direct(url) {
+            _ if gateway.is_own => false,
+            Some(is_direct) => is_direct,
+            None => self
+                .look::<HostReport>(url, "/host")
+                .await
+                .is_ok_and(|it| it.id == report.id && it.cluster == report.cluster),
+        };
+
+        if is_direct {
+            self.routes.note_direct(url);
+        } else {
+            self.routes.relay(url, &gateway.url, host.id);
+        }
+    }
+
+    /// A URL for requests [`for_node`]: that of the node itself, or else a given one. `None` if none reaches it.
+    pub(crate) async fn url_of_node(&self, node: &NodeView) -> Option<String> {
+        let path = for_node(node.id, "/status");
+        let mut answers: FuturesOrdered<_> = node
+            .url
+            .iter()
+            .chain(&self.nodes)
+            .map(async |url| (url, self.look::<NodeReport>(url, &path).await))
+            .collect();
+
+        let is_node = |found: NodeReport| {
+            found.id == node.id
+                && node
+                    .report
+                    .as_ref()
+                    .is_none_or(|it| it.cluster == found.cluster)
+        };
+        loop {
+            let (url, answer) = answers.next().await?;
+            if answer.is_ok_and(is_node) {
+                return Some(url.clone());
+            }
+        }
+    }
+}
