@@ -12,7 +12,6 @@ use http::HeaderMap;
 use http_body::{Body, Frame};
 use raft_transport_stream::CallCut;
 use tokio::io::AsyncWrite;
-use tokio::sync::oneshot;
 use tonic::Code;
 
 use super::{PREFIX_BYTES, STATUS};
@@ -25,10 +24,9 @@ pub struct CallBody {
 }
 
 /// Fills a [`CallBody`]. As with a socket, written bytes need no flush, and are still sent after a drop.
-#[derive(Debug)]
 pub(crate) struct Writer {
     queue: Arc<Mutex<Queue>>,
-    _alive: oneshot::Sender<()>,
+    _guard: Box<dyn Send>,
 }
 
 #[derive(Debug, Default)]
@@ -46,19 +44,18 @@ const QUEUE_BYTES: usize = 256 << 10;
 /// Smaller chunks are joined, because each costs a frame and a system call. Larger ones would be copied again.
 const JOIN_BYTES: usize = 16 << 10;
 
-/// A writer, its body, and a future that resolves when the writer is dropped.
-pub(crate) fn pipe() -> (Writer, CallBody, oneshot::Receiver<()>) {
+/// A writer and its body. `guard` is dropped after the writer.
+pub(crate) fn pipe(guard: impl Send + 'static) -> (Writer, CallBody) {
     let mut queue = Queue::default();
     // A proxy may hold headers back until the body begins.
     queue.push(&[]);
 
     let queue = Arc::new(Mutex::new(queue));
-    let (alive, dropped) = oneshot::channel();
     let writer = Writer {
         queue: Arc::clone(&queue),
-        _alive: alive,
+        _guard: Box::new(guard),
     };
-    (writer, CallBody { queue: Some(queue) }, dropped)
+    (writer, CallBody { queue: Some(queue) })
 }
 
 impl CallBody {

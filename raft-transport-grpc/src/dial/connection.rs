@@ -12,7 +12,7 @@ use h2::client::{Builder, Connection, SendRequest};
 use http::response::Parts;
 use http::{HeaderValue, Request};
 use raft_transport_stream::{ByteStream, Tasks};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
@@ -60,7 +60,8 @@ impl Call {
             .await?;
         let (mut response, sending) = requests.send_request(request, false)?;
 
-        let (writer, body, dropped) = pipe();
+        let (alive, dropped) = oneshot::channel::<()>();
+        let (writer, body) = pipe(alive);
         let (retire, retired) = watch::channel(false);
         let abandoned = async {
             let _ = dropped.await;

@@ -33,7 +33,7 @@ pub(crate) struct Dialer {
     routes: Mutex<BTreeMap<String, Arc<Mutex<Route>>>>,
 }
 
-/// What earlier calls have shown about an address.
+/// The findings of earlier calls to an address.
 #[derive(Debug, Default)]
 struct Route {
     outer_tls: OuterTls,

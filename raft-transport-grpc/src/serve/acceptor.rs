@@ -16,7 +16,7 @@ use raft_transport_stream::tls::Credentials;
 use raft_transport_stream::{
     AuthFailure, ByteStream, Established, IncomingStream, Tasks, TransportConfig,
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::waiting_room::WaitingRoom;
 use crate::call::{BoxError, CallBody, Reader, pipe};
@@ -66,7 +66,9 @@ impl Acceptor {
 
     /// Begins the handshake inside a call, and returns the body of its response.
     pub(super) fn accept(self: &Arc<Self>, caller: Caller) -> CallBody {
-        let (writer, response, ended) = pipe();
+        // The result of `on_peer` stays in this channel for as long as the stream exists.
+        let (keep, kept) = oneshot::channel();
+        let (writer, response) = pipe(kept);
         let abort = writer.aborter();
         // The status tells the dialer that the transport has not chosen this end.
         let reader = Reader::new(caller.body, |_| abort());
@@ -94,10 +96,9 @@ impl Acceptor {
                 return;
             }
 
-            let _guard = (caller.on_peer)();
-            if this.listener.send(incoming).await.is_ok() {
-                let _ = ended.await;
-            }
+let _ = keep.send((caller.on_peer)());
+// This fails only if the transport has stopped.
+let _ = this.listener.send(incoming).await;
         });
         response
     }

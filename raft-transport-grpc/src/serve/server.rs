@@ -1,17 +1,21 @@
 //! The HTTP/2 server of a transport that has a port of its own.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use h2::RecvStream;
 use h2::server::{Builder, SendResponse};
-use http::Response;
+use http::{Request, Response};
 use http_body::Body;
 use raft_transport_stream::tcp::{PlainStreams, SocketOptions};
 use raft_transport_stream::{Streams, TransportConfig};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::service::RaftService;
@@ -30,13 +34,20 @@ pub(crate) struct Server {
 }
 
 struct Connection {
-    http2: h2::server::Connection<TcpStream, Bytes>,
+    /// Shared with the calls of peers, so that it is dropped after their last write.
+    http2: Arc<Mutex<Http2>>,
     from: SocketAddr,
     service: RaftService,
     /// Changes when a call proves to be a peer's. Each such call then has a receiver.
     peers: watch::Sender<()>,
-    responses: JoinSet<Result<(), h2::Error>>,
 }
+
+struct Http2 {
+    connection: h2::server::Connection<TcpStream, Bytes>,
+    responses: Vec<Sending>,
+}
+
+type Sending = Pin<Box<dyn Future<Output = Result<(), h2::Error>> + Send>>;
 
 /// The unread bytes of one call: as many as Linux lets a TCP connection have in flight.
 const CALL_WINDOW_BYTES: u32 = 4 << 20;
@@ -107,7 +118,7 @@ impl Connection {
         service: RaftService,
     ) -> Result<Self, BoxError> {
         options.apply(&tcp)?;
-        let http2 = Builder::new()
+        let connection = Builder::new()
             .initial_window_size(CALL_WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES_MAX)
             .max_concurrent_streams(CALLS_MAX)
@@ -116,12 +127,14 @@ impl Connection {
             .await?;
 
         let (peers, mut proven) = watch::channel(());
-        let mut connection = Self {
-            http2,
+        let connection = Self {
+            http2: Arc::new(Mutex::new(Http2 {
+                connection,
+                responses: Vec::new(),
+            })),
             from,
             service,
             peers,
-            responses: JoinSet::new(),
         };
         tokio::select! {
             biased;
@@ -131,36 +144,62 @@ impl Connection {
     }
 
     /// Serves the connection until the last call of a peer has ended.
-    async fn serve_peers(mut self) {
-        self.http2.set_target_window_size(CONNECTION_WINDOW_BYTES);
-        let peers = self.peers.clone();
+    async fn serve_peers(self) {
+        self.http2()
+            .connection
+            .set_target_window_size(CONNECTION_WINDOW_BYTES);
         tokio::select! {
             () = self.serve() => return,
-            () = peers.closed() => {}
+            () = self.peers.closed() => {}
         }
 
-        self.http2.graceful_shutdown();
+        self.http2().connection.graceful_shutdown();
         // The connection is over in any case.
         let _ = timeout(LINGER, self.serve()).await;
     }
 
     /// Answers calls until the connection ends. The future may be dropped while it waits, and the function called again.
-    async fn serve(&mut self) {
-        while let Some(Ok((mut request, respond))) = self.http2.accept().await {
+    async fn serve(&self) {
+        while let Some((mut request, respond)) = poll_fn(|cx| self.http2().poll_call(cx)).await {
+            let http2 = Arc::downgrade(&self.http2);
             let peers = self.peers.clone();
             let on_peer = move || {
                 let open = peers.subscribe();
                 peers.send_replace(());
-                open
+                (open, http2.upgrade())
             };
             request.extensions_mut().insert(self.from);
             let response = self.service.answer(request.map(Received), on_peer);
 
-            while self.responses.try_join_next().is_some() {}
-            self.responses.spawn(send(response, respond));
+            self.http2()
+                .responses
+                .push(Box::pin(send(response, respond)));
             // A flood of calls must not outrun the tasks that end them.
             tokio::task::yield_now().await;
         }
+    }
+
+    fn http2(&self) -> MutexGuard<'_, Http2> {
+        self.http2.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Http2 {
+    /// Sends and receives until there is a new call. `None` at the end of the connection.
+    fn poll_call(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<(Request<RecvStream>, SendResponse<Bytes>)>> {
+        self.responses
+            .retain_mut(|response| response.as_mut().poll(cx).is_pending());
+        self.connection.poll_accept(cx).map(|call| call?.ok())
+    }
+}
+
+impl Drop for Http2 {
+    /// Sends what it can without waiting. A node ends its runtime right after the transport, so no task would tell the peers.
+    fn drop(&mut self) {
+        let _ = self.poll_call(&mut Context::from_waker(Waker::noop()));
     }
 }
 

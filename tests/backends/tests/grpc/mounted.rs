@@ -1,4 +1,4 @@
-//! The transport in an application's server.
+//! The transport in an application's server, and the stop of either.
 
 use axum::Router;
 use axum::body::Body;
@@ -10,11 +10,12 @@ use raft_core::transport::Transport;
 use raft_core::units::HumanDuration;
 use raft_test_support::{soon, succeeds};
 use raft_transport_grpc::{RaftService, TransportConfig};
+use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
 use crate::authority::any_cluster;
 use crate::end::two_at;
-use crate::kind::{listener, mount, serve_in_tonic};
+use crate::kind::{bind, listener, mount, serve_in_tonic};
 use crate::warnings::Warnings;
 use crate::{Carrier, End, PATIENCE, Setup, identity};
 
@@ -37,7 +38,7 @@ async fn an_orderly_stop_of_the_server_does_not_wait_for_a_running_node() {
     let mut two = two_on(&service, &address);
     let (stop, stopped) = oneshot::channel();
     let server = tokio::spawn(serve_in_tonic(listener, service, async {
-        stopped.await.unwrap()
+        stopped.await.unwrap();
     }));
 
     let one = End::start(1);
@@ -51,15 +52,43 @@ async fn an_orderly_stop_of_the_server_does_not_wait_for_a_running_node() {
 
 #[tokio::test]
 async fn a_node_that_stops_tells_its_peers_through_the_server() {
-    let warnings = Warnings::collect();
-    let mut one = End::start_with(1, |config| config.answer_timeout = HumanDuration(PATIENCE));
-    let mut two = End::over(2, Setup::default(), mount);
-    one.reaches(&mut two, 1).await;
+    for open in [bind, mount] {
+        let warnings = Warnings::collect();
+        let mut one = End::start_with(1, |config| config.answer_timeout = HumanDuration(PATIENCE));
+        let mut two = End::over(2, Setup::default(), open);
+        one.reaches(&mut two, 1).await;
 
-    soon(two.stop()).await;
+        soon(two.stop()).await;
+        one.told_unreachable(2).await;
+        one.beat(&two_at(serve_in_axum(Router::new())), 2);
+        one.counts(|stats| stats.dials_failed > 0).await;
+        warnings.none();
+    }
+}
+
+#[tokio::test]
+async fn a_node_tells_its_peers_although_its_runtime_ends_with_it() {
+    let warnings = Warnings::collect();
+    let (started, address) = oneshot::channel();
+    let node = std::thread::spawn(|| {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let mut two = End::start(2);
+            started.send(two.peer()).unwrap();
+            two.bulk().await;
+            two.transport.stop();
+        });
+    });
+
+    let peer = succeeds(address).await;
+    let mut one = End::start(1);
+    one.append(&peer, 1);
     one.told_unreachable(2).await;
-    one.beat(&two.peer(), 2);
-    one.counts(|stats| stats.dials_failed > 0).await;
+    node.join().unwrap();
+
+    // A peer that has said that it stops is absent without a warning.
+    one.beat(&two_at(serve_in_axum(Router::new())), 1);
+    one.told_unreachable(2).await;
     warnings.none();
 }
 

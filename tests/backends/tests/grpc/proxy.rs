@@ -16,7 +16,7 @@ pub(crate) enum Program {
     Haproxy,
 }
 
-/// What the proxy requires of its clients.
+/// The TLS that the proxy requires of its clients.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Front {
     Plain,
