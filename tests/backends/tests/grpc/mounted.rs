@@ -70,7 +70,7 @@ async fn a_node_that_stops_tells_its_peers_through_the_server() {
 async fn a_node_tells_its_peers_although_its_runtime_ends_with_it() {
     let warnings = Warnings::collect();
     let (started, address) = oneshot::channel();
-    let node = std::thread::spawn(|| {
+    let node = tokio::task::spawn_blocking(|| {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let mut two = End::start(2);
@@ -84,7 +84,7 @@ async fn a_node_tells_its_peers_although_its_runtime_ends_with_it() {
     let mut one = End::start(1);
     one.append(&peer, 1);
     one.told_unreachable(2).await;
-    node.join().unwrap();
+    succeeds(node).await;
 
     // A peer that has said that it stops is absent without a warning.
     one.beat(&two_at(serve_in_axum(Router::new())), 1);
