@@ -28,7 +28,7 @@ use super::buffers::{ALLOWANCE_BYTES, Buffers};
 use crate::api::Problem;
 
 /// The time that a client has to notice the response to a request that it is still sending.
-const DISCARD_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 /// The largest body that is passed on uncounted if it has arrived already.
 const SMALL_BYTES_MAX: u64 = ALLOWANCE_BYTES as u64 / 4;
 
@@ -95,14 +95,14 @@ fn with_timeout(
 async fn meter(mut router: Router, request: Request, buffers: Buffers) -> Response {
     let exceeded = Arc::new(OnceLock::new());
     let is_sending = !request.headers().contains_key(EXPECT);
-    let can_reset = request.version() == Version::HTTP_2;
+    let is_http2 = request.version() == Version::HTTP_2;
     let request = request.map(|body| {
         Body::from_stream(Metered {
             parts: Some(body.into_data_stream()),
             buffers: buffers.clone(),
             exceeded: Arc::clone(&exceeded),
             is_sending,
-            can_reset,
+            is_http2,
         })
     });
     let Ok(mut response) = router.call(request).await;
@@ -127,8 +127,8 @@ struct Metered {
     exceeded: Arc<OnceLock<Problem>>,
     /// False while the client waits for `100 Continue`.
     is_sending: bool,
-    /// Whether the client can be told to stop sending, without the loss of its connection.
-    can_reset: bool,
+    /// An HTTP/2 stream discards its rest by itself.
+    is_http2: bool,
 }
 
 impl Metered {
@@ -174,7 +174,7 @@ impl Drop for Metered {
         if let Some(mut parts) = self
             .parts
             .take()
-            .filter(|_| self.is_sending && !self.can_reset)
+            .filter(|_| self.is_sending && !self.is_http2)
             && let Ok(runtime) = Handle::try_current()
         {
             let discard = async move { while let Some(Ok(_)) = parts.next().await {} };

@@ -7,6 +7,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 /// The route of a server on which other nodes call the transport. No limit or middleware applies to it, and it outlasts the
 /// server's stop, because the node still has to transfer its leadership then.
@@ -30,6 +31,7 @@ struct Mount {
     path: &'static str,
     answer: Answer,
     stopped_servers: JoinSet<()>,
+    closing: CancellationToken,
 }
 
 impl PeerRoute {
@@ -43,6 +45,7 @@ impl PeerRoute {
             path,
             answer: Arc::new(answer),
             stopped_servers: JoinSet::new(),
+            closing: CancellationToken::new(),
         });
         Mounted(self.clone())
     }
@@ -58,10 +61,13 @@ impl PeerRoute {
         self.lock().is_some()
     }
 
-    /// Runs the rest of a server for as long as the transport is mounted.
-    pub(super) fn keep_serving(&self, server: impl Future<Output = ()> + Send + 'static) {
+    /// Runs the rest of a server, which must end soon after its token is cancelled.
+    pub(super) fn keep_serving<F>(&self, server: impl FnOnce(CancellationToken) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
         if let Some(mount) = self.lock().as_mut() {
-            mount.stopped_servers.spawn(server);
+            mount.stopped_servers.spawn(server(mount.closing.clone()));
         }
     }
 
@@ -77,11 +83,12 @@ impl fmt::Debug for PeerRoute {
 }
 
 impl Mounted {
-    /// As dropping it, but waits until the port can be bound again.
+    /// As dropping it, but waits until the last frames are sent, and the port can be bound again.
     pub async fn close(self) {
         let mount = self.0.lock().take();
         if let Some(mut mount) = mount {
-            mount.stopped_servers.shutdown().await;
+            mount.closing.cancel();
+            while mount.stopped_servers.join_next().await.is_some() {}
         }
     }
 }

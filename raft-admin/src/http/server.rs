@@ -58,6 +58,8 @@ const HANDSHAKE: u8 = 22;
 /// The pause after the system has refused to accept a connection, most likely because it has no file
 /// descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The time for the frames by which a transport tells its peers that it has stopped in order.
+const LAST_FRAMES_WITHIN: Duration = Duration::from_millis(250);
 
 impl HttpServer {
     /// Serves plain HTTP on this listener, with the default limits.
@@ -132,11 +134,7 @@ async fn drain(listener: TcpListener, shared: Arc<Shared>, mut open: JoinSet<()>
     if !shared.peers.is_mounted() {
         drop(listener);
         shared.stopping.send_replace(true);
-
-        let finish = async { while open.join_next().await.is_some() {} };
-        // The requests that are not finished by then are aborted.
-        let _ = timeout(within, finish).await;
-        return;
+        return finish(open, within).await;
     }
 
     // The requests need the peers, so the port stays open for those.
@@ -150,14 +148,25 @@ async fn drain(listener: TcpListener, shared: Arc<Shared>, mut open: JoinSet<()>
     for_peers.stopping.send_replace(true);
     shared.stopping.send_replace(true);
 
-    let finish = timeout(within, shared.capacity.emptied());
-    let mut rest = Box::pin(async move { accept(&listener, &for_peers, &mut open).await });
     tokio::select! {
-        _ = finish => {}
-        () = &mut rest => {} // It never ends.
+        _ = timeout(within, shared.capacity.emptied()) => {}
+        () = accept(&listener, &for_peers, &mut open) => {} // It never ends.
     }
     shared.overdue.cancel();
-    shared.peers.keep_serving(rest);
+
+    shared.peers.keep_serving(|closing| async move {
+        closing
+            .run_until_cancelled(accept(&listener, &for_peers, &mut open))
+            .await;
+        drop(listener);
+        finish(open, LAST_FRAMES_WITHIN).await;
+    });
+}
+
+/// Aborts the connections that have not ended `within` this time.
+async fn finish(mut open: JoinSet<()>, within: Duration) {
+    let ended = async { while open.join_next().await.is_some() {} };
+    let _ = timeout(within, ended).await;
 }
 
 async fn accept(listener: &TcpListener, shared: &Arc<Shared>, open: &mut JoinSet<()>) {

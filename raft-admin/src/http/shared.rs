@@ -28,7 +28,7 @@ pub(super) struct Shared {
     pub(super) tls: Option<Arc<Credentials>>,
     pub(super) limits: watch::Receiver<HttpLimits>,
     pub(super) capacity: Arc<Capacity>,
-    /// Bounds the HTTP/2 streams that have no place, and are being told so.
+    /// Bounds the HTTP/2 streams that have no place, and are being rejected or discarded.
     #[cfg(feature = "http2")]
     pub(super) rejections: Arc<Semaphore>,
     /// Whether the server is stopping.

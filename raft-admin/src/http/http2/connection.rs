@@ -144,7 +144,7 @@ impl Connection<'_> {
                 Some(_) = self.requests.join_next() => self.collect_responses().await,
                 Some(_) = self.calls.join_next() => {}
                 accepted = wire.accept() => match accepted.transpose()? {
-                    Some((request, reply)) => self.begin(request_of(request), reply, is_stopping),
+                    Some((request, reply)) => self.begin(request_of(request, &server.rejections), reply, is_stopping),
                     None => return Ok(()),
                 },
                 never = &mut moves_up => match never {},

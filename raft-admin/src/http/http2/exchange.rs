@@ -81,7 +81,7 @@ impl Exchange {
     }
 
     async fn serve(self, mut request: Request, mut reply: SendResponse<Bytes>) {
-        // A rejection resets the stream, so an unwanted body costs little.
+        // A client can end a rejected stream without losing its connection, so an unwanted body costs little.
         if request.headers_mut().remove(EXPECT).is_some() {
             let mut proceed = Response::new(());
             *proceed.status_mut() = StatusCode::CONTINUE;

@@ -1,6 +1,7 @@
 //! Gives the request of a stream the form that handlers know from HTTP/1.1.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, HttpBody};
@@ -10,11 +11,16 @@ use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
 use h2::RecvStream;
 use hyper::body::{Frame, SizeHint};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
+use crate::http::body::DISCARD_WITHIN;
 use crate::http::capacity::HOPS;
+use crate::http::grpc::has_messages;
 
 /// The request with its authority in `Host`, and its cookies in one line (RFC 9113, sections 8.3.1 and 8.2.3).
-pub(super) fn request_of(request: Request<RecvStream>) -> Request {
+pub(super) fn request_of(request: Request<RecvStream>, rejections: &Arc<Semaphore>) -> Request {
     let (mut head, stream) = request.into_parts();
 
     // A forwarded request has the client's `Host`, and the authority of this node.
@@ -35,7 +41,12 @@ pub(super) fn request_of(request: Request<RecvStream>) -> Request {
     }
     let length = head.headers.get(CONTENT_LENGTH);
     let left = length.and_then(|length| length.to_str().ok()?.parse().ok());
-    Request::from_parts(head, Body::new(Received { stream, left }))
+    let body = Received {
+        stream: Some(stream),
+        left,
+        rejections: (!has_messages(&head.headers)).then(|| Arc::clone(rejections)),
+    };
+    Request::from_parts(head, Body::new(body))
 }
 
 fn join_cookies(headers: &mut HeaderMap) {
@@ -48,7 +59,10 @@ fn join_cookies(headers: &mut HeaderMap) {
 }
 
 struct Received {
-    stream: RecvStream,
+    /// `None` only during the drop.
+    stream: Option<RecvStream>,
+    /// `None` for gRPC, whose clients expect a reset after an early response.
+    rejections: Option<Arc<Semaphore>>,
     /// The rest of the `Content-Length`, which `h2` enforces.
     left: Option<u64>,
 }
@@ -61,20 +75,41 @@ impl HttpBody for Received {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
-        let Some(part) = ready!(self.stream.poll_data(context)?) else {
+        let Some(stream) = &mut self.stream else {
+            return Poll::Ready(None);
+        };
+        let Some(part) = ready!(stream.poll_data(context)?) else {
             return Poll::Ready(None);
         };
 
-        self.stream.flow_control().release_capacity(part.len())?;
+        stream.flow_control().release_capacity(part.len())?;
         self.left = self.left.map(|left| left.saturating_sub(part.len() as u64));
         Poll::Ready(Some(Ok(Frame::data(part))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.stream.is_end_stream()
+        self.stream.as_ref().is_none_or(RecvStream::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
         self.left.map(SizeHint::with_exact).unwrap_or_default()
+    }
+}
+
+impl Drop for Received {
+    /// Discards the rest of a rejected body for a while. After a reset, curl 7 reports a stream error instead of the response.
+    fn drop(&mut self) {
+        if let Some(mut stream) = self.stream.take().filter(|it| !it.is_end_stream())
+            && let Some(Ok(permit)) = self.rejections.take().map(Semaphore::try_acquire_owned)
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(timeout(DISCARD_WITHIN, async move {
+                while let Some(Ok(part)) = stream.data().await {
+                    // A failure of the stream ends the next read.
+                    let _ = stream.flow_control().release_capacity(part.len());
+                }
+                drop(permit);
+            }));
+        }
     }
 }

@@ -28,7 +28,7 @@ struct Server {
     address: SocketAddr,
     stop: oneshot::Sender<()>,
     served: JoinHandle<()>,
-    _mounted: Mounted,
+    mounted: Mounted,
 }
 
 struct Client {
@@ -79,6 +79,14 @@ impl Server {
 
         let peers = PeerRoute::default();
         let mounted = peers.mount("/lane", |call, proof| {
+            if call.uri().query() == Some("echo") {
+                let proven = proof.confirm();
+                return Response::new(Body::from_stream(once(async move {
+                    let _proven = proven;
+                    to_bytes(call.into_body(), 9).await
+                })));
+            }
+
             let is_peer = call.uri().query() == Some("peer");
             Response::new(endless(is_peer.then(|| proof.confirm())))
         });
@@ -92,7 +100,7 @@ impl Server {
             address,
             stop,
             served,
-            _mounted: mounted,
+            mounted,
         }
     }
 
@@ -211,4 +219,58 @@ async fn only_a_peer_that_has_proved_its_identity_keeps_its_connection_and_needs
         drop(call);
         assert!(peer.ends().await);
     }
+}
+
+/// Sends the head of a request, and waits for that of its response.
+async fn begin_upload(
+    address: SocketAddr,
+    path: &str,
+) -> (h2::SendStream<bytes::Bytes>, h2::RecvStream) {
+    let stream = TcpStream::connect(address).await.unwrap();
+    stream.set_nodelay(true).unwrap();
+    let (mut requests, connection) = h2::client::handshake(stream).await.unwrap();
+    tokio::spawn(connection);
+
+    let request = Request::post(format!("http://acme.test{path}")).header("cookie", "a=1");
+    let (response, upload) = requests
+        .send_request(request.body(()).unwrap(), false)
+        .unwrap();
+    (upload, response.await.unwrap().into_body())
+}
+
+/// Stops the clock until the result is dropped. Tokio does not advance a paused one while a blocking task runs.
+fn stop_clock() -> impl Sized {
+    let (running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv());
+    tokio::time::pause();
+    running
+}
+
+#[tokio::test]
+async fn a_client_may_go_on_sending_after_an_early_response() {
+    let _clock = stop_clock();
+    let server = Server::start(|_| ()).await;
+    let (mut upload, mut response) = begin_upload(server.address, "/").await;
+    while response.data().await.is_some() {}
+
+    // It has room again only when the server has read most of this.
+    upload.send_data(vec![0; 3 << 20].into(), false).unwrap();
+    upload.reserve_capacity(1);
+    while upload.capacity() == 0 {
+        let room = std::future::poll_fn(|context| upload.poll_capacity(context)).await;
+        room.unwrap().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_peer_gets_the_last_frames_of_a_transport_that_has_stopped() {
+    let _clock = stop_clock();
+    let server = Server::start(|_| ()).await;
+    let (mut upload, mut response) = begin_upload(server.address, "/lane?echo").await;
+    drop(server.stop);
+    server.served.await.unwrap();
+
+    upload.send_data("last".into(), true).unwrap();
+    server.mounted.close().await;
+    assert_eq!(response.data().await.unwrap().unwrap(), "last");
 }
