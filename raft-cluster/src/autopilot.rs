@@ -186,7 +186,7 @@ impl Autopilot {
 /// The reliable learner that has caught up best.
 fn spare(verdict: &Verdict<'_>) -> Option<u64> {
     let members = verdict.leader.members.iter();
-    let learners = members.filter(|member| !member.voter && verdict.fault(member.id).is_none());
+    let learners = members.filter(|member| !member.voter && verdict.has_the_log(member.id));
     let caught_up = learners.filter_map(|learner| {
         let lag = verdict
             .leader

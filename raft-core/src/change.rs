@@ -13,8 +13,11 @@ use crate::membership::{Goal, Member, Membership, Priority};
 /// The goal of a membership change, such as "add 4 as a voter, remove 3".
 ///
 /// The leader, or any leader after it, drives the group to the goal. New voters join as learners and get
-/// their vote when they have caught up (thesis §4.2.1); a change of more than one voter goes through joint
+/// their vote when they have the log (thesis §4.2.1); a change of more than one voter goes through joint
 /// consensus (thesis §4.3).
+///
+/// A voter that can serve does not leave for members that cannot yet. The change waits, without a deadline, until the new voters
+/// and a majority of the goal have [caught up](crate::Node::caught_up). The removal of a dead voter does not wait for that.
 ///
 /// A change is rejected if the running voters could not commit after it. While a change waits for a new voter,
 /// the [membership](Membership::goal) shows its goal. It is aborted when it has made no progress for 1,000

@@ -60,7 +60,7 @@
 //! ```
 //!
 //! A real service takes its [`Stores`] from `raft-store-wal`, `raft-store-redb` or `raft-store-rocksdb`, and its
-//! [`Transport`] from `raft-transport-tcp` or `raft-transport-quic`. Both are values, not type parameters, so a
+//! [`Transport`] from `raft-transport-tcp`, `raft-transport-quic` or `raft-transport-grpc`. Both are values, not type parameters, so a
 //! configuration file can select them.
 //!
 //! # Where to look

@@ -172,7 +172,8 @@ pub enum Body {
         /// its data was corrupt, and the sender's stores were rebuilt.
         supersedes: Option<Incarnation>,
         /// The index after which the sender's log lacks entries that it had acknowledged: its disk is an old copy,
-        /// or has ignored an fsync. The greatest index means instead that its disk is nearly full.
+        /// or has ignored an fsync. The greatest index means instead that its disk is nearly full, and the one
+        /// before it that its state machine has not caught up.
         lost_after: Option<LogIndex>,
         /// The latest command version that the sender's state machine knows.
         command_version: u16,

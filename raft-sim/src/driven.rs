@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use raft_core::Identity;
 use raft_core::change::MembershipChange;
-use raft_core::consensus::{Conditions, Effect, RaftStatus};
+use raft_core::consensus::{Conditions, Effect, Raft, RaftStatus};
 use raft_core::host::{GroupQuery, GroupSummary, HostStatus};
 use raft_core::id::{GroupId, NodeId};
 use raft_core::internal::sim::{Replica, Responder};
@@ -27,7 +27,7 @@ use crate::plan::Plan;
 use crate::plan::hosting::{Hosting, Layout};
 use crate::rng::Chance;
 use crate::workload::Write;
-use crate::world::{Cluster, Fault, Happening, Occasion, Work};
+use crate::world::{Cluster, Fault, Happening, MachinePace, Occasion, Work};
 
 /// A cluster, and the faults that its caller can inject. Nodes are named by their ids.
 pub struct Driven {
@@ -143,6 +143,12 @@ impl Driven {
         Some((identity, self.cluster.raft(node.id)?.status()))
     }
 
+    /// The members that have not caught up, as far as a node knows.
+    pub fn catching_up(&self, id: u64) -> Vec<NodeId> {
+        let raft = self.cluster.raft(id.into());
+        raft.map(Raft::catching_up).unwrap_or_default()
+    }
+
     /// As [`Driven::status`], by a request. That tells an idle replica the time.
     pub fn ask_status(&mut self, id: u64, group: GroupId) -> Option<(Identity, RaftStatus)> {
         let former = self.cluster.focus(group);
@@ -222,6 +228,12 @@ impl Driven {
         let mut stalled = self.disks.stalled.borrow_mut();
         stalled.remove(&id.into());
         stalled.extend(is_stalled.then_some(NodeId::new(id)));
+    }
+
+    /// Sets the time that the state machines of a server take to load a received snapshot, and to apply one entry.
+    pub fn set_machine_pace(&mut self, id: u64, load: Duration, entry: Duration) {
+        let pace = MachinePace { load, entry };
+        self.cluster.machine_paces.insert(id.into(), pace);
     }
 
     /// Cuts these links, each from its first node to its second, and heals all others.

@@ -107,6 +107,7 @@ pub struct ProgressReport {
     /// How the leader sends entries to it: `probe`, `replicate` or `snapshot`. In place of `replicate`, it is `outdated` while
     /// the member waits for an upgrade, and `diverged` or `disputed` while a verification has a finding against its state.
     /// It is `corrupt` while its state fails a check or is being replaced, and `stateless` if the leader itself has none.
+    /// Without any of those, it is `applying` until the member's state machine has caught up.
     pub state: String,
     /// The time since the leader last heard it.
     pub last_contact: u64,
@@ -184,7 +185,20 @@ impl NodeReport {
                 progress.state = state.into();
             }
         }
+        report.note_backlogs(&status.catching_up);
         report
+    }
+
+    /// Marks the members that are catching up, unless they have a different problem.
+    pub(crate) fn note_backlogs(&mut self, catching_up: &[NodeId]) {
+        for member in &mut self.members {
+            if let Some(progress) = &mut member.progress
+                && matches!(progress.state.as_str(), "leader" | "replicate")
+                && catching_up.contains(&NodeId::new(member.id))
+            {
+                progress.state = "applying".into();
+            }
+        }
     }
 
     /// The part of the report that the consensus core knows.

@@ -166,6 +166,7 @@ impl From<ChangeMembershipError> for Problem {
             // The leader is new, or another change is being committed.
             ChangeMembershipError::Refused(ChangeRefusal::NotReady) => Self::unavailable(&error),
             ChangeMembershipError::Refused(refusal) => Self::refused(&refusal),
+            ChangeMembershipError::DifferentGroup { .. } => Self::refused(&error),
             other => Self::unknown(&other),
         }
     }

@@ -76,6 +76,11 @@ impl<'a> Verdict<'a> {
         self.evidence.get(&id)?.fault()
     }
 
+    /// Whether this member has the log and no fault, although its state machine may not have caught up yet.
+    pub(crate) fn has_the_log(&self, id: u64) -> bool {
+        matches!(self.fault(id), None | Some(Fault::Applying))
+    }
+
     /// Whether a verification has found that the state of this member differs, without taking it out of service.
     pub fn is_disputed(&self, id: u64) -> bool {
         self.evidence.get(&id).is_some_and(|it| it.is_disputed)
@@ -171,6 +176,9 @@ fn evidence_of(
     evidence.lacks_state = progress.state == "stateless";
     evidence.is_corrupt = progress.state == "corrupt" || evidence.lacks_state;
     evidence.is_outdated = progress.state == "outdated";
+    // The leader learns of the end of a backlog only with its next heartbeat.
+    let has_applied = report.is_some_and(|it| it.applied >= leader.committed);
+    evidence.has_backlog = progress.state == "applying" && !has_applied;
     evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
     let heard = progress.incarnation.zip(report);
     evidence.has_new_disk = heard.is_some_and(|(heard, report)| heard != report.incarnation);

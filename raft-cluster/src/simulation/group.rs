@@ -40,6 +40,8 @@ pub(super) enum Mutation {
     SilenceIgnored,
     /// Reports show no membership change in progress.
     ChangeIgnored,
+    /// Reports show no member that still applies its log.
+    BacklogIgnored,
     /// The readiness probe only looks for a leader.
     ReadyWithLeader,
     /// The readiness probe does not look at the vote.
@@ -304,6 +306,10 @@ impl Group {
     pub(super) fn report(&self, id: u64) -> Option<NodeReport> {
         let (identity, raft) = self.sim.status(id)?;
         let mut report = NodeReport::of_core(identity, &raft);
+        if self.mutation != Some(Mutation::BacklogIgnored) {
+            report.note_backlogs(&self.sim.catching_up(id));
+        }
+
         match self.mutation {
             Some(Mutation::FullDiskIgnored) => report.disk_is_full = false,
             Some(Mutation::ChangeIgnored) => {

@@ -15,6 +15,7 @@ mod faults;
 mod group;
 mod host_advice;
 mod host_api;
+mod large_state;
 mod ready;
 mod stop;
 

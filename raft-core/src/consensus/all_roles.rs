@@ -12,7 +12,7 @@ use crate::entry::{Entries, Payload};
 use crate::hard_state::HardState;
 use crate::id::{LogIndex, NodeId, Term};
 use crate::membership::Membership;
-use crate::message::{Body, Message};
+use crate::message::{Body, Message, Round};
 
 impl NodeState {
     /// Whether this node may campaign when it hears no leader. In addition to the conditions of
@@ -186,6 +186,18 @@ impl NodeState {
     pub(super) fn drop_invalid(&mut self, invalid_message: InvalidMessage, out: &mut Effects) {
         self.dropped += 1;
         out.push(Effect::Dropped(invalid_message));
+    }
+
+    /// The reply to a leader that this node does not follow. It tells only this node's term and bootstrap id.
+    pub(super) fn empty_reply(&self) -> Body {
+        Body::HeartbeatReply {
+            round: Round::default(),
+            verified: LogIndex::ZERO,
+            may_lead: false,
+            supersedes: None,
+            lost_after: None,
+            command_version: self.command_version,
+        }
     }
 
     pub(super) fn halt(&mut self, fault: Fault, out: &mut Effects) {

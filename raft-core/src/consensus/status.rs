@@ -181,7 +181,7 @@ impl Raft {
             apply_lag: state.apply.lag(state.now),
             disk_is_full: state.disk_is_full,
             committed: state.committed,
-            heard_commit: state.relied_on.index.max(state.committed),
+            heard_commit: state.heard_commit(),
             applied: state.apply.applied,
             purged: state.log.base().id.index,
             snapshot: state.compaction.snapshot,

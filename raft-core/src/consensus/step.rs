@@ -7,6 +7,7 @@ use super::event::{Conditions, Event, Reader, Sequence, TransferTarget};
 use super::invariants::{self, Mark};
 use super::reasons::LeadershipReason;
 use super::replication::admission::DISK_IS_FULL;
+use super::replication::backlog::HAS_BACKLOG;
 use super::state::pending::Deferred;
 use super::state::role::{Leader, Role};
 use super::state::timer::Timer;
@@ -74,6 +75,10 @@ impl Raft {
                 }
                 self.state.on_applied(index, out);
                 self.if_leader(|leader, _| leader.on_applied(index));
+
+                let first = self.role.as_leader().map(|leader| leader.first);
+                let knows_commit = first.is_some_and(|first| first <= self.state.committed);
+                self.state.advance_backlog(knows_commit);
             }
             Event::Fetched {
                 reader, entries, ..
@@ -229,7 +234,7 @@ impl Raft {
             return state.drop_invalid(InvalidMessage::WrongAddressee { from }, out);
         }
         if state.drop_other_founding(from, message.founding, out) {
-            return;
+            return self.on_other_founding(&message, out);
         }
         if matches!(message.body, Body::Heartbeat { commit, .. } if commit.id.term > message.term) {
             let claim = "to have committed an entry of a later term than its own";
@@ -286,14 +291,7 @@ impl Raft {
         let state = &self.state;
         let answer = match body {
             Body::Vote { .. } => Body::VoteReply { granted: false },
-            Body::Append { .. } | Body::Heartbeat { .. } => Body::HeartbeatReply {
-                round: Round::default(),
-                verified: LogIndex::ZERO,
-                may_lead: false,
-                supersedes: None,
-                lost_after: None,
-                command_version: state.command_version,
-            },
+            Body::Append { .. } | Body::Heartbeat { .. } => state.empty_reply(),
             Body::ReadIndex { read, .. } => return state.answer_read(from, *read, None, out),
             // A removed node may have a later term than the group, which ignores it.
             Body::PreVoteReply {
@@ -357,7 +355,11 @@ impl Raft {
                     follower.on_heartbeat(state, from, round, commit, acknowledged, out);
                 }
             }
-            Body::AppendAccepted { matched } | Body::SnapshotInstalled { through: matched } => {
+            Body::SnapshotInstalled { through } => self.on_reply(sender, None, |leader, state| {
+                leader.expect_backlog(from);
+                leader.on_accepted(state, from, through, out);
+            }),
+            Body::AppendAccepted { matched } => {
                 self.on_reply(sender, None, |leader, state| {
                     leader.on_accepted(state, from, matched, out);
                 });
@@ -379,12 +381,17 @@ impl Raft {
                 leader.doubt_late_reply(from, round, may_lead, is_full);
                 leader.note_may_lead(state, from, may_lead);
                 leader.note_room(from, is_full);
+                let has_caught_up =
+                    leader.note_backlog(from, round, lost_after == Some(HAS_BACKLOG));
                 if let Some(last) = lost_after {
                     leader.on_loss(state, from, last, out);
                 }
                 leader.on_command_version(from, round, command_version);
                 leader.on_heartbeat_reply(state, from, round, verified, out);
                 leader.on_incarnation_ended(state, from, supersedes, out);
+                if has_caught_up {
+                    leader.drive_change(state, out);
+                }
             }),
             Body::TimeoutNow => self.on_timeout_now(from, out),
             Body::PrepareToLead => self.on_prepare_to_lead(from, out),

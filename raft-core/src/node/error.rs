@@ -421,6 +421,17 @@ pub enum ChangeMembershipError {
     /// The node has stopped. The next leader continues a change that had begun.
     #[error("{0}")]
     Stopped(StopReason),
+    /// The change was aborted, because a new voter has the data of a separately bootstrapped group. It stays a learner that gets
+    /// no entries, and keeps its data.
+    #[error(
+        "the change was aborted, because node {node} belongs to a different group, which was bootstrapped separately: remove \
+         that learner, or move its data aside, start it without a bootstrap of its own, and promote it"
+    )]
+    #[non_exhaustive]
+    DifferentGroup {
+        /// The new voter.
+        node: NodeId,
+    },
 }
 
 /// The reason why a leadership transfer is not known to have succeeded.

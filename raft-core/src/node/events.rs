@@ -146,7 +146,7 @@ pub enum NodeEvent {
         /// The address of the process that is rejected.
         duplicate: String,
     },
-    /// A peer sent an invalid message, which was ignored.
+    /// A peer sent an invalid message, which was ignored. A peer of a separately bootstrapped group is reported once.
     InvalidMessageDropped(InvalidMessage),
     /// The node has stopped. This is the last event.
     Stopped(StopReason),

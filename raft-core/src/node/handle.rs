@@ -180,7 +180,7 @@ impl Node {
 
     /// Waits until the status meets `condition`, and returns that status. The condition is checked now, and again
     /// whenever the node has done something. It may miss a state that lasts only for a moment. For role, term and leader,
-    /// [`Node::watch`] is cheaper.
+    /// [`Node::watch`] is cheaper. To wait until a node can serve, use [`Node::caught_up`].
     ///
     /// While the node is idle, the condition is checked at intervals that double from one heartbeat interval up to ten
     /// election timeouts. So it may also depend on the time.
@@ -188,13 +188,8 @@ impl Node {
     /// ```
     /// use raft_core::{Node, StopReason};
     ///
-    /// /// Waits until this node is a voter, and has applied all commits that it has heard of.
-    /// async fn ready(node: &Node) -> Result<(), StopReason> {
-    ///     node.wait_for(|status| {
-    ///         let raft = &status.raft;
-    ///         raft.membership.is_voter(node.id()) && raft.applied >= raft.heard_commit
-    ///     })
-    ///     .await?;
+    /// async fn becomes_voter(node: &Node) -> Result<(), StopReason> {
+    ///     node.wait_for(|status| status.raft.membership.is_voter(node.id())).await?;
     ///     Ok(())
     /// }
     /// ```
@@ -367,8 +362,8 @@ impl Node {
     /// Changes the membership, and returns the entry of the final membership when that is committed. Only
     /// the leader does this; a later leader completes the change.
     ///
-    /// New voters are learners until they have caught up. So a new voter that cannot be reached delays the
-    /// change: abort it with [`MembershipChange::abort`]. New addresses must have the transport's
+    /// New voters are learners until they have the log, and a working voter leaves only when they have applied it. So a new voter that
+    /// cannot be reached, or whose state machine hangs, delays the change: abort it with [`MembershipChange::abort`]. New addresses must have the transport's
     /// [form](crate::address::AddressForm).
     ///
     /// # Errors

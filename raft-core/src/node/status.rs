@@ -43,6 +43,9 @@ pub struct Status {
     pub corrupt: Vec<NodeId>,
     /// Whether this node has no state at present, and so answers no client.
     pub lacks_state: bool,
+    /// The members that have not [caught up](super::Node::caught_up): they still load a snapshot, or apply a backlog of entries.
+    /// Only a leader knows that of other members, and it also lists those that have not told it yet.
+    pub catching_up: Vec<NodeId>,
     /// The members that wait for an upgrade. Only a leader knows that of other members.
     pub outdated: Vec<NodeId>,
     /// If this node waits for an upgrade: the committed entry that its program cannot understand, and the reason, for people.

@@ -103,7 +103,10 @@ fn body(message: &Message) -> String {
             command_version: _,
         } => {
             let able = if *may_lead { "" } else { " cannot-lead" };
-            let lost = labelled("lost-after", *lost_after);
+            let lost = match lost_after {
+                Some(index) if index.get() == u64::MAX - 1 => " has-backlog".to_owned(),
+                _ => labelled("lost-after", *lost_after),
+            };
             let over = labelled("supersedes", *supersedes);
             format!(" round={} verified={verified}{able}{over}{lost}", round.0)
         }

@@ -23,10 +23,18 @@ impl Cluster {
             self.count("snapshots restored");
             after = self.time_of(Work::Restore, after);
         }
+        let pace = self.machine_paces.get(&id);
+        let after = match (pace, &job) {
+            (Some(pace), Job::Restore(_)) => pace.load,
+            (Some(pace), Job::Apply(entries)) => entries.iter().map(|_| pace.entry).sum(),
+            _ => after,
+        };
+
         let Some(node) = self.group.nodes.get_mut(&id) else {
             return;
         };
         let is_free = node.jobs.len() == node.jobs_in_place
+            && pace.is_none()
             && node.unheard_reports == 0
             && node.busy_until <= self.now;
         let is_in_place = self.hosting.applies_in_place && is_free && matches!(job, Job::Apply(_));
@@ -66,6 +74,7 @@ impl Cluster {
         // Any other machine than the simulator's own is checked after each job, and so is one that may halt.
         let takes_all = node.own_machine.is_some()
             && !node.waits_for_upgrades
+            && !self.machine_paces.contains_key(&id)
             && matches!(self.plan.seed % 19, 0 | 3 | 13 | 15);
         let parts = if takes_all { node.jobs.len() } else { 1 };
         let parts = node.jobs.drain(..parts.min(node.jobs.len()));

@@ -108,6 +108,8 @@ pub(crate) struct Cluster {
     faults: Rc<[Rc<dyn Fault>]>,
     /// Whether the clients have stopped sending requests.
     pub(crate) are_clients_silent: bool,
+    /// The servers whose state machines are slow.
+    pub(crate) machine_paces: BTreeMap<NodeId, MachinePace>,
     pub(crate) chance: Chance,
     /// The random numbers of requests for snapshots.
     pub(crate) asks: Chance,
@@ -272,6 +274,15 @@ pub(crate) enum Work<'a> {
     Heartbeat(NodeId, NodeId),
 }
 
+/// The speed of a state machine with a large state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MachinePace {
+    /// The time to load a snapshot.
+    pub(crate) load: Duration,
+    /// The time to apply one entry.
+    pub(crate) entry: Duration,
+}
+
 /// A failure of a node, which only a [`Fault`] may cause.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Failure<'a> {
@@ -387,6 +398,7 @@ impl Cluster {
             deferred: VecDeque::new(),
             faults: faults.into(),
             are_clients_silent: false,
+            machine_paces: BTreeMap::new(),
             chance: Chance::new(seed, 3),
             asks: Chance::new(seed, 14),
             report: Box::new(Report {

@@ -10,7 +10,7 @@ use super::flags::ExtraFlags;
 use super::hosts;
 use crate::cli::failure::Failure;
 use crate::health::HostsReport;
-use crate::health::{ClusterReport, HealthState, StopVerdict, Verdict, readiness};
+use crate::health::{ClusterReport, Fault, HealthState, StopVerdict, Verdict, readiness};
 
 /// Tell whether a node or host can stop without an outage.
 ///
@@ -113,10 +113,11 @@ impl Wait {
         let session = self.client.open().await?;
         let began = Instant::now();
         let within = session.within().unwrap_or(LEADER_WITHIN);
+        let mut commit = None;
         loop {
             // A proxy in front of a node that is starting answers with an error, so no failure is final.
             let missing = match session.cluster().await {
-                Ok((cluster, _)) => match self.goal.missing(&cluster) {
+                Ok((cluster, _)) => match self.goal.missing_since(&cluster, &mut commit) {
                     None => return session.tell(&cluster.health, &cluster.health),
                     Some(missing) => missing,
                 },
@@ -163,6 +164,20 @@ impl Goal {
             return Some(health.to_string());
         }
         hosts.fault(self.node?)
+    }
+
+    /// As [`Self::missing`], and the node must have applied `commit`, which the first call without a different reason sets. The verdict
+    /// shows no backlog if the leader runs 0.1.5, or if the node's disk is full.
+    fn missing_since(&self, cluster: &ClusterReport, commit: &mut Option<u64>) -> Option<String> {
+        if let Some(missing) = self.missing(cluster) {
+            return Some(missing);
+        }
+
+        let id = self.node?;
+        let commit = *commit.get_or_insert(Verdict::of(&cluster.nodes)?.leader.committed);
+        let own = cluster.nodes.iter().find(|node| node.id == id)?;
+        let applied = own.report.as_ref()?.applied;
+        (applied < commit).then(|| format!("node {id} {}", Fault::Applying))
     }
 
     /// The reason why the group has not reached this goal. `None` if it has.
@@ -225,6 +240,27 @@ mod tests {
         reports[1].leader = Some(1);
         reports[0].members[1].progress.as_mut().unwrap().state = "snapshot".into();
         assert!(missing(&reports).unwrap().contains("behind"));
+    }
+
+    #[test]
+    fn a_node_must_apply_the_commits_from_before_the_wait_although_its_leader_sees_no_backlog() {
+        let goal = Goal {
+            state: None,
+            node: Some(2),
+            tolerance: 0,
+        };
+        let mut commit = None;
+        let mut is_reached = |committed, applied| {
+            let mut reports = [leader([0, 0]), follower(2), follower(3)];
+            reports[0].committed = committed;
+            reports[1].applied = applied;
+            let cluster = ClusterReport::new(views(&reports));
+            goal.missing_since(&cluster, &mut commit).is_none()
+        };
+
+        assert!(!is_reached(500, 10));
+        assert!(!is_reached(600, 499));
+        assert!(is_reached(700, 500));
     }
 
     #[test]

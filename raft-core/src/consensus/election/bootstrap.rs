@@ -17,11 +17,12 @@ use std::collections::BTreeSet;
 use crate::consensus::Raft;
 use crate::consensus::effect::{Effects, InvalidMessage};
 use crate::consensus::reasons::Obstacle;
-use crate::consensus::state::role::{Leader, VoteTally};
+use crate::consensus::state::role::{Leader, Role, VoteTally};
 use crate::consensus::state::{Freshness, NodeState, quorum};
 use crate::entry::{Entry, Payload};
 use crate::id::{ChainLink, FoundingId, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
+use crate::message::{Body, Message};
 
 /// A node founds no group if it has heard a member of an existing one within this number of election
 /// timeouts.
@@ -179,6 +180,20 @@ impl NodeState {
 }
 
 impl Raft {
+    /// A message of a separately bootstrapped group was dropped. A heartbeat still gets a reply, which its sender drops too. So a
+    /// leader learns why a new member never catches up (rule 381).
+    #[cold]
+    pub(crate) fn on_other_founding(&mut self, message: &Message, out: &mut Effects) {
+        let state = &mut self.state;
+        if let Body::Heartbeat { .. } = message.body {
+            state.send(message.from, state.empty_reply(), out);
+        } else if let Body::HeartbeatReply { .. } = message.body
+            && let Role::Leader(leader) = &mut self.role
+        {
+            leader.abort_join_of(state, message.from, out);
+        }
+    }
+
     /// `from` has answered the greeting, in this node's term.
     pub(crate) fn on_greeted(&mut self, from: NodeId, out: &mut Effects) {
         if self.state.must_greet(from) && self.state.membership().contains(from) {

@@ -156,12 +156,17 @@ impl Leader {
     }
 
     /// Transfers the leadership to a voter that can serve clients, if this node cannot: its disk is full, or its
-    /// state machine has diverged or stopped responding. Called with every heartbeat.
+    /// state machine has diverged, has a backlog or has stopped responding. Called with every heartbeat.
     pub(crate) fn transfer_to_able(&mut self, state: &mut NodeState, out: &mut Effects) {
         // Compares with the entries that the state machine was given. Others only wait for the disk, which
         // has its own limit (`has_stalled_disk`).
         state.apply.check_lag(state.now, state.apply.handed);
-        let patience = STALL_TIMEOUTS * state.config.election_timeout;
+        let timeouts = if state.has_backlog() {
+            1
+        } else {
+            STALL_TIMEOUTS
+        };
+        let patience = timeouts * state.config.election_timeout;
         let serves = state.apply.lag(state.now) < patience && !state.is_unfit_to_lead();
         if serves || state.transfer.is_some() {
             return;

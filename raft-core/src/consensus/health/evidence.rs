@@ -73,6 +73,7 @@ impl Raft {
                 lag: last.saturating_sub(progress.matched.get()),
                 must_catch_up: matches!(progress.state, Replication::Snapshot { .. }),
                 has_diverged: state.has_diverged(*id),
+                has_backlog: !progress.has_caught_up(),
                 ..Evidence::default()
             };
             each(*id, evidence);
@@ -93,7 +94,7 @@ impl Raft {
 
     /// Whether this node leads, or its log reaches both the entry `since` and the commit index of its leader's last
     /// heartbeat.
-    pub(crate) fn has_caught_up(&self, since: LogId) -> bool {
+    pub(crate) fn has_the_log(&self, since: LogId) -> bool {
         let state = &self.state;
         let last = state.log.last().id;
         self.role.as_leader().is_some()
@@ -105,7 +106,7 @@ impl Raft {
     /// Whether the state machine is [too far](SLOW_MACHINE_MILLIS) behind.
     #[inline]
     pub(crate) fn has_slow_machine(&self) -> bool {
-        self.state.apply.lag(self.state.now) >= Duration::from_millis(SLOW_MACHINE_MILLIS)
+        self.state.apply.is_slow(self.state.now)
     }
 
     /// The future time from which the state machine counts as slow, unless it catches up.
@@ -115,13 +116,18 @@ impl Raft {
         (at > self.state.now).then_some(at)
     }
 
-    /// On a host: whether the state machine still applies the entries that were committed before this replica's start.
+    /// Whether the state machine has not caught up yet.
     #[inline]
     pub(crate) fn has_backlog(&self) -> bool {
-        let state = &self.state;
-        let end = state.hosting.as_ref().and_then(|it| it.backlog_end);
-        end.is_some_and(|end| state.apply.applied < end.min(state.committed))
-            && !state.apply.is_halted()
+        self.state.has_backlog()
+    }
+
+    /// This node if it has a backlog, and on a leader the other members that are not known to have caught up.
+    #[doc(hidden)]
+    pub fn catching_up(&self) -> Vec<NodeId> {
+        let mut members = Vec::from_iter(self.has_backlog().then_some(self.state.id));
+        self.evidence_of_peers(|peer, it| members.extend(it.has_backlog.then_some(peer)));
+        members
     }
 
     /// Whether the last election has shown that too many voters have lost their data.

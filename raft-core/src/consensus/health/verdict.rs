@@ -46,6 +46,8 @@ pub enum Fault {
     Corrupt,
     /// Its program cannot understand a committed entry. Its log and its vote are intact.
     Outdated,
+    /// It has the log and its vote, but its state machine still loads a snapshot or applies a backlog of entries.
+    Applying,
 }
 
 /// The known facts about one member. The default is a member against which nothing is known.
@@ -88,6 +90,8 @@ pub struct Evidence {
     pub lacks_state: bool,
     /// It waits for an upgrade.
     pub is_outdated: bool,
+    /// Its state machine is not known to have caught up.
+    pub has_backlog: bool,
 }
 
 impl Evidence {
@@ -110,6 +114,7 @@ impl Evidence {
             // These come last, so that they vouch for the log and the vote.
             () if self.is_outdated => Fault::Outdated,
             () if self.has_diverged => Fault::Diverged,
+            () if self.has_backlog => Fault::Applying,
             () => return None,
         })
     }
@@ -198,7 +203,7 @@ impl Fault {
             Self::OldDisk => "old_disk",
             Self::Probing => "probing",
             Self::NoVote | Self::NewDisk => "no_vote",
-            Self::Behind(_) => "behind",
+            Self::Behind(_) | Self::Applying => "behind",
             Self::ApiSilent => "api_silent",
             Self::Diverged => "diverged",
             Self::Disputed => "disputed",
@@ -226,6 +231,7 @@ impl fmt::Display for Fault {
             Self::Disputed => f.write_str("has a state that no majority confirms"),
             Self::Corrupt => f.write_str("has a corrupt state"),
             Self::Outdated => f.write_str("waits for an upgrade"),
+            Self::Applying => f.write_str("still loads its state or applies its log"),
         }
     }
 }

@@ -221,6 +221,7 @@ impl Raft {
     /// This core replaces `former`, which has stored nothing.
     pub(crate) fn keep_hosting(&mut self, former: Self) {
         self.state.hosting = former.state.hosting;
+        self.state.compaction = former.state.compaction;
     }
 
     /// Limits the proposals that are not applied to this many bytes, beside the group's own limit.

@@ -118,7 +118,7 @@ impl Leader {
         self.peers.get(&node)?.incarnation
     }
 
-    /// Records the incarnations of voters without a recorded one, if they have answered and caught up. This
+    /// Records the incarnations of voters without a recorded one, if they have answered and have the log. This
     /// is a change of membership too, so it waits until the last one is committed.
     pub(crate) fn record_voters(&mut self, state: &mut NodeState, out: &mut Effects) {
         // During a transfer of leadership the log does not grow, because the successor must have all of it.
@@ -132,7 +132,7 @@ impl Leader {
         }
         ready.retain(|node| {
             let is_alive = self.peers.get(node).is_some_and(|peer| peer.is_alive);
-            is_alive && self.have_caught_up(state, &[*node])
+            is_alive && self.have_the_log(state, &[*node])
         });
         let step = state.membership().recording(|node| {
             let progress = self.peers.get(&node)?;

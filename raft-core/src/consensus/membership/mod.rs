@@ -10,6 +10,7 @@
 //! not know of (the 2015 correction to thesis §4.1). And it takes no step that the running voters could not
 //! commit ([`check_quorum`](Leader::check_quorum)).
 
+mod departure;
 mod destruction;
 mod incarnations;
 mod lost_entries;
@@ -69,13 +70,14 @@ impl Leader {
         let step = change.first_step(current, at);
         let step = step.map_err(ChangeRefusal::Invalid)?;
 
-        // In two cases the first step only announces the goal, and `drive_change` takes the next step later:
-        // if the leader removes itself, because it first transfers its leadership; and if the leader is so
-        // new that voters may not have answered yet.
+        // In three cases the first step only announces the goal, and `drive_change` takes the next step later:
+        // if the leader removes itself, because it first transfers its leadership; if the leader is so
+        // new that voters may not have answered yet; and if a voter must stay until others have caught up.
+        let is_held = self.holds_departure(state, step.voters());
         let leaves = step.goal().is_none() && !step.is_voter(state.id);
         let is_new = state.now.since(self.elected_at) < state.config.election_timeout;
         let step = match self.check_quorum(state, &step) {
-            Ok(()) if !leaves => step,
+            Ok(()) if !leaves && !is_held => step,
             Err(refusal) if !is_new || step.is_being_destroyed() => return Err(refusal),
             Ok(()) | Err(_) => current.announcing(step),
         };
@@ -122,10 +124,17 @@ impl Leader {
             let _ = self.append_membership(state, membership.without_goal(), out);
             return;
         }
-        if !self.have_caught_up(state, &membership.joining()) {
+        if !self.have_the_log(state, &membership.joining()) {
             return;
         }
         if !self.know_commands(state, &membership.joining()) {
+            return;
+        }
+        if self.holds_departure(state, &goal.voters) {
+            // The load of a snapshot shows no progress, and may take longer than any deadline.
+            if goal.voters.iter().any(|node| self.catches_up(state, *node)) {
+                self.change_waits_since = state.now;
+            }
             return;
         }
 
@@ -143,6 +152,19 @@ impl Leader {
         {
             // A step that is rejected is tried again with the next reply or heartbeat.
             let _ = self.append_membership(state, step, out);
+        }
+    }
+
+    /// Aborts the change that waits for `node`, which has the data of a different group.
+    pub(super) fn abort_join_of(&mut self, state: &mut NodeState, node: NodeId, out: &mut Effects) {
+        // Otherwise the message is a late one, from before the node was emptied.
+        let is_unheard = self.peers.get(&node).is_some_and(|it| !it.is_alive);
+        let membership = state.membership();
+        let is_awaited = is_unheard && membership.joining().contains(&node);
+
+        if is_awaited && self.may_step(state) && state.transfer.is_none() {
+            // A step that is rejected is tried again with the next reply.
+            let _ = self.append_membership(state, state.membership().without_goal(), out);
         }
     }
 
@@ -263,9 +285,9 @@ impl Leader {
         others.all(|node| known(node).unwrap_or(0) >= state.log.command_version())
     }
 
-    /// Whether every node of `joining` has caught up: it has completed a round within an election timeout
+    /// Whether every node of `joining` has the log: it has completed a round within an election timeout
     /// ([`CatchUp`]).
-    pub(super) fn have_caught_up(&mut self, state: &NodeState, joining: &[NodeId]) -> bool {
+    pub(super) fn have_the_log(&mut self, state: &NodeState, joining: &[NodeId]) -> bool {
         let mut all = true;
         // This node itself may be among them, if it leads without a vote and is to get one.
         for node in joining.iter().filter(|node| **node != state.id) {

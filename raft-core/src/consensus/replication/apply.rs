@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use crate::consensus::effect::{Effect, Effects};
 use crate::consensus::event::Reader;
+use crate::consensus::health::verdict::SLOW_MACHINE_MILLIS;
+use crate::consensus::state::disk_speed::Unhashed;
 use crate::consensus::state::{ApplyQueue, Integrity, NodeState};
 use crate::entry::{Entries, Entry};
 use crate::id::LogIndex;
@@ -16,6 +18,7 @@ impl ApplyQueue {
         Self {
             handed: applied,
             applied,
+            backlog: Unhashed(Some(Box::default())),
             integrity,
             ..Self::default()
         }
@@ -37,6 +40,12 @@ impl ApplyQueue {
     pub(crate) fn lag(&self, now: Timestamp) -> Duration {
         self.behind_since()
             .map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Whether the state machine is [too far](SLOW_MACHINE_MILLIS) behind.
+    #[inline]
+    pub(crate) fn is_slow(&self, now: Timestamp) -> bool {
+        self.lag(now) >= Duration::from_millis(SLOW_MACHINE_MILLIS)
     }
 
     /// The time at which the [lag](Self::lag) began. A halted machine is not slow.
@@ -147,6 +156,7 @@ impl NodeState {
     pub(crate) fn restore(&mut self, meta: SnapshotMeta, out: &mut Effects) {
         let last = meta.id().index;
         self.apply.handed = last;
+        self.apply.backlog.0 = Some(Box::default());
         // An outdated machine would never end the restore, and the node may have to campaign.
         self.apply.restoring = Some(last).filter(|_| !self.apply.is_outdated());
         out.push(Effect::Restore(meta));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::admission::DISK_IS_FULL;
+use super::backlog::HAS_BACKLOG;
 use crate::consensus::Raft;
 use crate::consensus::effect::{Effects, Fault, InvalidMessage};
 use crate::consensus::reasons::LeadershipReason;
@@ -223,13 +224,13 @@ impl Follower {
         let lost_after = self.note_loss(state, from, commit.id, out);
         let lost_after = lost_after.or(state.disk_is_full.then_some(DISK_IS_FULL));
 
-        let may_lead = state.could_lead() && !Self::lags(state) && !state.disk_is_full;
+        let lags = Self::lags(state);
+        let may_lead = state.could_lead() && !lags && !state.disk_is_full;
         let may_lead = may_lead && !state.is_too_slow_to_replace(from);
         let may_lead = may_lead && state.apply.integrity == Integrity::Intact;
 
-        if let Some(hosting) = &mut state.hosting {
-            hosting.backlog_end.get_or_insert(through);
-        }
+        state.review_backlog(commit.id);
+        let lost_after = lost_after.or(state.has_backlog().then_some(HAS_BACKLOG));
 
         if round == Round::RELAYED && self.is_delegated {
             let has_news = lost_after.is_some()

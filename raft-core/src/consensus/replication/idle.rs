@@ -65,6 +65,7 @@ impl Leader {
         let is_unable =
             state.membership().is_voter(peer) && self.preferred.unable_to_lead.contains(&peer);
         let needs_reply = is_unable
+            || !self.peers.get(&peer)?.has_caught_up()
             || self.full_disks.contains(&peer)
             || self.has_reads(state)
             || self.needs_full_round(state);
@@ -98,6 +99,7 @@ impl Leader {
             state.membership().is_voter(peer) && self.preferred.unable_to_lead.contains(&peer);
         let (interval, timeout) = (config.heartbeat_interval, config.election_timeout);
         let is_overdue = matches!(progress.state, Replication::Probe { .. })
+            || !progress.has_caught_up()
             || progress.is_overdue(state.now, 2 * interval, timeout);
         let withheld = progress.heartbeats_withheld;
         let is_due = (u32::from(withheld) + 1) * interval >= timeout
@@ -203,6 +205,7 @@ impl Leader {
             && !is_lasting;
         progress.informed.is_some_and(knows_commit)
             && progress.matched == last
+            && progress.has_caught_up()
             && matches!(progress.state, Replication::Replicate(_))
             && self.delegated.contains(&peer)
             && !recovers

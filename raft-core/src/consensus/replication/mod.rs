@@ -2,6 +2,7 @@
 
 pub(super) mod admission;
 mod apply;
+pub(super) mod backlog;
 mod commit;
 mod follower;
 mod forward;

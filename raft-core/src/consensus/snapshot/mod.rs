@@ -17,7 +17,7 @@ use super::state::snapshot_cost::SnapshotCost;
 use super::state::timer::Timer;
 use super::state::{Compaction, NodeState};
 use crate::config::Config;
-use crate::id::{LogIndex, NodeId, Term};
+use crate::id::{LogId, LogIndex, NodeId, Term};
 use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
@@ -93,10 +93,15 @@ impl NodeState {
     }
 
     /// The last index of the oldest snapshot that the node can start from. It is useless without the log after it.
+    ///
+    /// With sessions, the empty state counts as the snapshot before the first one. Otherwise that one would cut off every
+    /// subscriber that is behind it, although the log keeps the trailing entries (rule 380).
     pub(super) fn fallback_end(&self) -> LogIndex {
+        let empty_state = self.compaction.has_sessions.then_some(LogId::ORIGIN);
         let previous = self
             .compaction
             .previous
+            .or(empty_state)
             .filter(|_| self.config.snapshots_retained > 1);
         previous.map_or(self.snapshot_end(), |last| last.index)
     }
@@ -236,6 +241,11 @@ impl Raft {
     /// For the replica, which knows why and how a snapshot is taken.
     pub(crate) fn snapshot_cost(&mut self) -> &mut SnapshotCost {
         &mut self.state.compaction.cost
+    }
+
+    /// Tells that the state machine has sessions.
+    pub(crate) fn note_sessions(&mut self) {
+        self.state.compaction.has_sessions = true;
     }
 
     /// A snapshot that was to be sent in `term` is damaged or missing.

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::dedup::Seen;
-use self::disk_speed::SlowHistory;
+use self::disk_speed::{SlowHistory, Unhashed};
 use self::log_view::LogView;
 use self::memberships::Memberships;
 use self::pending::Pending;
@@ -156,7 +156,20 @@ pub(crate) struct ApplyQueue {
     /// Set while the state machine is behind: a commit index that it has not reached, and the time at which
     /// that index was noted.
     pub(crate) behind: Option<(Timestamp, LogIndex)>,
+    /// `None` once the state machine has caught up.
+    pub(crate) backlog: Unhashed<Option<Box<Backlog>>>,
     pub(crate) integrity: Integrity,
+}
+
+/// The progress of a state machine that catches up (`backlog`).
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Backlog {
+    /// The start and the last index of the current round. `None` until the group's commit index is known.
+    pub(crate) round: Option<(Timestamp, LogIndex)>,
+    /// The duration of the round before it.
+    pub(crate) last_round: Option<Duration>,
+    /// The number of rounds that took too long.
+    pub(crate) rounds: u32,
 }
 
 /// This node's own knowledge of its state, apart from the findings of a verification (`divergence`).
@@ -182,6 +195,8 @@ pub(crate) struct Compaction {
     pub(crate) cost: SnapshotCost,
     /// The last entry of the snapshot before it. The node falls back to that one if the newest is corrupt.
     pub(crate) previous: Option<LogId>,
+    /// Whether subscriptions must begin at a snapshot, or at the start of the log, to replay a session table.
+    pub(crate) has_sessions: bool,
     /// Whether a snapshot is being taken.
     pub(crate) is_taking: bool,
     /// The index through which the log can be purged as soon as no follower needs the entries.
@@ -354,8 +369,6 @@ pub(crate) struct Hosting {
     pub(crate) unapplied_bytes_max: Option<usize>,
     /// The host's log is full, so this group's log should be purged through this index.
     pub(crate) purge_wanted: LogIndex,
-    /// The commit index in the first heartbeat since the start.
-    pub(crate) backlog_end: Option<LogIndex>,
 }
 
 /// A node with its incarnation.

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::disk_speed::Unhashed;
 use crate::id::{Incarnation, LogIndex};
 use crate::message::Round;
 use crate::queue::{free_if_empty, pop_front_if};
@@ -50,6 +51,9 @@ pub(crate) struct Progress {
     /// The latest version of commands that the follower's state machine knows, according to its last reply to
     /// a heartbeat. `None` before the first reply.
     pub(crate) command_version: Option<u16>,
+    /// Whether the follower has a backlog, according to its last reply to a heartbeat (`backlog`). `None` before the first reply,
+    /// and if it may have restarted or got a snapshot since.
+    pub(crate) has_backlog: Unhashed<Option<bool>>,
     /// The time at which entries last proved to have arrived at the follower.
     pub(crate) last_progress: Timestamp,
     /// The time at which the follower was last asked how many of the entries in flight have arrived. `None`
@@ -120,6 +124,11 @@ impl Progress {
             snapshot_at: now,
             ..Self::default()
         }
+    }
+
+    /// Whether the follower has told that it has no backlog.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.has_backlog.0 == Some(false)
     }
 
     /// Frees the memory of the window if nothing is in flight.
@@ -205,6 +214,7 @@ impl Progress {
     /// The connection broke, so entries in flight may or may not have arrived. The next probe asks how many
     /// have. It is sent with the next heartbeat, because there is no connection before.
     pub(crate) fn lose_connection(&mut self) {
+        self.has_backlog.0 = None;
         if let Replication::Replicate(in_flight) = &self.state {
             self.state = Replication::Probe {
                 awaiting_reply: true,

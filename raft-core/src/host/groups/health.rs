@@ -25,15 +25,15 @@ impl<D: Driver> Groups<D> {
         let raft = hosted.replica.raft();
         let mut judged = Judged::default();
         judged.is_known = true;
-        judged.has_caught_up = hosted.counted.judged.has_caught_up
-            || (leader.is_some() && raft.has_caught_up(hosted.since));
+        judged.has_the_log = hosted.counted.judged.has_the_log
+            || (leader.is_some() && raft.has_the_log(hosted.since));
 
         let mut own = raft.own_evidence();
         own.disk_is_full = self.disk.is_full;
         own.disk_is_stalled = self.verdicts.disk_is_stalled;
-        own.must_catch_up = !judged.has_caught_up;
+        own.must_catch_up = !judged.has_the_log;
         // A replica that catches up passes through the memberships of its former incarnations.
-        own.has_old_disk &= judged.has_caught_up;
+        own.has_old_disk &= judged.has_the_log;
         let needs_repair = own.is_repairing || own.lacks_vote;
 
         let is_slow = raft.has_slow_machine();
@@ -70,6 +70,7 @@ impl<D: Driver> Groups<D> {
         if leader == self.id() {
             judged.note(Finding::Disputed, raft.has_dispute());
             own.is_corrupt = hosted.replica.is_corrupt(leader);
+            own.has_backlog = raft.has_backlog();
             self.judge_members(hosted, own, &mut judged);
         } else if !raft.is_delegated(leader) {
             // The leader may be gone: a follower remembers it until its election timeout.

@@ -12,6 +12,7 @@ use super::driver::Driver;
 use super::slots::Slot;
 use super::state::{Changes, Groups};
 use crate::consensus::Raft;
+use crate::consensus::health::verdict::Fault;
 use crate::host::catalog::Cause;
 use crate::host::machines::GroupInfo;
 use crate::host::status::{GroupState, LinkState};
@@ -167,15 +168,22 @@ impl<D: Driver> Groups<D> {
         let facts = self.facts_of(slot.key)?;
         let raft = slot.hosted().map(|hosted| hosted.replica.raft());
 
+        // A backlog endangers no quorum, and must not delay a repair. The core keeps a working voter until it has ended.
+        let endangers_quorum = |fault: &Fault| *fault != Fault::Applying;
         let mut unreliable = BTreeSet::new();
         if let Some(raft) = raft {
             unreliable.extend(raft.members_behind());
             raft.evidence_of_peers(|peer, evidence| {
-                unreliable.extend(evidence.fault().map(|_| peer));
+                unreliable.extend(evidence.fault().filter(endangers_quorum).map(|_| peer));
             });
         }
         // Only these have the faults of whole hosts.
-        unreliable.extend(self.verdicts.faults(slot.info.id).iter().map(|(id, _)| *id));
+        let faults = self.verdicts.faults(slot.info.id).iter();
+        unreliable.extend(
+            faults
+                .filter(|(_, fault)| endangers_quorum(fault))
+                .map(|(id, _)| *id),
+        );
 
         Some(ReplicaView {
             info: slot.info.clone(),

@@ -17,7 +17,7 @@ pub(super) struct Judged {
     /// `None` unless the replica leads.
     pub(super) tolerance: Option<u8>,
     /// Whether the replica has had its leader's committed entries at any time since it started.
-    pub(super) has_caught_up: bool,
+    pub(super) has_the_log: bool,
 }
 
 /// The sums, and the details of the groups that have a problem. A healthy group needs no memory here.

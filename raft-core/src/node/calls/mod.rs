@@ -1,5 +1,6 @@
 //! Methods of the handle with their options and results, one subject in each file.
 
+mod caught_up;
 mod leader;
 mod members;
 pub(super) mod propose;

@@ -300,7 +300,29 @@ impl Replica {
     }
 
     fn dropped(&mut self, invalid_message: InvalidMessage) {
-        tracing::warn!(group = %self.identity.group, ?invalid_message, "dropped an invalid message from a peer");
+        /// Further nodes of different groups are only counted.
+        const FOREIGN_MAX: usize = 64;
+
+        if let InvalidMessage::OtherFounding { from, ours, theirs } = invalid_message {
+            self.pending.administration.note_foreign(from);
+            // Such a node goes on sending until an operator acts.
+            if self.foreign.contains(&(from, theirs)) || self.foreign.len() >= FOREIGN_MAX {
+                return;
+            }
+
+            self.foreign.push((from, theirs));
+            tracing::warn!(
+                group = %self.identity.group,
+                peer = %from,
+                %ours,
+                %theirs,
+                "ignoring a peer whose group was bootstrapped separately: keep the group whose data you need, and start the \
+                 nodes of the other one without data and without a bootstrap of their own"
+            );
+        } else {
+            tracing::warn!(group = %self.identity.group, ?invalid_message, "dropped an invalid message from a peer");
+        }
+
         self.publish(NodeEvent::InvalidMessageDropped(invalid_message));
     }
 }

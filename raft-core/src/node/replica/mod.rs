@@ -83,7 +83,7 @@ use crate::consensus::{
     Setup, Write,
 };
 use crate::hard_state::Identity;
-use crate::id::{LogIndex, NodeId};
+use crate::id::{FoundingId, LogIndex, NodeId};
 use crate::membership::Peer;
 use crate::message::Body;
 use crate::snapshot::SnapshotMeta;
@@ -132,6 +132,8 @@ pub struct Replica {
     bootstrapping: Option<oneshot::Sender<Result<(), FoundError>>>,
     peers: Peers,
     silence: Silence,
+    /// The nodes of different groups that were reported, each with its bootstrap id.
+    foreign: Vec<(NodeId, FoundingId)>,
     /// `None` for a replica that no host drives.
     hooks: Option<HookSlot>,
     uses_last_versions: bool,
@@ -219,6 +221,7 @@ impl Replica {
             peers,
             silence: Silence::new(&status.membership, config.election_timeout),
             stated_addresses: StatedAddresses::new(&status.membership, config.election_timeout),
+            foreign: Vec::new(),
             own_address: None,
             hooks: None,
             uses_last_versions: false,

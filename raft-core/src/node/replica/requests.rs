@@ -171,6 +171,7 @@ impl Replica {
             disputed: self.suspects(false),
             corrupt,
             lacks_state: self.raft.integrity() == Integrity::Missing,
+            catching_up: self.raft.catching_up(),
             outdated: self.outdated_members(),
             unknown_entry: self.unknown_entry().map(str::to_owned),
             unloadable_snapshot: self.unloadable_snapshot().map(str::to_owned),

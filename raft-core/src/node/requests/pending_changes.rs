@@ -41,14 +41,17 @@ struct Changing {
     voters: BTreeSet<NodeId>,
     /// Set once this node no longer leads: the time until which the caller waits for the next leader.
     until: Option<Timestamp>,
+    /// One of those voters that has the data of a different group.
+    foreign: Option<NodeId>,
 }
 
 impl Changing {
     /// The group has settled with `membership`, of the entry `at`.
     fn settle(self, at: LogId, membership: &Membership) {
-        let answer = match *membership.voters() == self.voters {
-            true => Ok(at),
-            false => Err(ChangeMembershipError::Aborted { at }),
+        let answer = match self.foreign {
+            _ if *membership.voters() == self.voters => Ok(at),
+            Some(node) => Err(ChangeMembershipError::DifferentGroup { node }),
+            None => Err(ChangeMembershipError::Aborted { at }),
         };
         // Fails if the caller has gone, as below.
         drop(self.reply.send(answer));
@@ -113,8 +116,19 @@ impl Administration {
                 begun,
                 voters: self.membership.as_deref().map(end).unwrap_or_default(),
                 until: None,
+                foreign: None,
             }),
             Err(refusal) => drop(reply.send(Err(ChangeMembershipError::Refused(refusal)))),
+        }
+    }
+
+    /// `node` has the data of a different group, so a change that waits for it is aborted.
+    pub(crate) fn note_foreign(&mut self, node: NodeId) {
+        let membership = self.membership.as_ref();
+        if membership.is_some_and(|it| it.joining().contains(&node)) {
+            for change in &mut self.changes {
+                change.foreign = Some(node);
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use raft_core::consensus::RoleName;
 use raft_core::node::{NodeEvent, ProposeError};
 use raft_test_support::{
-    Cluster, assert_matches, cluster_test, event, fails, happens, soon, succeeds,
+    Cluster, assert_matches, cluster_test, event, fails, happens, soon, succeeds, until,
 };
 
 const MUCH: u64 = 1 << 40;
@@ -87,4 +87,27 @@ async fn a_reserve_may_be_set_and_given_up_while_the_node_runs() {
     assert_eq!(event(&mut events, changes).await, (true, 1_000));
     with_reserve(0).await.unwrap();
     assert_eq!(event(&mut events, changes).await, (false, 1_000));
+}
+
+#[cluster_test(start_paused = true)]
+async fn an_idle_leader_learns_that_its_followers_have_room_again() {
+    let cluster = start(3).await;
+    let leader = cluster.write_at_leader(0..1).await;
+    let node = cluster.node(leader);
+    let leave_idle_with = async |free_bytes| {
+        for follower in (1..=3).filter(|id| *id != leader) {
+            cluster.disks[&follower].set_free_bytes(free_bytes);
+            let status = async || succeeds(cluster.node(follower).status()).await;
+            until(status, |it| it.raft.disk_is_full == (free_bytes == 0)).await;
+        }
+        tokio::time::sleep(10 * node.config().election_timeout).await; // The clock is simulated.
+        cluster.become_idle().await;
+    };
+
+    leave_idle_with(0).await;
+    let refused = fails(node.propose("full")).await;
+    assert_matches!(refused, ProposeError::DiskFull { .. });
+
+    leave_idle_with(MUCH).await;
+    succeeds(node.propose("room")).await;
 }

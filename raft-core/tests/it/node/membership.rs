@@ -7,8 +7,12 @@ use raft_core::membership::Membership;
 use raft_core::node::{
     ChangeMembershipError, Node, NodeEvent, StopReason, TransferLeadershipError,
 };
-use raft_test_support::{Cluster, assert_matches, cluster_test, happens, id, soon, succeeds};
+use raft_test_support::{
+    Book, Cluster, add_voter, assert_matches, cluster_test, found_if_new, happens, id, soon,
+    succeeds,
+};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 async fn membership(node: &Node) -> Membership {
     let status = succeeds(node.status()).await;
@@ -193,4 +197,32 @@ async fn leadership_goes_where_it_is_sent_and_stays_where_it_cannot() {
     let error = node.transfer_leadership(TransferTarget::Best).await;
     assert_matches!(error,
         Err(TransferLeadershipError::Failed(TransferError::NotLeader(Some(now)))) if now == led);
+}
+
+#[cluster_test(start_paused = true)]
+async fn the_addition_of_a_node_that_has_bootstrapped_itself_ends_at_once_and_names_the_cause() {
+    let (cluster, leader) = Cluster::with_lines(3, 0..1).await;
+    let alone = Membership::of_voters([(4, "memory:4")]).unwrap();
+    let builder = cluster.builder_that_joins(4, Book::new());
+    let foreign = succeeds(builder.initial_membership(alone).start()).await;
+    found_if_new(&foreign).await;
+    succeeds(foreign.caught_up()).await;
+
+    let node = cluster.node(leader);
+    let streams = [node.events(), foreign.events()];
+    let within = 10 * node.config().election_timeout;
+    let added = timeout(within, node.change_membership(add_voter(4))).await;
+    let error = added.unwrap().unwrap_err();
+    assert_matches!(error, ChangeMembershipError::DifferentGroup { node, .. } if node == id(4));
+
+    for mut events in streams {
+        let is_report = |event: &NodeEvent| matches!(event, NodeEvent::InvalidMessageDropped(_));
+        happens(&mut events, is_report).await;
+        assert!(
+            timeout(within, happens(&mut events, is_report))
+                .await
+                .is_err()
+        );
+    }
+    succeeds(foreign.propose("its own group still works")).await;
 }

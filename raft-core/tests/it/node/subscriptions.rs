@@ -288,3 +288,33 @@ async fn a_restore_is_reported_although_its_begin_is_purged() {
     let error = end_of(node.subscribe(end.index, MUCH)).await;
     assert!(matches!(error, SubscriptionError::Restored { at, .. } if at == end));
 }
+
+#[cluster_test(start_paused = true)]
+async fn a_subscriber_with_sessions_resumes_before_the_first_snapshot_also_after_a_restart() {
+    let mut cluster = Cluster::unstarted(1);
+    cluster.config.trailing_entries = 2;
+    let node = start_with_sessions(&mut cluster).await;
+    for _ in 0..10 {
+        propose(&node, plain(b"seen".to_vec())).await;
+    }
+    let unseen = propose(&node, plain(b"unseen".to_vec())).await;
+
+    snapshot_of(&node).await;
+    propose(&node, plain(b"later".to_vec())).await;
+    assert_eq!(
+        lines(&mut node.subscribe(unseen, MUCH), 1).await,
+        ["unseen"]
+    );
+
+    cluster.stop_node(1).await;
+    let node = start_with_sessions(&mut cluster).await;
+    assert_eq!(
+        lines(&mut node.subscribe(unseen, MUCH), 1).await,
+        ["unseen"]
+    );
+
+    snapshot_of(&node).await;
+    soon(node.wait_for(|status| status.raft.purged > LogIndex::ZERO))
+        .await
+        .unwrap();
+}

@@ -296,7 +296,7 @@ impl<D: Driver> Groups<D> {
             let has_come_as_far = hosted.replica.applied() >= copy.last.index;
             has_come_as_far
                 && counted.leader.is_some()
-                && counted.judged.has_caught_up
+                && counted.judged.has_the_log
                 && !counted.judged.has(Finding::Electing)
         })
     }

@@ -218,11 +218,11 @@ impl<D: Driver> Groups<D> {
         if self.lone.is_none() {
             replica.join_host(&self.settings.config, self.latencies.clone());
         }
-        if recovered
-            .restore_check
-            .as_ref()
-            .is_some_and(|check| check.capabilities.is_on_disk)
-        {
+        let capabilities = recovered.restore_check.as_ref().map(|it| &it.capabilities);
+        if capabilities.is_some_and(|it| it.replay.is_some()) {
+            replica.raft_mut().note_sessions();
+        }
+        if capabilities.is_some_and(|it| it.is_on_disk) {
             replica.raft_mut().snapshot_cost().room.is_on_disk = true;
             recovered.snapshots.note_state_on_disk();
         }
