@@ -73,9 +73,11 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let stream = TcpStream::connect(address).await.unwrap();
-        let mut config = TransportConfig::default();
-        config.write_timeout = HumanDuration::from_millis(1_234);
-        config.keepalive = HumanDuration::from_millis(7_000);
+        let config = TransportConfig {
+            write_timeout: HumanDuration::from_millis(1_234),
+            keepalive: HumanDuration::from_millis(7_000),
+            ..TransportConfig::default()
+        };
         SocketOptions::new(&config).apply(&stream).unwrap();
         assert!(stream.nodelay().unwrap());
         let socket = SockRef::from(&stream);
