@@ -525,6 +525,25 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_applies_its_log_holds_up_only_the_stop_of_those_that_serve() {
+        for (states, applied, may_stop) in [
+            (["leader", "replicate", "applying"], 0, [false, false, true]),
+            (["leader", "applying", "applying"], 0, [false, true, true]),
+            (["leader", "applying", "applying"], 9, [true; 3]),
+        ] {
+            let mut nodes = with_states(states).nodes;
+            for report in nodes.iter_mut().flat_map(|node| &mut node.report) {
+                report.committed = 9;
+                report.applied = applied;
+            }
+
+            let group = ClusterReport::new(nodes);
+            let is_safe = [1, 2, 3].map(|id| group.can_stop(id).safe);
+            assert_eq!(is_safe, may_stop, "{states:?}, {applied}");
+        }
+    }
+
+    #[test]
     fn no_node_is_safe_to_stop_while_the_voters_may_change() {
         let (mut waiting, mut uncommitted) = (leader([0, 0]), leader([0, 0]));
         waiting.changing_to = Some("voters 1, 2, 3, 4".into());

@@ -115,7 +115,13 @@ impl<'a> Verdict<'a> {
         let only_votes = |id| self.fault(id).is_some_and(Fault::spares_quorum);
         let keeps_serving =
             only_votes(node) || voters().any(|id| id != node && self.fault(id).is_none());
-        let is_reliable = |id| self.fault(id).is_none() || (keeps_serving && only_votes(id));
+        // State machines that hang alike must not hold up their fix, and a node that cannot serve takes no service away.
+        let is_applying = |id| self.fault(id) == Some(Fault::Applying);
+        let is_reliable = |id| {
+            self.fault(id).is_none()
+                || (keeps_serving && only_votes(id))
+                || (is_applying(node) && is_applying(id))
+        };
 
         // A change that adds such a learner may be waiting for its upgrade.
         let is_outdated_learner =
