@@ -206,16 +206,16 @@ async fn listening_node(net: &mut Net<'_>) -> Option<(End, Socket)> {
     }
 
     // If the transport uses UDP, the TCP port of that number may be a different program's. It is the transport's
-    // only if the stop frees it.
+    // only if the stop frees it, and the next start takes its port again.
     let port: SocketAddr = address.parse().ok()?;
-    let is_free = move || TcpListener::bind(port).is_ok();
-    if is_free() {
+    let is_free = |port: SocketAddr| TcpListener::bind(port).is_ok();
+    if is_free(port) {
         return None;
     }
     end.stop().await;
     let freed = async {
         let mut polls = interval(Duration::from_millis(5));
-        while !is_free() {
+        while !is_free(port) {
             polls.tick().await;
         }
     };
@@ -223,7 +223,7 @@ async fn listening_node(net: &mut Net<'_>) -> Option<(End, Socket)> {
 
     let end = net.end(2);
     let port = end.transport().local_address()?.parse().ok()?;
-    Some((end, Socket::Tcp(port)))
+    (!is_free(port)).then_some((end, Socket::Tcp(port)))
 }
 
 #[derive(Clone)]
