@@ -101,6 +101,7 @@ fn troubles() -> Vec<String> {
         progress(it, 3).state = "corrupt".into();
     });
     let outdated = node(1, |it| progress(it, 2).state = "outdated".into());
+    let applying = node(1, |it| progress(it, 2).state = "applying".into());
 
     let silent = NodeView {
         id: 3,
@@ -134,6 +135,7 @@ fn troubles() -> Vec<String> {
         vec![ahead],
         vec![differing],
         vec![outdated],
+        vec![applying],
         vec![leader(), node(2, |it| it.incarnation = 8), silent],
         vec![leader(), node(2, |it| it.superseded_by = Some(9))],
         vec![leader(), node(8, |_| {})],
