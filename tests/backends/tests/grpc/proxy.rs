@@ -138,7 +138,10 @@ impl Program {
     }
 
     fn manual(self) -> String {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/proxies.md");
+        let page = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/proxies.md"
+        );
         let page = fs::read_to_string(page).unwrap();
         let block = page
             .split("```")
