@@ -1,6 +1,6 @@
-//! The items that `raft-admin` uses besides the public API.
+//! The items that `raft-admin` and `raft-service` use besides the public API.
 //!
-//! Only that crate of the same version may use this module, and the methods that the documentation hides. Any of them may
+//! Only those crates of the same version may use this module, and the methods that the documentation hides. Any of them may
 //! change in any release.
 
 #[cfg(feature = "server")]
@@ -32,6 +32,12 @@ pub mod cluster {
         Answer, Environment, HostChanges, Request, Restores, Shortfall, UPGRADE_NEEDED,
         is_reachable, needs_zone, no_directory, no_group,
     };
+}
+
+pub mod erased {
+    pub use crate::erased::{IntoTree, sort_by, sort_by_key};
+    #[cfg(feature = "server")]
+    pub use crate::erased::{boxed, join_all, keep_running, spawn_blocking};
 }
 
 pub mod group_name {

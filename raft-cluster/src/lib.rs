@@ -46,6 +46,7 @@ pub mod api;
 pub mod autopilot;
 #[cfg(feature = "server")]
 mod cluster;
+mod erased;
 mod group_name;
 #[cfg(feature = "server")]
 pub mod health;

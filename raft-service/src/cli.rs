@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use raft_admin::Raftctl;
 use raft_admin::terminal::say;
+use raft_cluster::internal::erased::spawn_blocking;
 use serde::de::DeserializeOwned;
 
 use crate::boxed::Boxed;
@@ -144,7 +145,7 @@ fn is_for_raftctl(arguments: &[OsString]) -> bool {
 
 /// The commands block, and those for running nodes start a runtime of their own.
 async fn run_raftctl(name: &'static str) -> ExitCode {
-    tokio::task::spawn_blocking(move || Raftctl::main(name))
+    spawn_blocking(move || Raftctl::main(name))
         .await
         .unwrap_or(ExitCode::FAILURE)
 }

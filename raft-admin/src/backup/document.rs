@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use {
     super::destination::Destination,
     super::stream::{BackupStream, pieces},
+    crate::erased::spawn_blocking,
     futures_util::TryStreamExt as _,
-    tokio::task::spawn_blocking,
 };
 
 /// More than the manifest of the largest cluster directory needs.

@@ -1,6 +1,5 @@
 //! Keeps a current manifest beside the scheduled backups of a cluster.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use raft_core::id::GroupId;
@@ -11,6 +10,7 @@ use super::document;
 use super::manifest::{Manifest, PREFIX, is_manifest};
 use super::name::parse_rfc3339;
 use crate::cluster::Directory;
+use crate::erased::IntoTree as _;
 
 const PAGE: usize = 10_000;
 
@@ -89,7 +89,11 @@ impl ManifestWriter {
 
 /// The cluster directory has no clock. So a deletion gets the time of the first manifest that shows it.
 fn date_deletions(manifest: &mut Manifest, last: &Manifest) {
-    let known = BTreeMap::from_iter(last.destroyed.iter().map(|it| (it.id, it.destroyed_at)));
+    let known = last
+        .destroyed
+        .iter()
+        .map(|it| (it.id, it.destroyed_at))
+        .into_map();
     let now = parse_rfc3339(&manifest.created_at);
 
     // A record without a bootstrap id stands for a deletion in an earlier cluster, or for a failed creation.

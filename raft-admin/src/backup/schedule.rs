@@ -17,6 +17,7 @@ use super::archive::{Archive, Author, Source};
 use super::config::BackupConfig;
 use super::destination::{Folders, open, open_folders};
 use crate::cluster::Directory;
+use crate::erased::IntoTree as _;
 use crate::replicas::Replicas;
 
 /// The number of groups that are listed at a time.
@@ -140,7 +141,7 @@ impl Schedule {
         );
         let groups: Vec<GroupId> = self.led.range(range).map(|(group, _)| *group).collect();
         let known = groups.iter().filter_map(|it| self.led.remove_entry(it));
-        known.collect()
+        known.into_map()
     }
 
     async fn back_up(

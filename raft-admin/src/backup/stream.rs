@@ -5,9 +5,9 @@ use std::io::{self, Cursor, Read, Write};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::{BoxStream, try_unfold};
-use tokio::task::spawn_blocking;
 
 use super::file::{Header, Hosted};
+use crate::erased::spawn_blocking;
 
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -38,6 +38,10 @@ impl BackupStream {
 
 /// Reads `data` on the runtime's blocking threads. No thread waits for a slow consumer.
 pub(crate) fn pieces(data: impl Read + Send + 'static) -> Pieces {
+    pieces_of_any(Box::new(data))
+}
+
+fn pieces_of_any(data: Box<dyn Read + Send>) -> Pieces {
     let next = async |mut data| {
         let read = spawn_blocking(move || {
             let mut piece = Vec::with_capacity(PIECE_BYTES);

@@ -116,7 +116,11 @@ impl fmt::Debug for Failure {
 
 impl<T, E: Error> OrFail<T> for Result<T, E> {
     fn or_fail(self, attempt: impl FnOnce() -> String) -> Result<T, Failure> {
-        self.map_err(|error| Failure::of_attempt(&attempt(), &error))
+        // `map_err` would add two functions to the build for each call.
+        match self {
+            Ok(value) => Ok(value),
+            Err(error) => Err(Failure::of_attempt(&attempt(), &error)),
+        }
     }
 }
 

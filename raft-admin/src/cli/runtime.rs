@@ -1,11 +1,24 @@
 //! Runs the asynchronous part of a command.
 
+use futures_util::future::LocalBoxFuture;
+
 use super::failure::{Failure, OrFail as _};
 
 /// Runs a command to its end, also if the caller is within a Tokio runtime.
 pub(super) fn block_on<T: Send, F: Future<Output = T>>(
     command: impl FnOnce() -> F + Send,
 ) -> Result<T, Failure> {
+    let mut output = None;
+    on_own_thread(Box::new(|| {
+        Box::pin(async { output = Some(command().await) })
+    }))?;
+    Ok(output.expect("the command has ended"))
+}
+
+/// Not generic, so that all commands share one copy of the thread and the runtime.
+fn on_own_thread<'a>(
+    command: Box<dyn FnOnce() -> LocalBoxFuture<'a, ()> + Send + 'a>,
+) -> Result<(), Failure> {
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

@@ -100,8 +100,11 @@ impl Table {
 
     /// Adds a row.
     pub fn row<S: Into<String>>(&mut self, cells: impl IntoIterator<Item = S>) {
-        let cells = cells.into_iter().map(|cell| printable::line(&cell.into()));
-        self.rows.push(cells.collect());
+        let mut row = Vec::new();
+        for cell in cells {
+            row.push(printable::line(&cell.into()));
+        }
+        self.rows.push(row);
     }
 }
 

@@ -26,6 +26,7 @@ use tower_service::Service as _;
 
 use super::buffers::{ALLOWANCE_BYTES, Buffers};
 use crate::api::Problem;
+use crate::erased::boxed;
 
 /// The time that a client has to notice the response to a request that it is still sending.
 pub(super) const DISCARD_WITHIN: Duration = Duration::from_secs(5);
@@ -178,7 +179,8 @@ impl Drop for Metered {
             && let Ok(runtime) = Handle::try_current()
         {
             let discard = async move { while let Some(Ok(_)) = parts.next().await {} };
-            runtime.spawn(timeout(DISCARD_WITHIN, discard));
+            let in_time = timeout(DISCARD_WITHIN, discard);
+            runtime.spawn(boxed(async { drop(in_time.await) }));
         }
     }
 }

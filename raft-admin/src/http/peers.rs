@@ -9,6 +9,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::erased::boxed;
+
 /// The route of a server on which other nodes call the transport. No limit or middleware applies to it, and it outlasts the
 /// server's stop, because the node still has to transfer its leadership then.
 #[derive(Clone, Default)]
@@ -67,7 +69,9 @@ impl PeerRoute {
         F: Future<Output = ()> + Send + 'static,
     {
         if let Some(mount) = self.lock().as_mut() {
-            mount.stopped_servers.spawn(server(mount.closing.clone()));
+            mount
+                .stopped_servers
+                .spawn(boxed(server(mount.closing.clone())));
         }
     }
 

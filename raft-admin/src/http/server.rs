@@ -36,6 +36,7 @@ use super::socket::{self, WriteLimit};
 use super::trusted::WhileTrusted;
 #[cfg(feature = "http2")]
 use super::{connector::Stream, http2};
+use crate::erased::boxed;
 
 /// Serves an axum [`Router`]. See the [module](super) for an example.
 #[derive(Debug)]
@@ -192,11 +193,11 @@ impl Shared {
     fn serve(self: &Arc<Self>, stream: TcpStream, address: SocketAddr, open: &mut JoinSet<()>) {
         let shared = Arc::clone(self);
         let place = self.capacity.enter();
-        open.spawn(async move {
+        open.spawn(boxed(async move {
             if let Err(error) = shared.connected(stream, address, place).await {
                 tracing::debug!(%address, %error, "an HTTP connection failed");
             }
-        });
+        }));
     }
 
     async fn connected(

@@ -25,18 +25,21 @@ pub(crate) async fn while_alive<T>(
     url: &str,
     work: impl Future<Output = T>,
 ) -> Result<T, Frozen> {
-    let silence = async {
+    tokio::select! {
+        biased;
+        done = work => Ok(done),
+        () = freezes(client, url) => Err(Frozen(url.to_owned())),
+    }
+}
+
+fn freezes<'a>(client: &'a HttpClient, url: &'a str) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
         let mut missed = 0;
         while missed < MISSED_MAX {
             let answer = timeout(ANSWER_WITHIN, next_answer(client, url)).await;
             missed = if answer.is_ok() { 0 } else { missed + 1 };
         }
-    };
-    tokio::select! {
-        biased;
-        done = work => Ok(done),
-        () = Box::pin(silence) => Err(Frozen(url.to_owned())),
-    }
+    })
 }
 
 /// Becomes ready when a node should no longer be waited for.

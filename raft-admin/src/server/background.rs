@@ -2,9 +2,8 @@
 
 use std::sync::{Arc, Weak};
 
-use raft_core::internal::tasks::keep_running;
-
 use super::state::Admin;
+use crate::erased::keep_running;
 use crate::health::TASK_PANICKED;
 
 impl Admin {

@@ -20,7 +20,7 @@ use raft_transport_stream::tls::Credentials;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, watch};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::access::Access;
@@ -28,6 +28,7 @@ use super::options::AdminOptions;
 use super::reservations::Reservations;
 use super::urls::{Location, Urls};
 use crate::api::{About, EventReport, MigrationFailures, Problem, now};
+use crate::erased::{boxed, spawn_blocking};
 use crate::health::TLS_REJECTED;
 use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
 use crate::http::{ConnectTo, HttpClient, OpenConnections};
@@ -65,8 +66,7 @@ pub(crate) struct Endpoint {
 
 /// Learns from the first request which server serves this API.
 pub(super) async fn learn_server(
-    State(endpoint): State<Arc<Endpoint>>,
-    connections: OpenConnections,
+    (State(endpoint), connections): (State<Arc<Endpoint>>, OpenConnections),
     request: Request,
     next: Next,
 ) -> Response {
@@ -89,7 +89,7 @@ impl Endpoint {
         };
         let mut follows_files = JoinSet::new();
         if let Some(credentials) = &options.credentials {
-            follows_files.spawn(Arc::clone(credentials).follow_files());
+            follows_files.spawn(boxed(Arc::clone(credentials).follow_files()));
         }
         Self {
             reservations: Reservations::default(),
@@ -257,13 +257,10 @@ impl Endpoint {
     ) -> Result<T, Problem> {
         let url = format!("{node}{path}");
         let body = serde_json::to_vec(body).map_err(|error| unanswered(&error))?;
-        let exchange = self.exchange(method, &url, node.address, body);
-        let Ok(answer) = timeout(within, exchange).await else {
-            return Err(unanswered(&format!(
-                "{url} has not answered within {within:?}"
-            )));
-        };
-        serde_json::from_slice(&answer?).map_err(|error| unanswered(&format!("{url}: {error}")))
+        let answer = self
+            .exchange(method, &url, node.address, body, within)
+            .await?;
+        serde_json::from_slice(&answer).map_err(|error| unanswered(&format!("{url}: {error}")))
     }
 
     /// Sends a JSON body, and returns the body of a successful answer.
@@ -275,8 +272,9 @@ impl Endpoint {
         url: &'a str,
         address: Option<SocketAddr>,
         body: Vec<u8>,
+        within: Duration,
     ) -> BoxFuture<'a, Result<Bytes, Problem>> {
-        Box::pin(async move {
+        let exchange = async move {
             let request = Request::builder().method(method).uri(url);
             let request = request.header(CONTENT_TYPE, "application/json");
             let request = request.body(Body::from(body));
@@ -300,6 +298,11 @@ impl Endpoint {
                 });
             }
             Ok(body)
+        };
+
+        Box::pin(async move {
+            let answer = timeout(within, exchange).await;
+            answer.map_err(|_| unanswered(&format!("{url} has not answered within {within:?}")))?
         })
     }
 }

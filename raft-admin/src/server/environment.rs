@@ -7,7 +7,6 @@ use std::time::Duration;
 use axum::http::Method;
 use futures_util::future::BoxFuture;
 use raft_core::id::GroupId;
-use tokio::task::spawn_blocking;
 
 use super::endpoint::Endpoint;
 use super::events::RecentEvents;
@@ -15,6 +14,7 @@ use super::options::StateBytes;
 use super::urls::Location;
 use crate::api::now;
 use crate::cluster::{Answer, Environment, Request};
+use crate::erased::{IntoTree as _, spawn_blocking};
 
 pub(super) struct OverHttp {
     pub(super) endpoint: Arc<Endpoint>,
@@ -63,7 +63,9 @@ impl Environment for OverHttp {
                 .into_iter()
                 .map(move |id| (id, size_of(GroupId::new(id))));
             // Fails if the function panics.
-            spawn_blocking(|| sizes.collect()).await.unwrap_or_default()
+            spawn_blocking(|| sizes.into_map())
+                .await
+                .unwrap_or_default()
         })
     }
 

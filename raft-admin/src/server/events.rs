@@ -10,12 +10,12 @@ use raft_core::config::SettingChange;
 use raft_core::consensus::Leadership;
 use raft_core::host::{GroupInfo, Host, HostEvent};
 use raft_core::id::{LogIndex, NodeId};
-use raft_core::internal::tasks::keep_running;
 use raft_core::node::{EventStream, Node, NodeEvent, StopReason};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::api::{EventReport, link_name, now};
+use crate::erased::{boxed, keep_running};
 use crate::health::TASK_PANICKED;
 use crate::http::OpenStream;
 
@@ -74,7 +74,7 @@ impl RecentEvents {
             }
         };
 
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let collects = keep_running("events", start, drop);
             // An idle group has no further event that could end the task.
             let is_dropped = async { while added.changed().await.is_ok() {} };
@@ -82,7 +82,7 @@ impl RecentEvents {
                 () = collects => {}
                 () = is_dropped => {}
             }
-        });
+        }));
         recent
     }
 
@@ -128,7 +128,7 @@ impl RecentEvents {
         let recent = Arc::clone(self);
 
         // Ends with the node or the server, or when the client has gone.
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             let mut added = recent.added.subscribe();
             let mut seen = *added.borrow_and_update();
             let told = async {
@@ -149,7 +149,7 @@ impl RecentEvents {
                 () = lines.closed() => {}
                 () = stream.server_stops() => {}
             }
-        });
+        }));
 
         body
     }

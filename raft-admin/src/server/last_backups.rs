@@ -22,6 +22,7 @@ use super::state::Admin;
 use crate::api::LAST_BACKUP_FAILED;
 use crate::backup::BackupConfig;
 use crate::backup::last::{BeginStep, LastBackup, RESPONDS_WITHIN};
+use crate::erased::boxed;
 use crate::replicas::Replicas;
 
 const TASKS_MAX: usize = 16;
@@ -75,7 +76,10 @@ impl LossHook for Hook {
             // The caller's executor may have no timers.
             let runtime = self.runtime.clone();
             let mut waiting = JoinSet::new();
-            waiting.spawn_on(self.back_up_and_report(group, loss, within), &runtime);
+            waiting.spawn_on(
+                boxed(self.back_up_and_report(group, loss, within)),
+                &runtime,
+            );
             waiting.join_next().await;
         })
     }
@@ -196,10 +200,10 @@ impl Tasks {
             let first = Progress::Step("starting", Instant::now() + RESPONDS_WITHIN);
             let (sender, progress) = watch::channel(first);
             let work = work(sender);
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 work.await;
                 drop(permit);
-            });
+            }));
             progress
         };
         let mut progress = self.running().entry(key).or_insert_with(start).clone();

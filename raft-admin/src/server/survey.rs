@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::replica::Api;
 use super::urls::Location;
 use crate::api::{About, EventReport, NodeView, now};
+use crate::erased::join_all;
 use crate::health::{ClusterReport, SNAPSHOT_UNLOADABLE, UNKNOWN_ENTRY, mark_foreign_disks};
 
 /// The time that each node has to answer.

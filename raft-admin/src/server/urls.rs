@@ -13,6 +13,7 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use crate::api::now;
+use crate::erased::IntoTree as _;
 use crate::http::host_and_port;
 
 /// The known URLs.
@@ -78,7 +79,7 @@ impl Urls {
         });
         Self {
             own: own.as_ref().map(|(own, _)| *own),
-            known: Mutex::new(own.into_iter().collect()),
+            known: Mutex::new(own.into_map()),
             others: others.into_iter().map(trimmed).collect(),
         }
     }

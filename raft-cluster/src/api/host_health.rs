@@ -9,6 +9,7 @@ use raft_core::internal::cluster::Fault;
 use serde::{Deserialize, Serialize};
 
 use super::node::millis;
+use crate::erased::IntoTree as _;
 use crate::printable;
 
 /// The sums of the verdicts of a host's replicas, and the problems of the host itself.
@@ -120,7 +121,7 @@ impl HostVerdict {
             });
         Self {
             tolerance: sums.tolerance,
-            findings: findings.map(|(it, count)| (name(it), *count)).collect(),
+            findings: findings.map(|(it, count)| (name(it), *count)).into_map(),
             faults: faults.collect(),
             missing: missing_replicas(status, &sums.expected),
             declined_group: sums.declined.as_ref().map(|(group, _)| group.get()),
@@ -174,7 +175,7 @@ impl GroupVerdict {
 
 /// The least number of replicas that a host lacks, if each peer has it as a member of the `expected` number of groups.
 fn missing_replicas(status: &HostStatus, expected: &BTreeMap<NodeId, usize>) -> usize {
-    let shared: BTreeMap<_, _> = status.peers.iter().map(|it| (it.id, it.groups)).collect();
+    let shared = status.peers.iter().map(|it| (it.id, it.groups)).into_map();
     let each = expected.iter();
     let each = each.map(|(peer, groups)| groups.saturating_sub(*shared.get(peer).unwrap_or(&0)));
     // These exist, but their members are not known.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Autopilot, LOOK_EVERY};
 use crate::api::HostReport;
+use crate::erased::IntoTree as _;
 use crate::health::SILENT_MILLIS;
 
 /// The state of a host and its links.
@@ -63,7 +64,7 @@ impl HostObservation {
         });
         Self {
             id: report.id,
-            links: links.collect(),
+            links: links.into_map(),
             disk_is_full: report.disk_is_full,
             disk_is_stalled: report.disk_is_stalled,
         }

@@ -15,6 +15,7 @@ use super::state::{Command, HostChange, Profile, lock};
 use crate::api::Problem;
 use crate::api::directory::HostState;
 use crate::autopilot::dead_hosts::HostObservation;
+use crate::erased::boxed;
 
 pub(super) async fn answer(local: &Local, request: Request) -> Answer {
     // A different program may have taken over the URL.
@@ -99,7 +100,7 @@ async fn admit_if_listed(local: &Local, host: u64, profile: Profile) -> Result<A
 /// The transfers may take longer than the sender waits.
 fn rebalance(local: &Local) -> Answer {
     let host = local.host.clone();
-    tokio::spawn(async move { host.rebalance().await });
+    tokio::spawn(boxed(async move { drop(host.rebalance().await) }));
     Answer::Done
 }
 

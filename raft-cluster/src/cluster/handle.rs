@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use raft_core::host::{Host, HostStatus};
 use raft_core::id::{FoundingId, GroupId, NodeId};
 use raft_core::internal::cluster::Holding;
@@ -41,6 +41,7 @@ use crate::api::directory::{
 use crate::api::restore::RestoreStep;
 use crate::api::{HostVerdict, Problem};
 use crate::autopilot::Autopilot;
+use crate::erased::join_all;
 
 /// The directory of a cluster's hosts and groups, from `raft_admin::server::HostAdmin::directory`. A clone is
 /// a handle to the same directory.

@@ -14,6 +14,7 @@ use super::messages::{Answer, Question};
 use super::placement::without;
 use crate::api::directory::{GroupRecord, RecordState};
 use crate::api::node::LAST_BACKUP_FAILED;
+use crate::erased::sort_by_key;
 
 /// Does nothing unless this host has a backup schedule. All hosts have the same one.
 pub(super) async fn back_up(local: &Local, group: &GroupRecord) {
@@ -22,7 +23,7 @@ pub(super) async fn back_up(local: &Local, group: &GroupRecord) {
     }
 
     let mut voters = without(&group.voters, &group.missing);
-    voters.sort_by_key(|it| *it != local.id);
+    sort_by_key(&mut voters, |it| *it != local.id);
 
     let mut reason = "none of its voters has a replica".to_owned();
     for voter in voters {

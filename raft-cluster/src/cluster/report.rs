@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use raft_core::id::GroupId;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
@@ -21,6 +20,7 @@ use crate::api::directory::{
     DirectoryReport, DirectoryState, GroupRecord, HostRecord, HostShare, HostState, MoveList,
     MoveReport, WaitReport, ZoneReport,
 };
+use crate::erased::{IntoTree as _, join_all, sort_by_key};
 
 const REASONS_MAX: usize = 20;
 const WAITS_WITHIN: Duration = Duration::from_secs(1);
@@ -264,7 +264,7 @@ pub(super) async fn moves(
 
     let groups = Vec::from_iter(list.moves.iter().map(|it| it.group));
     let waits = all_waits(local, &groups).await;
-    let mut reasons = BTreeMap::from_iter(waits.into_iter().flat_map(|it| it.of_groups));
+    let mut reasons = waits.into_iter().flat_map(|it| it.of_groups).into_map();
     let (_, problem) = condition(local);
     for planned in list.moves.iter_mut().filter(|it| it.waits.is_none()) {
         planned.waits = problem.clone().or(reasons.remove(&planned.group));
@@ -305,7 +305,7 @@ pub(super) fn own_waits(local: &Local, groups: &[u64]) -> Waits {
         .filter_map(|id| Some((*id, waits.get(id)?.clone())));
     Waits {
         sums,
-        of_groups: of_groups.collect(),
+        of_groups: of_groups.into_map(),
     }
 }
 
@@ -317,6 +317,6 @@ fn add_wait(waits: &mut Vec<WaitReport>, new: WaitReport) {
 }
 
 fn keep_most_frequent(waits: &mut Vec<WaitReport>) {
-    waits.sort_by_key(|it| Reverse(it.groups));
+    sort_by_key(waits, |it| Reverse(it.groups));
     waits.truncate(REASONS_MAX);
 }

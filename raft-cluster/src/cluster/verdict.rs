@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use raft_core::host::HostStatus;
 use raft_core::internal::cluster::Holding;
 use raft_core::store::{StoreError, publish};
-use tokio::task::spawn_blocking;
 
 use super::directory_id;
 use super::local::{Local, SLICE};
@@ -16,6 +15,7 @@ use super::report::{condition, scan};
 use super::state::{Phase, lock};
 use crate::api::directory::HostState;
 use crate::api::{HostVerdict, Problem};
+use crate::erased::spawn_blocking;
 
 /// Adds the facts that only the directory's layer knows.
 pub(super) fn complete(local: &Local, status: &HostStatus, verdict: &mut HostVerdict) {

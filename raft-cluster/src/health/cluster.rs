@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::advice::Health;
 use super::verdict::StopVerdict;
 use crate::api::{NodeReport, NodeView};
+use crate::erased::sort_by_key;
 
 /// The group, as far as its nodes answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +70,7 @@ impl ClusterReport {
         // A node that was removed and stopped is no longer of interest.
         let is_member = |node: &NodeView| members.iter().any(|member| member.id == node.id);
         nodes.retain(|node| node.report.is_some() || is_member(node));
-        nodes.sort_by_key(|node| node.id);
+        sort_by_key(&mut nodes, |node| node.id);
 
         let health = Health::of(&nodes);
         Self { health, nodes }

@@ -20,6 +20,7 @@ use super::verdict::Fault;
 use super::zones::has_unclear_zones;
 use crate::api::directory::{DirectoryReport, DirectoryState, HostState};
 use crate::api::{HostReport, HostView};
+use crate::erased::sort_by_key;
 
 /// The response to `GET /hosts`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -75,7 +76,7 @@ impl HostsReport {
         // The hosts of two clusters may have the same ids.
         let split = second_cluster(&hosts);
 
-        hosts.sort_by_key(|host| (host.id, host.report.is_none()));
+        sort_by_key(&mut hosts, |host| (host.id, host.report.is_none()));
         hosts.dedup_by_key(|host| host.id);
 
         let peers = hosts

@@ -12,6 +12,7 @@ pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{MemberReport, NodeReport, NodeView};
+use crate::erased::IntoTree as _;
 
 /// The state of a group that has a leader.
 #[derive(Debug)]
@@ -62,7 +63,7 @@ impl<'a> Verdict<'a> {
         });
         Self {
             leader,
-            evidence: evidence.collect(),
+            evidence: evidence.into_map(),
         }
     }
 

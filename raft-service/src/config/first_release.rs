@@ -7,6 +7,7 @@ use raft_backends::{
     Address, BackendConfig, RedbSection, RocksdbSection, StoreKind, TlsSection, TomlDocument,
     TransportConfig, TransportKind,
 };
+use raft_cluster::internal::erased::IntoTree as _;
 use raft_core::units::{ByteSize, HumanDuration};
 use serde::Deserialize;
 
@@ -123,7 +124,7 @@ impl File {
             limits: Default::default(),
             join: Vec::new(),
             raft,
-            peers: self.peers.into_iter().map(peer).collect(),
+            peers: self.peers.into_iter().map(peer).into_map(),
         }
     }
 }

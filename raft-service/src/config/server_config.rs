@@ -321,6 +321,7 @@ impl ServerConfig {
 impl Display for ServerConfig {
     /// Writes a file that [`ServerConfig::parse`] reads as this configuration. Settings with their default
     /// value are left out.
+    #[inline] // Only a program that writes files compiles the large TOML serializer.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = toml::to_string(self).map_err(|_| fmt::Error)?;
         let defaults = toml::to_string(&Config::default()).map_err(|_| fmt::Error)?;

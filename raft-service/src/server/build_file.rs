@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use raft_cluster::internal::erased::spawn_blocking;
 use raft_core::internal::cluster::{BuildId, BuildLedger};
 use raft_core::store::publish;
 
@@ -84,7 +85,7 @@ impl BuildFile {
     /// Writes the ledger durably, if it has changed. Returns whether the file is current.
     pub(super) async fn save(self: &Arc<Self>) -> bool {
         let file = Arc::clone(self);
-        tokio::task::spawn_blocking(move || file.save_now())
+        spawn_blocking(move || file.save_now())
             .await
             .unwrap_or(false)
     }

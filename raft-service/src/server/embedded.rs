@@ -11,6 +11,7 @@ use raft_admin::failure::Failure;
 use raft_admin::http::{HttpServer, PeerProof, PeerRoute};
 use raft_admin::reload::Reloaded;
 use raft_admin::server::Problem;
+use raft_cluster::internal::erased::boxed;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -109,7 +110,7 @@ impl Embedded {
         let (stop, mut told) = watch::channel(());
         let (end, ended) = watch::channel(None);
 
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             // Also ready when the handle is dropped.
             let told_to_stop = async { drop(told.changed().await) };
             let front = Front::Application(publish);
@@ -123,7 +124,7 @@ impl Embedded {
                 tracing::error!("the service has stopped: {failure}");
             }
             end.send_replace(Some(served.map_err(|failure| failure.to_string())));
-        });
+        }));
 
         Box::pin(async move {
             let first = serving.wait_for(Option::is_some).await.map(|it| it.clone());

@@ -11,6 +11,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use raft_admin::failure::{Failure, OrFail as _};
 use raft_admin::server::Problem;
+use raft_cluster::internal::erased::spawn_blocking;
 use raft_core::id::GroupId;
 use raft_core::internal::states::snapshots_in;
 use raft_core::snapshot::SnapshotMeta;
@@ -159,7 +160,7 @@ async fn dropped_fields(state_type: StateType, body: Body) -> Result<Json<Value>
             state_type.dropped_by_restore(backup)
         })
     };
-    let fields = tokio::task::spawn_blocking(find)
+    let fields = spawn_blocking(find)
         .await
         .map_err(|_| rejected("the program's `Deserialize` has panicked at the backup".into()))?
         .map_err(|error| rejected(error.to_string()))?;

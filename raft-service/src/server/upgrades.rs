@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_cluster::internal::erased::boxed;
 use raft_core::Config;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{BuildLedger, verify_build};
@@ -119,7 +120,7 @@ async fn snapshot_changed(instance: &Instance, ledger: &BuildLedger, outdated: B
         if snapshots.len() == CONCURRENT_SNAPSHOTS_MAX {
             snapshots.join_next().await;
         }
-        snapshots.spawn(async move { node.snapshot().await });
+        snapshots.spawn(boxed(async move { drop(node.snapshot().await) }));
     }
     while snapshots.join_next().await.is_some() {}
 }

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use raft_admin::failure::{Failure, OrFail};
+use raft_cluster::internal::erased::IntoTree as _;
 use raft_core::id::NodeId;
 use raft_core::store::publish;
 use serde::{Deserialize, Serialize};
@@ -75,11 +76,12 @@ fn decode(bytes: &[u8]) -> Result<Record, LoadError> {
         return Err(LoadError::NewerFormat(format));
     }
 
-    let Content { own, peers } = serde_json::from_str(json).map_err(|_| LoadError::Corrupt)?;
+    let Content { own, peers } =
+        serde_json::from_slice(json.as_bytes()).map_err(|_| LoadError::Corrupt)?;
     let peers = peers
         .iter()
         .flat_map(|(ids, program)| ids.iter().map(|id| (*id, program.clone())))
-        .collect();
+        .into_map();
     Ok(Record { own, peers })
 }
 

@@ -12,6 +12,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use raft_admin::failure::Failure;
 use raft_admin::http::HttpClient;
+use raft_cluster::internal::erased::spawn_blocking;
 use raft_core::codec::CONTROL_BYTES_MAX;
 use raft_core::internal::program::{Mismatch, RealSamples};
 use serde::{Deserialize, Serialize};
@@ -258,7 +259,7 @@ pub(super) fn routes(config: &ServiceConfig, profile: watch::Receiver<Profile>) 
     let answer = move || {
         let profile = profile.borrow().clone();
         async move {
-            let loaded = tokio::task::spawn_blocking(move || Sampled::load(&directory)).await;
+            let loaded = spawn_blocking(move || Sampled::load(&directory)).await;
             let sampled = loaded.ok().flatten();
 
             Json(Answer {

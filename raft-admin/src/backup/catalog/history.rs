@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::store::Location;
 use crate::backup::manifest::SavedGroup;
 use crate::cluster::Subject;
+use crate::erased::sort_by_key;
 
 /// The histories of each name.
 pub(crate) type Histories = BTreeMap<Subject, Vec<History>>;
@@ -72,7 +73,9 @@ pub(crate) fn choose(histories: &[History], at: Option<u64>, is_asked_for: bool)
         .iter()
         .filter_map(|it| Some((it, it.latest(at)?)))
         .collect();
-    candidates.sort_by_key(|(history, backup)| (backup.time, history.group.id));
+    sort_by_key(&mut candidates, |(history, backup)| {
+        (backup.time, history.group.id)
+    });
 
     let Some((history, backup)) = candidates.pop() else {
         return Choice::Nothing;

@@ -8,6 +8,7 @@ use super::store::Store;
 use crate::backup::document;
 use crate::backup::file::Header;
 use crate::backup::manifest::{Layout, Manifest, PREFIX, SavedGroup, directory_of, is_manifest};
+use crate::erased::{IntoTree as _, sort_by};
 
 /// A running schedule replaces its manifest, so a listed one may be gone when it is read.
 const LISTINGS_MAX: usize = 5;
@@ -72,13 +73,17 @@ impl Manifests {
             }
         }
 
-        found.sort_by(|(_, one), (_, other)| one.created_at.cmp(&other.created_at));
+        sort_by(&mut found, |(_, one), (_, other)| {
+            one.created_at.cmp(&other.created_at)
+        });
         if found.iter().any(|(_, it)| Some(&*it.cluster) == preferred) {
             found.retain(|(_, it)| Some(&*it.cluster) == preferred);
         }
 
-        let newest =
-            BTreeMap::from_iter(found.iter().map(|(name, it)| (&it.cluster, name.as_str())));
+        let newest = found
+            .iter()
+            .map(|(name, it)| (&it.cluster, name.as_str()))
+            .into_map();
         if newest.len() > 1 {
             let names = Vec::from_iter(newest.into_values()).join(", ");
             return Err(io::Error::other(format!(

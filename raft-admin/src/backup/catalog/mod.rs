@@ -30,6 +30,7 @@ use super::file::Header;
 use super::manifest::SavedGroup;
 use super::name::group_of;
 use super::stream::Pieces;
+use crate::erased::IntoTree as _;
 
 /// The number of groups whose files are read at the same time.
 const READS_MAX: usize = 64;
@@ -59,7 +60,7 @@ impl Catalog {
             groups: manifests
                 .all()
                 .map(|it| (it.group.id, it.group.label.clone()))
-                .collect(),
+                .into_set(),
             folders: folders
                 .iter()
                 .filter_map(|it| it.strip_prefix('g')?.parse().ok())
@@ -124,7 +125,7 @@ impl Catalog {
     /// Adds the groups with these ids that the files show.
     async fn add_groups(&mut self, ids: Vec<u64>) -> io::Result<()> {
         let wanted = ids.into_iter().map(|id| (id, Depth::Latest(None)));
-        let found = self.histories(wanted.collect()).await?;
+        let found = self.histories(wanted.into_map()).await?;
 
         let found = found.into_values().flatten();
         self.groups

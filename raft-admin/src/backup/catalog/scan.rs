@@ -9,6 +9,7 @@ use crate::backup::file::Header;
 use crate::backup::manifest::{SavedGroup, file_of};
 use crate::backup::name::{Name, parse_rfc3339, prefix_of};
 use crate::cluster::Subject;
+use crate::erased::sort_by_key;
 
 /// The backups that a caller needs. Each costs a request to a bucket.
 #[derive(Clone, Copy, Debug)]
@@ -99,7 +100,7 @@ impl<'a> Scan<'a> {
             .iter()
             .filter_map(|file| by_name(folder, file))
             .collect();
-        backups.sort_by_key(|it| it.time);
+        sort_by_key(&mut backups, |it| it.time);
 
         // The oldest file and the newest one show the histories that no manifest lists.
         let mut backups = backups.into_iter();

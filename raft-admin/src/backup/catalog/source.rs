@@ -10,6 +10,7 @@ use super::manifests::UNKNOWN_DIRECTORY;
 use crate::backup::manifest::SavedGroup;
 use crate::backup::name::{is_of_replaced_state, rfc3339, time_span};
 use crate::cluster::Subject;
+use crate::erased::IntoTree as _;
 use crate::printable;
 
 /// The facts that decide among clusters.
@@ -207,7 +208,10 @@ impl Question<'_> {
 
     /// Whether the running cluster has nothing but the groups that it has restored first, and `other` has those and more.
     fn has_begun_to_restore(&self, own: &Cluster, other: &Cluster) -> bool {
-        let offered = BTreeMap::from_iter(self.offers(other).map(|(name, _, it)| (name, it.time)));
+        let offered = self
+            .offers(other)
+            .map(|(name, _, it)| (name, it.time))
+            .into_map();
         let mut saved = own.histories.iter().filter(|(it, _)| own.has_backups(it));
 
         offered.keys().any(|it| !own.has_backups(it))

@@ -31,13 +31,13 @@ use object_store::{
 };
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 
 use super::interface::{Destination, Pending};
 use crate::backup::config::{BucketAccess, fits_header};
 use crate::backup::stream::{BackupStream, Pieces};
+use crate::erased::spawn_blocking;
 
 /// The smallest part of a multipart upload. One part is in memory at a time.
 const PART_BYTES_MIN: u64 = 8 << 20;

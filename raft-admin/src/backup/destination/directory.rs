@@ -7,10 +7,10 @@ use std::{fmt, path};
 
 use futures_util::TryStreamExt as _;
 use raft_core::store::{create_directory, free_bytes, publish};
-use tokio::task::spawn_blocking;
 
 use super::interface::{Destination, INCOMPLETE, Pending};
 use crate::backup::stream::{BackupStream, Pieces, pieces, write_piece};
+use crate::erased::spawn_blocking;
 
 pub(in crate::backup) struct Directory(pub(in crate::backup) PathBuf);
 

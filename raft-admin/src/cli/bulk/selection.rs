@@ -68,7 +68,10 @@ impl Selection {
         &self,
         groups: impl IntoIterator<Item = Candidate<'a>>,
     ) -> Result<BTreeSet<u64>, Failure> {
-        let groups = Vec::from_iter(groups);
+        self.choose_among(&Vec::from_iter(groups))
+    }
+
+    fn choose_among<'a>(&self, groups: &[Candidate<'a>]) -> Result<BTreeSet<u64>, Failure> {
         let all: BTreeSet<u64> = groups.iter().map(|group| group.id).collect();
         if self.is_all() {
             return Ok(all);

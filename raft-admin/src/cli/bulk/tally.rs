@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::terminal::{complain, progress, say_json, say_text, thousands};
+use crate::erased::sort_by_key;
 use crate::printable;
 
 /// The number of different reasons that are printed. The JSON has all.
@@ -178,7 +179,7 @@ impl Summary {
             groups.entry(text).or_default().push(*group);
         }
         let mut groups = Vec::from_iter(groups);
-        groups.sort_by_key(|(_, ids)| ids.first().copied());
+        sort_by_key(&mut groups, |(_, ids)| ids.first().copied());
         let mut lines = Vec::new();
         for (text, ids) in groups.iter().take(REASONS_SHOWN) {
             let noun = if ids.len() == 1 { "group" } else { "groups" };

@@ -13,6 +13,7 @@ use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::Candidate;
 use crate::cli::runtime::block_on;
 use crate::cli::terminal::{Table, complain, say_json, say_text, thousands};
+use crate::erased::{IntoTree as _, sort_by};
 use crate::printable;
 
 /// List the backups of a cluster by name and time.
@@ -73,7 +74,7 @@ impl Backups {
             .iter()
             .map(|(id, label)| Candidate::new(*id, label));
         let ids = Selection::of(&self.groups).choose(all)?;
-        let wanted = ids.into_iter().map(|id| (id, Depth::All)).collect();
+        let wanted = ids.into_iter().map(|id| (id, Depth::All)).into_map();
         let histories = catalog.histories(wanted).await.or_fail(cannot)?;
 
         let mut backups = Vec::new();
@@ -82,7 +83,7 @@ impl Backups {
                 .iter()
                 .flat_map(|history| history.backups.iter().map(|it| Row::new(history, it)))
                 .collect();
-            rows.sort_by(|one, other| one.time.cmp(&other.time));
+            sort_by(&mut rows, |one, other| one.time.cmp(&other.time));
             backups.extend(rows);
         }
 

@@ -16,10 +16,6 @@ pub(super) async fn body(node: &str, answer: Response) -> Result<Bytes, Failure>
     body.or_fail(broken)?.or_fail(broken)
 }
 
-pub(super) async fn json<T: DeserializeOwned>(node: &str, answer: Response) -> Result<T, Failure> {
-    parse(node, &body(node, answer).await?)
-}
-
 pub(super) fn parse<T: DeserializeOwned>(node: &str, body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).or_fail(|| format!("{node} sent an unexpected response"))
 }

@@ -8,7 +8,6 @@ use axum::body::{Body, Bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::IntoResponse;
-use futures_util::future::join_all;
 use futures_util::stream::poll_fn;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use raft_core::id::NodeId;
@@ -26,6 +25,7 @@ use crate::api::{NodeReport, Problem, SettingsReport};
 use crate::backup::archive::Source;
 use crate::backup::file::Header;
 use crate::backup::stream::BackupStream;
+use crate::erased::{boxed, join_all, spawn_blocking};
 use crate::server::replica::Api;
 use crate::server::survey::ANSWER_WITHIN;
 use crate::server::urls::Location;
@@ -67,11 +67,10 @@ pub(super) async fn backup(api: Api) -> Result<impl IntoResponse, Problem> {
 pub(super) async fn restore(api: Api, uri: Uri, body: Body) -> Result<Json<Value>, Problem> {
     let restore = value(&uri, RESTORE, "the number of a restore")?;
     let (sender, mut parts) = mpsc::channel(PARTS_AHEAD);
-    tokio::spawn(receive_parts(body, sender));
+    tokio::spawn(boxed(receive_parts(body, sender)));
     let parts = poll_fn(move |context| parts.poll_recv(context));
     let mut data = BufReader::new(SyncIoBridge::new(StreamReader::new(parts)));
-    let read =
-        tokio::task::spawn_blocking(move || Ok((Header::read(&mut data)?.backup, data))).await;
+    let read = spawn_blocking(move || Ok((Header::read(&mut data)?.backup, data))).await;
     let read = read.map_err(io::Error::other).flatten();
     let (backup, data) = read.map_err(|error| {
         let text = format!("{error}; the group is unchanged");

@@ -3,13 +3,13 @@
 use axum::extract::{FromRequestParts, RawPathParams, State};
 use axum::http::Uri;
 use axum::http::request::Parts;
-use axum::routing::{get, post};
 use axum::{Json, Router};
 use raft_core::id::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::groups::Named;
 use super::parameters::{check_query, parse, value};
+use super::untyped::{get, post};
 use crate::api::Problem;
 use crate::cluster::{
     Answer, Directory, DirectoryReport, GroupRecord, HostChanges, HostRecord, HostRemoval,

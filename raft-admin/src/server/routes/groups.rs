@@ -24,8 +24,7 @@ pub(super) struct Named(pub(super) GroupId);
 
 /// Tells the routes of a group which replica the request is for.
 pub(super) async fn find_replica(
-    State(api): State<HostApi>,
-    named: Result<Named, Problem>,
+    (State(api), named): (State<HostApi>, Result<Named, Problem>),
     mut request: Request,
     next: Next,
 ) -> Response {

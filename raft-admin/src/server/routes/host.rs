@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 
 use super::probes::{Answer, unavailable};
 use crate::api::{Drained, HostReport, HostView, Problem, Rebalanced};
+use crate::erased::join_all;
 use crate::health::HostsReport;
 use crate::server::history::HistoryReport;
 use crate::server::host_state::{HostApi, HostShared};

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
-use futures_util::future::join_all;
 use raft_core::host::{GroupError, ReplicaCopy};
 use raft_core::id::{GroupId, LogIndex};
 
 use crate::api::{About, ChangeRequest, Extended, NodeReport, NodeView, Problem};
+use crate::erased::join_all;
 use crate::health::{ClusterReport, Verdict};
 use crate::http::Retry;
 use crate::server::host_state::HostShared;

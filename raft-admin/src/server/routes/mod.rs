@@ -18,15 +18,16 @@ mod reports;
 mod restores;
 mod search;
 mod to_replica;
+mod untyped;
 mod verify;
 
 use std::sync::Arc;
 
 use axum::http::header::CONTENT_TYPE;
-use axum::middleware::{from_fn, from_fn_with_state, map_request_with_state, map_response};
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::MethodRouter;
 use axum::{Extension, Router};
 
+use self::untyped::{get, middleware, middleware_with, post};
 use super::access::{Access, Right};
 use super::endpoint::learn_server;
 use super::host_state::HostApi;
@@ -44,12 +45,12 @@ pub(super) fn of_node(api: Api, access: &Access) -> Router {
     let endpoint = Arc::clone(&api.endpoint);
     of_group(access, post(announce::answer))
         .layer(Extension::<Addressed>(Ok(api)))
-        .layer(from_fn_with_state(endpoint, learn_server))
+        .layer(middleware_with(endpoint, learn_server))
 }
 
 pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
     let endpoint = Arc::clone(&api.endpoint);
-    let to_named = || from_fn_with_state(Arc::clone(&endpoint), forward::to_named_host);
+    let to_named = || middleware_with(Arc::clone(&endpoint), forward::to_named_host);
 
     let read = Router::new()
         .route("/host", get(host::status))
@@ -86,14 +87,14 @@ pub(super) fn of_host(api: HostApi, access: &Access) -> Router {
         .merge(page::routes(page::OF_HOST));
 
     let announced = post(announce::answer_as_host).with_state(Arc::clone(&api));
-    let of_group = of_group(access, announced)
-        .layer(from_fn_with_state(Arc::clone(&api), groups::find_replica));
+    let of_group =
+        of_group(access, announced).layer(middleware_with(Arc::clone(&api), groups::find_replica));
 
     (guarded(access, read, operate).merge(open))
         .with_state(Arc::clone(&api))
         .nest("/groups/{group}", of_group)
-        .layer(map_request_with_state(api, relay::note_destination))
-        .layer(from_fn_with_state(endpoint, learn_server))
+        .layer(middleware_with(api, relay::note_destination))
+        .layer(middleware_with(endpoint, learn_server))
 }
 
 /// The routes of one group, for requests that are [`Addressed`] to a replica. `announced` answers an announcement.
@@ -104,7 +105,7 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route("/node", get(reports::own))
         .route("/events", get(reports::events));
 
-    let to_named = || from_fn(forward::to_named);
+    let to_named = || middleware_with((), forward::to_named);
     let read_any = Router::new()
         .route("/status", get(reports::status))
         .route("/metrics", get(prometheus::metrics))
@@ -112,7 +113,7 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route("/settings", get(reports::settings))
         .route_layer(to_named());
 
-    let to_leader = || from_fn(forward::to_leader);
+    let to_leader = || middleware_with((), forward::to_leader);
     let retried = Router::new()
         .route("/members", post(changes::members))
         .route("/transfer", post(changes::transfer))
@@ -120,14 +121,14 @@ fn of_group(access: &Access, announced: MethodRouter) -> Router {
         .route("/check-restore", post(backup::check_restore))
         .route_layer(to_leader())
         .route("/backup", get(backup::backup))
-        .route_layer(from_fn(forward::retry));
+        .route_layer(middleware_with((), forward::retry));
     let uploads = Router::new()
         .route("/restore", post(backup::restore))
         .route_layer(to_leader())
-        .route_layer(from_fn(forward::await_leader));
+        .route_layer(middleware_with((), forward::await_leader));
     let of_leader = retried
         .merge(uploads)
-        .route_layer(from_fn(Retry::as_preferred));
+        .route_layer(middleware(Retry::as_preferred));
 
     let of_any = Router::new()
         .route("/snapshot", post(backup::snapshot))
@@ -153,10 +154,12 @@ where
     S: Clone + Send + Sync + 'static,
 {
     let guard = |routes, right| access.guard(without_entity_tags(routes), right);
-    let read = read.route_layer(from_fn(relay::to_destination));
+    let read = read.route_layer(middleware(relay::to_destination));
     let operate = operate
-        .route_layer(from_fn(relay::to_destination))
-        .route_layer(from_fn(parameters::reject_unused));
+        .route_layer(middleware(relay::to_destination))
+        .route_layer(middleware(parameters::reject_unused));
     let both = guard(read, Right::Read).merge(guard(operate, Right::Operate));
-    both.layer(map_response(Problem::complete))
+    both.layer(middleware(async |request, next| {
+        Problem::complete(next.run(request).await).await
+    }))
 }

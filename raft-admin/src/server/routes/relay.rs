@@ -22,7 +22,11 @@ struct Destination {
 }
 
 /// Runs before the routes of a group remove their prefix from the path.
-pub(super) async fn note_destination(State(api): State<HostApi>, mut request: Request) -> Request {
+pub(super) async fn note_destination(
+    State(api): State<HostApi>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     // A host up to 0.1.5 leaves the header in a request that it forwards.
     if let Some(host) = request.headers_mut().remove(RELAY_TO)
         && Hops::of(request.headers()).is_direct()
@@ -35,7 +39,7 @@ pub(super) async fn note_destination(State(api): State<HostApi>, mut request: Re
         };
         request.extensions_mut().insert(destination);
     }
-    request
+    next.run(request).await
 }
 
 /// Must run after the check of the permission, because the request goes on with the credentials of this host.

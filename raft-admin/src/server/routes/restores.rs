@@ -3,11 +3,11 @@
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::Uri;
 use axum::http::request::Parts;
-use axum::routing::{get, post};
 use axum::{Json, Router};
 
 use super::directory::{Done, Own, Reply};
 use super::parameters::{check_query, invalid, parse, value};
+use super::untyped::{get, post};
 use crate::api::Problem;
 use crate::cluster::{
     GroupRecord, NewRestore, PendingGroup, RestoreReport, RestoreStep, RestoreTarget,

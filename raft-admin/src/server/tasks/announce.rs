@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use raft_core::host::{GroupQuery, Host, LinkState, PeerHost};
 use raft_core::id::GroupId;
 use raft_core::membership::Peer;
@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use super::recovered;
 use crate::api::Problem;
+use crate::erased::{IntoTree as _, join_all};
 use crate::replicas::Replicas;
 use crate::server::host_state::HostApi;
 use crate::server::replica::Api;
@@ -154,7 +155,7 @@ async fn record_of_group(api: &Api, news: Announcement) {
         Replicas::Hosted(_) if is_own_epoch => {
             let known = news.known.into_iter();
             let known = known.map(|(node, entry)| (node, entry.for_host(group)));
-            api.urls.learn(known.collect());
+            api.urls.learn(known.into_map());
         }
         Replicas::Lone(_) | Replicas::Hosted(_) => {}
     }

@@ -6,7 +6,6 @@
 use std::sync::Weak;
 
 use axum::http::Method;
-use futures_util::future::join_all;
 use raft_core::host::Host;
 use raft_core::node::StopReason;
 use tokio::time::sleep;
@@ -15,6 +14,7 @@ use super::host::sweep::Sweep;
 use super::membership::carry_out;
 use crate::api::{HostReport, NodeReport};
 use crate::autopilot::{Autopilot, CHANGE_WITHIN, HostObservation, LOOK_EVERY, Pilot};
+use crate::erased::join_all;
 use crate::replicas::Replicas;
 use crate::server::replica::Api;
 use crate::server::state::Admin;

@@ -5,12 +5,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::http::Method;
-use futures_util::future::join_all;
 use raft_core::host::{GroupQuery, Host};
 use raft_core::id::GroupId;
 use tokio::time::sleep;
 
 use crate::api::NodeReport;
+use crate::erased::join_all;
 use crate::server::replica::Api;
 use crate::server::state::Admin;
 use crate::server::survey::ANSWER_WITHIN;

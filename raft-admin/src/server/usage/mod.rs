@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use self::sizes::{GroupSizes, TotalSize};
 use super::endpoint::Endpoint;
 use super::options::StateBytes;
+use crate::erased::{IntoTree as _, sort_by, sort_by_key};
 
 /// The length of each ranking.
 const RANKED_MAX: usize = 10;
@@ -108,10 +109,12 @@ impl UsageMeter {
             group.size_bytes = group.size_bytes.max(sizes.of(group.id));
         }
 
-        groups.sort_by_key(|group| Reverse(group.size_bytes));
+        sort_by_key(&mut groups, |group| Reverse(group.size_bytes));
         let largest = groups.iter().take(RANKED_MAX).cloned().collect();
         groups.retain(|group| group.entries_per_second > 0.0);
-        groups.sort_by(|one, other| other.entries_per_second.total_cmp(&one.entries_per_second));
+        sort_by(&mut groups, |one, other| {
+            other.entries_per_second.total_cmp(&one.entries_per_second)
+        });
         groups.truncate(RANKED_MAX);
 
         let report = UsageReport {
@@ -168,7 +171,7 @@ impl Progress {
             committed: groups
                 .iter()
                 .map(|group| (group.id, group.committed))
-                .collect(),
+                .into_map(),
         }
     }
 }

@@ -13,7 +13,7 @@ mod peers;
 mod prepare;
 mod set_aside;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use raft_core::Node;
 use raft_core::id::{GroupId, LogId};
 
@@ -32,6 +32,7 @@ use crate::api::restore::{
     NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreReport, RestoreStep,
     RestoreTarget, Subject,
 };
+use crate::erased::join_all;
 
 const TEXT_BYTES_MAX: usize = 4_096;
 

@@ -1,6 +1,5 @@
 //! The autopilot for whole hosts: the directory's leader removes a dead one, and placement replaces its replicas.
 
-use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::api::Problem;
@@ -11,6 +10,7 @@ use crate::cluster::answer::observe;
 use crate::cluster::local::{ANSWER_WITHIN, Local};
 use crate::cluster::messages::{Answer, Question};
 use crate::cluster::state::{Command, HostChange};
+use crate::erased::join_all;
 
 pub(super) struct DeadWatch {
     hosts: DeadHosts,

@@ -8,7 +8,6 @@ use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use raft_core::membership::Membership;
 use tokio::time::{Instant, sleep};
 
@@ -23,6 +22,7 @@ use crate::cluster::local::{
 };
 use crate::cluster::messages::{Answer, Hello, Question};
 use crate::cluster::state::{Command, HostChange, lock};
+use crate::erased::join_all;
 
 /// The pause between greetings doubles between these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(50);

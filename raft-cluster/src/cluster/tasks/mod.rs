@@ -30,7 +30,6 @@ mod watch;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, select};
-use raft_core::internal::tasks::keep_running;
 use tokio::task::JoinSet;
 
 pub(super) use self::formation::rebuild;
@@ -38,6 +37,7 @@ use self::task::{Task, run};
 use super::local::Local;
 use super::state::Backlog;
 use crate::autopilot::Autopilot;
+use crate::erased::{boxed, keep_running};
 use crate::health::tasks::TASK_PANICKED;
 
 pub(super) fn start(local: &Arc<Local>, autopilot: Autopilot) -> JoinSet<()> {
@@ -57,7 +57,9 @@ pub(super) fn start(local: &Arc<Local>, autopilot: Autopilot) -> JoinSet<()> {
     let mut running = JoinSet::new();
     for task in tasks {
         let host = local.host.clone();
-        running.spawn(async move { drop(select(task, Box::pin(host.stopped())).await) });
+        running.spawn(boxed(async move {
+            drop(select(task, Box::pin(host.stopped())).await);
+        }));
     }
     running
 }
@@ -88,9 +90,9 @@ fn supervised<F: Future<Output = ()> + Send + 'static>(
 ) -> BoxFuture<'static, ()> {
     let started = Arc::clone(local);
     let told = Arc::clone(local);
-    Box::pin(keep_running(
+    keep_running(
         name,
         move || start(Arc::clone(&started)),
         move |text| told.environment.tell(TASK_PANICKED, text),
-    ))
+    )
 }

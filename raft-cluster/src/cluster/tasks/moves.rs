@@ -8,7 +8,6 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use raft_core::MembershipChange;
 use raft_core::consensus::TransferTarget;
 use raft_core::host::{GroupState, Host};
@@ -27,6 +26,7 @@ use crate::cluster::placement::{host, is_silent};
 use crate::cluster::report::scan;
 use crate::cluster::state::{Backlog, GroupEntry, Members, Phase, lock};
 use crate::cluster::step::Gap;
+use crate::erased::{join_all, sort_by_key};
 
 /// Not every end of an obstacle is signalled, so all unfinished moves are planned again at this interval.
 const REVIEW_EVERY: Duration = Duration::from_secs(5);
@@ -332,7 +332,7 @@ fn shares(hosts: &[HostRecord]) -> impl Iterator<Item = (u64, &str, u32)> {
 async fn request(local: &Local, to: u64, moves: &[&Move]) -> Answer {
     let (running, mut wanted): (Vec<&Move>, _) =
         moves.iter().partition(|it| it.stage == Stage::Running);
-    wanted.sort_by_key(|it| !it.claim.is_repair);
+    sort_by_key(&mut wanted, |it| !it.claim.is_repair);
     wanted.truncate(WANTED_MAX);
 
     let groups = running

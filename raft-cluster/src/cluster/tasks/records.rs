@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use raft_core::host::GroupState;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::{Holding, INTERNAL_LABEL, ReplicaView};
@@ -25,6 +24,7 @@ use crate::cluster::state::{
     lock,
 };
 use crate::cluster::verdict::note_report;
+use crate::erased::join_all;
 
 /// A difference that usually ends by itself counts after this time.
 const GRACE: Duration = Duration::from_secs(5);

@@ -20,6 +20,7 @@ use crate::cluster::report::scan;
 use crate::cluster::state::{
     Backlog, Command, GroupChange, GroupEntry, HostChange, Members, Phase,
 };
+use crate::erased::IntoTree as _;
 
 /// A silent voter of the directory gives its vote to a learner after this time. That moves no data.
 const SILENT_VOTER_LASTS: Duration = Duration::from_secs(30);
@@ -353,7 +354,7 @@ fn wanted_members(current: &Current, hosts: &[HostRecord]) -> BTreeMap<u64, Stri
         .iter()
         .filter(is_wanted)
         .map(|it| (it.id, it.address.clone()))
-        .collect()
+        .into_map()
 }
 
 /// `None` if there is nothing to change, or if the change would cost fault tolerance now.
@@ -376,5 +377,5 @@ fn change_of_voters(view: &ReplicaView, wanted: &[u64]) -> Option<MembershipChan
 fn track(since: &mut BTreeMap<u64, Instant>, ids: impl Iterator<Item = u64>) {
     *since = ids
         .map(|id| (id, since.get(&id).copied().unwrap_or_else(Instant::now)))
-        .collect();
+        .into_map();
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use raft_core::host::{Finding, GroupQuery};
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::Holding;
@@ -14,6 +13,7 @@ use crate::api::Problem;
 use crate::cluster::local::{Inbox, Inboxes, Local, SLICE};
 use crate::cluster::messages::{LostVote, Question};
 use crate::cluster::readmission::is_superseded;
+use crate::erased::join_all;
 
 #[derive(Default)]
 pub(super) struct Votes {

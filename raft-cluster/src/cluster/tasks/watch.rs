@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use crate::cluster::local::{Local, View};
 use crate::cluster::state::{Backlog, HostEntry, lock};
+use crate::erased::IntoTree as _;
 
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -39,7 +40,7 @@ pub(super) async fn run(local: Arc<Local>) {
                 .links
                 .iter()
                 .map(|(peer, link)| (peer.id.get(), *link))
-                .collect(),
+                .into_map(),
             directory: survey.internal.pop(),
             superseded: survey.internal.iter().map(|it| it.info.id).collect(),
         });

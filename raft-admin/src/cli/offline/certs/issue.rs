@@ -1,6 +1,5 @@
 //! Signs certificates and revocation lists.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rcgen::{
@@ -13,6 +12,7 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::x509::X509Version;
 
 use super::pem::Section;
+use crate::erased::IntoTree as _;
 
 /// A CA with its key.
 pub(super) struct Authority {
@@ -130,9 +130,9 @@ impl Authority {
         let parsed = self.parsed();
         let epoch = date_time_ymd(1970, 1, 1);
         let certificates = certificates.iter().filter_map(|it| it.certificate());
-        let mut revoked: BTreeMap<_, _> = certificates
+        let mut revoked = certificates
             .map(|it| (it.raw_serial().to_vec(), epoch + now))
-            .collect();
+            .into_map();
 
         let mut number = 0;
         for section in sections.extract_if(.., |section| self.has_listed(section)) {

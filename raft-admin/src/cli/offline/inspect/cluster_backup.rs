@@ -1,6 +1,5 @@
 //! Describes and verifies the backup of a cluster.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::backup::catalog::{
@@ -14,6 +13,7 @@ use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::Candidate;
 use crate::cli::runtime::block_on;
 use crate::cli::terminal::{Table, complain, say_text};
+use crate::erased::IntoTree as _;
 
 /// Whether the backups of a cluster or a schedule are at `path`.
 pub(super) fn is_at(path: &Path) -> bool {
@@ -32,7 +32,7 @@ async fn verify_newest(path: &Path, as_json: bool) -> Result<(), Failure> {
         .groups
         .iter()
         .map(|(id, _)| (*id, Depth::Latest(None)));
-    let histories = catalog.histories(all.collect()).await.or_fail(cannot)?;
+    let histories = catalog.histories(all.into_map()).await.or_fail(cannot)?;
 
     let chosen: Vec<_> = histories.values().flat_map(|it| newest(it)).collect();
     for part in &catalog.parts {
@@ -90,7 +90,7 @@ fn newest(of_name: &[History]) -> Vec<(SavedGroup, Option<Backup>)> {
     let identity = |it: &History| it.cluster.ok_or_else(|| it.group.bootstrap_id.clone());
 
     let mut found = Vec::new();
-    for cluster in BTreeSet::from_iter(of_name.iter().map(identity)) {
+    for cluster in of_name.iter().map(identity).into_set() {
         let own = of_name.iter().filter(|it| identity(it) == cluster);
         let own = Vec::from_iter(own.cloned());
         if let Choice::Backup(history, backup) = choose(&own, Some(u64::MAX), false) {

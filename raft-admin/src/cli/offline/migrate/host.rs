@@ -1,7 +1,5 @@
 //! Copies the groups of a stopped host. It has one store, so either all its groups move or none.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use raft_core::Identity;
 use raft_core::host::{StoredGroup, StoredState};
@@ -16,6 +14,7 @@ use crate::cli::bulk::{Outcome, Summary, Tally};
 use crate::cli::failure::Failure;
 use crate::cli::offline::hosted;
 use crate::cli::offline::staged::{GROUPS_PER_COMMIT, with_staged_records};
+use crate::erased::IntoTree as _;
 
 const TITLE: &str = "groups copied";
 
@@ -63,7 +62,7 @@ fn copy_groups(
     target: &mut dyn HostStore,
 ) -> Result<Summary, MigrateError> {
     let catalog = source.catalog()?;
-    let mut earlier = BTreeMap::from_iter(target.catalog()?);
+    let mut earlier = target.catalog()?.into_map();
     let tally = Tally::new(TITLE, catalog.len());
 
     for batch in catalog.chunks(GROUPS_PER_COMMIT) {

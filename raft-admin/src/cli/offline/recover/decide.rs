@@ -11,6 +11,7 @@ use raft_core::membership::{Membership, MembershipError};
 use raft_core::recover::{Found, RecoveryPlan};
 
 use super::survey::{Intact, State};
+use crate::erased::{IntoTree as _, sort_by_key};
 
 const ONE_BY_ONE: &str = "compare the replicas with `inspect --group`, and use `recover --group`";
 
@@ -27,7 +28,7 @@ pub(super) fn decide(replicas: &BTreeMap<NodeId, &State>) -> Result<Option<Recov
     let bootstrap_ids = intact
         .iter()
         .filter_map(|it| it.found.membership.founding());
-    if BTreeSet::from_iter(bootstrap_ids).len() > 1 {
+    if bootstrap_ids.into_set().len() > 1 {
         return Err(format!(
             "the hosts have different groups with this id: {ONE_BY_ONE}"
         ));
@@ -132,7 +133,7 @@ fn can_be_elected(candidate: &Found, all: &[&Intact]) -> bool {
 /// Among equal logs, that of a voter is preferred, and then that of a learner.
 fn most_recent<'a>(all: &[&'a Intact]) -> Option<&'a Found> {
     let mut all: Vec<&Found> = all.iter().map(|it| &it.found).collect();
-    all.sort_by_key(|it| {
+    sort_by_key(&mut all, |it| {
         let host = it.identity.node;
         (!it.membership.is_voter(host), !it.membership.contains(host))
     });

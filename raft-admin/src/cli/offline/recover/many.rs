@@ -20,6 +20,7 @@ use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::Candidate;
 use crate::cli::offline::staged::{GROUPS_PER_COMMIT, staged};
 use crate::cli::terminal::{program, say_json, say_text};
+use crate::erased::IntoTree as _;
 
 /// The options of `recover` that are for a single group.
 const OF_ONE_GROUP: [&str; 9] = [
@@ -173,7 +174,7 @@ impl Recovery<'_> {
         }
 
         let replicas = || surveys.values().chain([own]).flat_map(Survey::replicas);
-        if BTreeSet::from_iter(replicas().map(|it| it.identity.cluster)).len() > 1 {
+        if replicas().map(|it| it.identity.cluster).into_set().len() > 1 {
             return Err(Failure::new(
                 "a survey is of a different cluster: leave it out",
             ));
@@ -236,7 +237,7 @@ fn job_for(
     let states = surveys
         .iter()
         .filter_map(|(host, it)| Some((*host, &it.groups.get(&group)?.state)));
-    let plan = decide(&states.collect())?;
+    let plan = decide(&states.into_map())?;
     let Some(plan) = plan.filter(|plan| plan.membership.contains(own.host)) else {
         return Ok(None);
     };
@@ -260,7 +261,7 @@ fn job_for(
 
 /// A group counts as done only after the commit. The error is one that ends the work on the whole store.
 fn carry_out(host: &mut dyn HostStore, jobs: &[Job], tally: &Tally) -> Result<(), StoreError> {
-    let catalog = BTreeMap::from_iter(host.catalog()?);
+    let catalog = host.catalog()?.into_map();
     for batch in jobs.chunks(GROUPS_PER_COMMIT) {
         let outcomes = Vec::from_iter(batch.iter().map(|job| job.stage(host, &catalog)));
         host.commit()?;

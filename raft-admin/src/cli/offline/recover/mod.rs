@@ -375,7 +375,7 @@ fn carry_out(
         None => open(store)?,
     };
     let plan = plan(&stores, membership).or_fail(cannot_recover)?;
-    let plan = plan.with_new_disks(preview.new_disks.iter().copied());
+    let plan = plan.with_new_disks(preview.new_disks.clone());
     let name = format!("recovery-{}.json", plan.epoch);
     let file = force(options, &mut stores, &plan, &name)?;
     print(&plan, joined.as_ref(), options.json)?;

@@ -11,7 +11,6 @@ use futures_util::StreamExt as _;
 use indicatif::ProgressBar;
 use raft_core::store::publish;
 use serde_json::json;
-use tokio::task::spawn_blocking;
 
 use super::client::Session;
 use crate::backup::file::{Header, Verifier};
@@ -20,6 +19,7 @@ use crate::cli::backup_input::is_standard_stream;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
 use crate::cli::terminal::{complain, progress_of_bytes, thousands};
+use crate::erased::spawn_blocking;
 
 const RECEIVING: &str = "receiving the backup";
 

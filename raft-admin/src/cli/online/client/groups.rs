@@ -1,7 +1,6 @@
 //! Finds the id, the name and the hosts of a group.
 
 use axum::http::StatusCode;
-use futures_util::future::join_all;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -13,6 +12,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::GroupRef;
 use crate::cli::online::names::{Names, ids_in};
 use crate::cluster::{GroupRecord, RecordList, RecordState};
+use crate::erased::join_all;
 
 /// The number of names that are looked up at the same time.
 const LOOKUPS_MAX: usize = 8;

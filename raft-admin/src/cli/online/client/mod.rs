@@ -18,7 +18,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use clap::Args;
 use futures_util::StreamExt as _;
-use futures_util::future::{join, join_all};
+use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
 use raft_core::id::GroupId;
 use raft_core::units::HumanDuration;
@@ -30,12 +30,13 @@ pub(super) use self::retries::Retries;
 use self::routes::{Gateway, Routes};
 use super::flags::ExtraFlags;
 use super::names::Names;
-use super::response::{body, json, parse};
+use super::response::{body, parse};
 use crate::api::{About, Extended, HostReport, HostView, NodeReport, NodeView, Problem, RELAY_TO};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::group_ref::GroupRef;
 pub(super) use crate::cli::runtime::block_on;
 use crate::cli::terminal::{say, say_text};
+use crate::erased::{IntoTree as _, join_all, sort_by_key};
 use crate::health::ClusterReport;
 use crate::health::HostsReport;
 use crate::health::overview::Overview;
@@ -328,10 +329,12 @@ impl Session<'_> {
 
         // A node that does not reach another one remembers its former version. An older node passes no version on.
         let mut told: Vec<_> = (views.iter().filter(|it| it.more.version.is_some())).collect();
-        told.sort_by_key(|view| view.base.report.as_ref().map(|it| it.recovery_epoch));
+        sort_by_key(&mut told, |view| {
+            view.base.report.as_ref().map(|it| it.recovery_epoch)
+        });
         let abouts = told.iter().map(|view| (view.base.id, view.more.clone()));
         let mut survey = Survey {
-            abouts: abouts.collect(),
+            abouts: abouts.into_map(),
             report: ClusterReport::new(views.into_iter().map(|view| view.base).collect()),
             failures,
         };
@@ -453,7 +456,7 @@ impl Session<'_> {
             return Err(Failure::new(format!("no host answers: {failure}")));
         }
 
-        views.sort_by_key(|(gateway, _)| !gateway.is_own);
+        sort_by_key(&mut views, |(gateway, _)| !gateway.is_own);
         let mut gateways = BTreeMap::new();
         let mut hosts = Vec::new();
         for (gateway, view) in views {
@@ -525,7 +528,16 @@ impl Session<'_> {
         path: &str,
         request: &impl Serialize,
     ) -> Result<T, Failure> {
-        let exchange = async |node: &str| self.exchange(node, path, request).await;
+        let (node, answer) = self.post_to_leader(path, encode(request)?).await?;
+        parse(&node, &answer)
+    }
+
+    /// Returns the node that has answered, and the body.
+    async fn post_to_leader(&self, path: &str, json: Bytes) -> Result<(String, Bytes), Failure> {
+        let exchange = async |node: &str| {
+            let answer = self.post_json(node, path, json.clone()).await?;
+            Ok((node.to_owned(), answer))
+        };
         self.at_the_leader(exchange).await
     }
 
@@ -547,10 +559,18 @@ impl Session<'_> {
         path: &str,
         request: &impl Serialize,
     ) -> Answer<T> {
-        let body = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into());
+        let json = encode(request).map_err(Miss::Refused)?;
+        parse(node, &self.post_json(node, path, json).await?).map_err(Miss::Refused)
+    }
+
+    fn post_json<'a>(
+        &'a self,
+        node: &'a str,
+        path: &str,
+        json: Bytes,
+    ) -> BoxFuture<'a, Answer<Bytes>> {
         let request = Request::post(path).header(CONTENT_TYPE, "application/json");
-        let body = body.map_err(Miss::Refused)?;
-        self.change(node, request, body.into()).await
+        Box::pin(self.send_change(node, request, json.into()))
     }
 
     /// Sends a request that changes something, and waits for the whole answer.
@@ -560,9 +580,13 @@ impl Session<'_> {
         request: Builder,
         body: Body,
     ) -> Answer<T> {
+        parse(node, &self.send_change(node, request, body).await?).map_err(Miss::Refused)
+    }
+
+    async fn send_change(&self, node: &str, request: Builder, content: Body) -> Answer<Bytes> {
         let exchange = async {
-            let answer = self.send(node, request, body).await?;
-            json(node, answer).await.map_err(Miss::Refused)
+            let answer = self.send(node, request, content).await?;
+            body(node, answer).await.map_err(Miss::Refused)
         };
         // A new member may need hours for all data.
         let Some(within) = self.within().filter(|_| self.has_timeout) else {
@@ -612,8 +636,18 @@ impl Session<'_> {
         node: &str,
         path: &str,
     ) -> Result<T, Failure> {
-        let answer = self.send(node, Request::get(path), Body::empty()).await;
-        json(node, answer.map_err(Miss::failure)?).await
+        parse(node, &self.read_body(node, path).await?)
+    }
+
+    fn read_body<'a>(
+        &'a self,
+        node: &'a str,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Bytes, Failure>> {
+        Box::pin(async move {
+            let answer = self.send(node, Request::get(path), Body::empty()).await;
+            body(node, answer.map_err(Miss::failure)?).await
+        })
     }
 
     /// Returns what one node shows.
@@ -622,7 +656,8 @@ impl Session<'_> {
         node: &str,
         path: &str,
     ) -> Result<T, Failure> {
-        self.get(node, path).await.map_err(Miss::failure)
+        let body = self.get_body(node, path).await.map_err(Miss::failure)?;
+        parse(node, &body)
     }
 
     /// Returns what one node shows as plain text.
@@ -636,15 +671,17 @@ impl Session<'_> {
         parse(node, &self.get_body(node, path).await?).map_err(Miss::Elsewhere)
     }
 
-    async fn get_body(&self, node: &str, path: &str) -> Answer<Bytes> {
-        let exchange = async {
-            let answer = self.send(node, Request::get(path), Body::empty()).await?;
-            body(node, answer).await.map_err(Miss::Elsewhere)
-        };
-        let answer = timeout(LOOK_WITHIN, exchange).await;
-        answer.unwrap_or_else(|_| {
-            let text = format!("{node} has not answered within {LOOK_WITHIN:?}");
-            Err(Miss::Down(Failure::new(text)))
+    fn get_body<'a>(&'a self, node: &'a str, path: &'a str) -> BoxFuture<'a, Answer<Bytes>> {
+        Box::pin(async move {
+            let exchange = async {
+                let answer = self.send(node, Request::get(path), Body::empty()).await?;
+                body(node, answer).await.map_err(Miss::Elsewhere)
+            };
+            let answer = timeout(LOOK_WITHIN, exchange).await;
+            answer.unwrap_or_else(|_| {
+                let text = format!("{node} has not answered within {LOOK_WITHIN:?}");
+                Err(Miss::Down(Failure::new(text)))
+            })
         })
     }
 
@@ -717,48 +754,59 @@ impl Session<'_> {
         }
     }
 
-    async fn send(&self, node: &str, request: Builder, body: Body) -> Answer<Response> {
-        let (node, relay_to) = &self.routes.resolve(node);
-        let path = request
-            .uri_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        let url = format!("{}{path}", node.trim_end_matches('/'));
+    /// Boxed, because the compiler would prove again for each caller that all of it is `Send`.
+    fn send<'a>(
+        &'a self,
+        node: &'a str,
+        request: Builder,
+        body: Body,
+    ) -> BoxFuture<'a, Answer<Response>> {
+        Box::pin(async move {
+            let (node, relay_to) = &self.routes.resolve(node);
+            let path = request
+                .uri_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            let url = format!("{}{path}", node.trim_end_matches('/'));
 
-        // This client retries by itself, at all its nodes and within its own timeout.
-        let request = request.header("prefer", "wait=0");
-        let invalid = |error| {
-            let text = format!("{node}: {error}. --nodes takes URLs, as in http://HOST:PORT/raft");
-            Miss::Refused(Failure::new(text))
-        };
-        let mut request = request.uri(url).body(body).map_err(invalid)?;
-        if let Some(token) = &self.token {
-            request.headers_mut().insert(AUTHORIZATION, token.clone());
-        }
-        if let Some(host) = *relay_to {
-            request.headers_mut().insert(RELAY_TO, host.into());
-        }
-
-        let only_reads = request.method() == Method::GET;
-        let lost = match while_alive(&self.http, node, Box::pin(self.http.send(request))).await {
-            Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Ok(answer),
-            Ok(Ok(answer)) => {
-                let mut problem = read_problem(node, answer).await;
-                problem.message = self.names.replace_ids(&problem.message);
-                return Err(Miss::of_problem(problem, only_reads));
+            // This client retries by itself, at all its nodes and within its own timeout.
+            let request = request.header("prefer", "wait=0");
+            let invalid = |error| {
+                let text =
+                    format!("{node}: {error}. --nodes takes URLs, as in http://HOST:PORT/raft");
+                Miss::Refused(Failure::new(text))
+            };
+            let mut request = request.uri(url).body(body).map_err(invalid)?;
+            if let Some(token) = &self.token {
+                request.headers_mut().insert(AUTHORIZATION, token.clone());
             }
-            Ok(Err(error)) if error.is_unreachable() => {
-                return Err(Miss::Down(Failure::of(&error)));
+            if let Some(host) = *relay_to {
+                request.headers_mut().insert(RELAY_TO, host.into());
             }
-            Ok(Err(error)) if error.is_unsent => return Err(Miss::Elsewhere(Failure::of(&error))),
-            Ok(Err(error)) => Failure::of(&error),
-            Err(frozen) => Failure::of(&frozen),
-        };
 
-        Err(if only_reads {
-            Miss::Elsewhere(lost)
-        } else {
-            Miss::Unknown(Failure::new(format!("{lost}. {MAY_BE_DONE}")))
+            let only_reads = request.method() == Method::GET;
+            let lost = match while_alive(&self.http, node, self.http.send(request)).await {
+                Ok(Ok(answer)) if answer.status() == StatusCode::OK => return Ok(answer),
+                Ok(Ok(answer)) => {
+                    let mut problem = read_problem(node, answer).await;
+                    problem.message = self.names.replace_ids(&problem.message);
+                    return Err(Miss::of_problem(problem, only_reads));
+                }
+                Ok(Err(error)) if error.is_unreachable() => {
+                    return Err(Miss::Down(Failure::of(&error)));
+                }
+                Ok(Err(error)) if error.is_unsent => {
+                    return Err(Miss::Elsewhere(Failure::of(&error)));
+                }
+                Ok(Err(error)) => Failure::of(&error),
+                Err(frozen) => Failure::of(&frozen),
+            };
+
+            Err(if only_reads {
+                Miss::Elsewhere(lost)
+            } else {
+                Miss::Unknown(Failure::new(format!("{lost}. {MAY_BE_DONE}")))
+            })
         })
     }
 }
@@ -774,10 +822,16 @@ pub(super) fn for_node(node: u64, path: &str) -> String {
 
 const MAY_BE_DONE: &str = "The request may still be carried out: see `status`";
 
+fn encode(request: &impl Serialize) -> Result<Bytes, Failure> {
+    let json = serde_json::to_vec(request).or_fail(|| "cannot encode the request".into())?;
+    Ok(json.into())
+}
+
 /// Reads the body of an error response, which may also come from a proxy or from a different program.
 async fn read_problem(node: &str, answer: Response) -> Problem {
     let status = answer.status();
-    match json::<Problem>(node, answer).await {
+    let text = body(node, answer).await;
+    match text.and_then(|text| parse::<Problem>(node, &text)) {
         // A service answers a path that it does not have with no more than the status.
         Ok(body) if body.message != StatusCode::NOT_FOUND.to_string() => {
             // The status is not a part of the JSON.

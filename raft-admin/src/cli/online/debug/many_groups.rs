@@ -12,6 +12,7 @@ use crate::cli::online::hosts::each::for_each;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::health;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
+use crate::erased::IntoTree as _;
 
 /// The number of groups with a problem whose replicas are described without `--groups`. Each takes about 30 KiB.
 const DETAILED_MAX: usize = 100;
@@ -79,7 +80,7 @@ pub(super) async fn collect(session: &Session<'_>) -> Result<(Value, Summary), F
     let bundle = json!({
         "status": health(session).await?,
         "directory": inventory.directory.as_ref().map(|it| &it.report),
-        "metrics": BTreeMap::from_iter(metrics.await),
+        "metrics": metrics.await.into_map(),
         "groups": groups,
         "errors": summary.failed,
     });

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use futures_util::future::{join_all, join3};
+use futures_util::future::join3;
 use serde_json::{Value, json};
 
 use self::many_groups::or_error;
@@ -16,6 +16,7 @@ use crate::api::{Extended, now};
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::private_file;
 use crate::cli::terminal::say_text;
+use crate::erased::join_all;
 
 /// Write a JSON file for a bug report.
 ///

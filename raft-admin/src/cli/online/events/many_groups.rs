@@ -9,6 +9,7 @@ use crate::cli::online::client::Session;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::Inventory;
 use crate::cli::terminal::complain;
+use crate::erased::IntoTree as _;
 
 pub(super) struct HostEvents<'a> {
     session: &'a Session<'a>,
@@ -61,7 +62,7 @@ impl<'a> HostEvents<'a> {
                 host.events.iter().filter(is_selected).cloned().collect(),
             )
         });
-        Ok(hosts.collect())
+        Ok(hosts.into_map())
     }
 }
 

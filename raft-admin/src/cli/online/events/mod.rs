@@ -13,6 +13,7 @@ use super::client::Session;
 use crate::api::EventReport;
 use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::terminal::{complain, say};
+use crate::erased::{IntoTree as _, sort_by_key};
 use crate::printable;
 
 /// An event that several nodes may have reported.
@@ -56,7 +57,7 @@ async fn read_members(session: &Session<'_>) -> Result<Events, Failure> {
         .nodes
         .into_iter()
         .map(|node| (node.id, node.events))
-        .collect())
+        .into_map())
 }
 
 /// Prints the last events. With `follow`, also those to come, and then it has no end.
@@ -75,7 +76,7 @@ async fn print_from(
             let old = known.insert(node, events.clone()).unwrap_or_default();
             new.extend(events.into_iter().filter(|event| !old.contains(event)));
         }
-        new.sort_by_key(|event| event.at);
+        sort_by_key(&mut new, |event| event.at);
 
         session
             .name_groups(new.iter_mut().map(|event| &mut event.text))

@@ -14,6 +14,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{PAUSE, Session};
 use crate::cluster::DirectoryReport;
+use crate::erased::IntoTree as _;
 use crate::health::Listed;
 use crate::health::StopVerdict;
 
@@ -117,7 +118,7 @@ async fn groups_at_risk(
         })
     });
     let at_risk: Vec<_> = each.buffered(ASKED_MAX).collect().await;
-    Ok(at_risk.into_iter().flatten().collect())
+    Ok(at_risk.into_iter().flatten().into_map())
 }
 
 async fn ask_group(session: &Session<'_>, fleet: &Fleet, group: &Listed, id: u64) -> bool {

@@ -18,6 +18,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::terminal::{Table, complain};
+use crate::erased::sort_by_key;
 
 /// The options of `copies`.
 #[derive(Clone, Debug, Args)]
@@ -86,7 +87,7 @@ impl ListCopies {
         if let Some(group) = &self.id {
             retain_group(&session, &mut copies, group).await;
         }
-        copies.sort_by_key(|it| (it.group, it.host, it.copy));
+        sort_by_key(&mut copies, |it| (it.group, it.host, it.copy));
         session.tell(&copies, &table(&copies))
     }
 }

@@ -13,6 +13,7 @@ use crate::cli::group_ref::GroupRef;
 use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::terminal::complain;
 use crate::cluster::{GroupRecord, NewPlacedGroup};
+use crate::erased::sort_by_key;
 
 /// The options of `create-group`.
 #[derive(Clone, Debug, Args)]
@@ -87,7 +88,9 @@ impl CreateGroup {
         // The host that creates it sees only its own replicas.
         let mut found = replicas(session, &fleet, id).await?;
         let is_named = |host: u64| self.voters.iter().any(|voter| voter.id == host);
-        found.sort_by_key(|(host, replica)| (!is_named(*host), replica.leader.is_none()));
+        sort_by_key(&mut found, |(host, replica)| {
+            (!is_named(*host), replica.leader.is_none())
+        });
         let (creator, url) = match found.first() {
             Some((host, _)) if self.if_absent && is_named(*host) => fleet.host(*host)?,
             Some((_, replica)) if self.if_absent => return self.accept_moved(session, replica),

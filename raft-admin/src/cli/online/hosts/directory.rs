@@ -12,6 +12,7 @@ use crate::cli::online::client::{Miss, PAUSE, Session};
 use crate::cluster::{
     DirectoryReport, DirectoryState, GroupRecord, MoveList, MoveReport, RecordList,
 };
+use crate::erased::sort_by_key;
 use crate::health::second_cluster;
 
 /// The directory as one host has it. Only the host that has taken a change is sure to show it at once.
@@ -38,7 +39,7 @@ impl<'a> DirectoryClient<'a> {
         leaving: &[u64],
     ) -> Option<Self> {
         let mut hosts = Vec::from_iter(fleet.answering());
-        hosts.sort_by_key(|(host, _)| leaving.contains(&host.id));
+        sort_by_key(&mut hosts, |(host, _)| leaving.contains(&host.id));
         let mut unready = None;
         for (_, url) in hosts {
             let Ok(report) = session.look::<DirectoryReport>(url, "/directory").await else {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::future::LocalBoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::time::sleep;
 
 use super::fleet::Fleet;
@@ -30,19 +31,30 @@ pub(crate) async fn for_each<T>(
     groups: impl IntoIterator<Item = (u64, T)>,
     step: impl AsyncFn(&Fleet, &T) -> Attempt,
 ) {
-    let pending = groups.into_iter().map(|(id, item)| Pending {
-        id,
-        item,
-        retries: Retries::of_long_work(session.wait_max()),
-    });
-    let mut pending = Vec::from_iter(pending);
+    let mut pending = Vec::new();
+    for (id, item) in groups {
+        pending.push(Pending {
+            id,
+            job: Box::new((&step, item)),
+            retries: Retries::of_long_work(session.wait_max()),
+        });
+    }
+    in_rounds(session, fleet, tally, pending).await;
+}
+
+async fn in_rounds(
+    session: &Session<'_>,
+    fleet: &Fleet,
+    tally: &Tally,
+    mut pending: Vec<Pending<'_>>,
+) {
     let mut newer_fleet = None;
     let mut pause = PAUSE;
 
     loop {
         let fleet = newer_fleet.as_ref().unwrap_or(fleet);
         let attempts = stream::iter(pending).map(async |group| {
-            let attempt = Box::pin(step(fleet, &group.item)).await;
+            let attempt = group.job.attempt(fleet).await;
             group.after(attempt, tally)
         });
         let left: Vec<_> = attempts
@@ -67,9 +79,10 @@ pub(super) async fn once_each<T>(
     groups: BTreeMap<u64, T>,
     step: impl AsyncFn(T) -> Result<Outcome, Failure>,
 ) -> Result<(), Failure> {
+    let record = async |id, item| tally.record(id, step(item).await);
     stream::iter(groups)
-        .for_each_concurrent(session.overrides().concurrency(), async |(id, item)| {
-            tally.record(id, Box::pin(step(item)).await);
+        .for_each_concurrent(session.overrides().concurrency(), |(id, item)| {
+            record(id, item).boxed_local()
         })
         .await;
     tally.finish().conclude(session.is_for_program())
@@ -96,13 +109,25 @@ pub(crate) async fn at_leaders(
     tally.finish()
 }
 
-struct Pending<T> {
+/// A step with its item. It hides their types, so that the rounds are compiled once.
+trait Job {
+    fn attempt<'a>(&'a self, fleet: &'a Fleet) -> LocalBoxFuture<'a, Attempt>;
+}
+
+impl<T, F: AsyncFn(&Fleet, &T) -> Attempt> Job for (&F, T) {
+    fn attempt<'a>(&'a self, fleet: &'a Fleet) -> LocalBoxFuture<'a, Attempt> {
+        let (step, item) = self;
+        Box::pin(step(fleet, item))
+    }
+}
+
+struct Pending<'a> {
     id: u64,
-    item: T,
+    job: Box<dyn Job + 'a>,
     retries: Retries,
 }
 
-impl<T> Pending<T> {
+impl Pending<'_> {
     /// Records the outcome, or returns the group for the next round.
     fn after(mut self, attempt: Attempt, tally: &Tally) -> Option<Self> {
         match attempt {

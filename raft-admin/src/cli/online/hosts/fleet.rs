@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 
 use crate::api::{GroupList, HostReport, HostView};
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Session, for_node};
 use crate::cli::terminal::progress;
+use crate::erased::join_all;
 use crate::health::Listed;
 
 /// The hosts of a cluster, by id.
@@ -67,8 +68,14 @@ impl Fleet {
     }
 
     /// Runs `work` with the id and the URL of every host that answers, at the same time.
-    pub(crate) async fn each<T>(&self, work: impl AsyncFn(u64, &str) -> T) -> Vec<(u64, T)> {
-        let each = self.answering();
-        join_all(each.map(async |(host, url)| (host.id, work(host.id, url).await))).await
+    pub(crate) async fn each<'a, T: Send, F: Future<Output = T> + Send>(
+        &'a self,
+        work: impl Fn(u64, &'a str) -> F,
+    ) -> Vec<(u64, T)> {
+        let each = self.answering().map(|(host, url)| {
+            let output = work(host.id, url);
+            async { (host.id, output.await) }
+        });
+        join_all(each).await
     }
 }

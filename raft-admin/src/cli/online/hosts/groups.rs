@@ -19,6 +19,7 @@ use crate::cli::group_ref::{Candidate, GroupRef};
 use crate::cli::online::client::{AdminClient, Session, for_node};
 use crate::cli::terminal::{Table, complain};
 use crate::cluster::{GroupRecord, RecordState};
+use crate::erased::sort_by_key;
 use crate::health::Listed;
 
 /// The options of `groups`.
@@ -334,7 +335,7 @@ impl DeleteGroup {
     ) -> Result<Target, Failure> {
         let mut found = replicas(session, fleet, id).await?;
         // A replica that runs can tell the other members.
-        found.sort_by_key(|(_, replica)| replica.members.is_empty());
+        sort_by_key(&mut found, |(_, replica)| replica.members.is_empty());
         found.retain(|(_, replica)| self.host.is_some() || !replica.is_rival);
         let Some((host, GroupReport { label, .. })) = found.first() else {
             return Err(not_found(session, fleet, id).await);

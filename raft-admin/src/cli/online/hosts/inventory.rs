@@ -10,6 +10,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group_ref::Candidate;
 use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cluster::{GroupRecord, RecordState};
+use crate::erased::IntoTree as _;
 use crate::health::Listed;
 
 pub(crate) struct Inventory<'a> {
@@ -62,7 +63,9 @@ impl<'a> Inventory<'a> {
         let existing = listed
             .iter()
             .filter(|(_, it)| it.report.state != "deleting");
-        let mut groups = BTreeMap::from_iter(existing.map(|(id, it)| (*id, Group::of_list(it))));
+        let mut groups = existing
+            .map(|(id, it)| (*id, Group::of_list(it)))
+            .into_map();
         for (id, record) in &records.groups {
             match record.state {
                 RecordState::Live => {

@@ -23,6 +23,7 @@ use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cli::terminal::{complain, thousands};
 use crate::cluster::{DirectoryState, GroupRecord, NewHost, RecordState};
+use crate::erased::sort_by_key;
 
 /// A rejection may be due to a change of the leader or the membership, and then does not repeat itself.
 const REJECTIONS_MAX: usize = 3;
@@ -191,7 +192,7 @@ impl Replacement<'_> {
 
             let mut listed = Vec::from_iter(listed.into_values());
             // A host dials one address for each peer, so a wrong one that an earlier run has left could stop every move.
-            listed.sort_by_key(|it| {
+            sort_by_key(&mut listed, |it| {
                 it.report
                     .members
                     .iter()

@@ -22,6 +22,7 @@ use crate::cluster::{
     DirectoryReport, DirectoryState, GroupRecord, HostChanges, HostRecord, HostRemoval, HostState,
     MoveReport, NewHost, RecordState,
 };
+use crate::erased::sort_by_key;
 
 /// The number of moves that `hosts plan` prints. The JSON has all.
 const MOVES_SHOWN: usize = 50;
@@ -335,7 +336,7 @@ impl RosterChange {
             host.id = new.id;
             host.weight = PlacementConfig::default().weight;
             hosts.push(host);
-            hosts.sort_by_key(|host| host.id);
+            sort_by_key(&mut hosts, |host| host.id);
         }
         for host in &mut hosts {
             if let Some(new) = self.added.as_ref().filter(|new| new.id == host.id) {

@@ -54,8 +54,9 @@ pub(super) fn verified_index(state: &Path) -> io::Result<Option<u64>> {
 }
 
 fn read_meta(file: File) -> io::Result<Meta> {
-    let text = BufReader::new(file.take(META_BYTES_MAX));
-    Ok(serde_json::from_reader(text)?)
+    let mut text = Vec::new();
+    file.take(META_BYTES_MAX).read_to_end(&mut text)?;
+    Ok(serde_json::from_slice(&text)?)
 }
 
 fn crc64(data: impl Read) -> io::Result<u64> {

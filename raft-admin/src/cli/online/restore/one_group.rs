@@ -1,6 +1,5 @@
 //! Restores lone nodes from the destination of their schedule. The backup is chosen as for each group of a cluster.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::dropped_fields::Loader;
@@ -16,6 +15,7 @@ use crate::cli::failure::{Failure, OrFail as _};
 use crate::cli::online::client::Session;
 use crate::cli::terminal::{complain, progress_of_bytes, say_text};
 use crate::cli::time::{PointInTime, in_both_zones};
+use crate::erased::IntoTree as _;
 
 /// The group that gets the backup.
 struct Target {
@@ -123,12 +123,12 @@ async fn choose_backup(
     let flags = session.overrides();
     let at = flags.at.map(PointInTime::seconds);
 
-    let wanted = BTreeMap::from([(target.group, Depth::All)]);
+    let wanted = [(target.group, Depth::All)].into_map();
     let histories = catalog.histories(wanted).await;
     let mut histories = histories.or_fail(|| "nothing was done".into())?;
 
     let question = Question {
-        running: &BTreeMap::from_iter(target.running.map(|it| (target.group, it))),
+        running: &target.running.map(|it| (target.group, it)).into_map(),
         from: flags.from.as_deref(),
         wish: &|_, _| Wish {
             at,

@@ -14,6 +14,7 @@ use crate::cli::group_ref::Candidate;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::time::PointInTime;
 use crate::cluster::{GroupRecord, LastRestore, PendingGroup, Subject};
+use crate::erased::{IntoTree as _, sort_by_key};
 
 const ID_IS_SPENT: &str = "it was destroyed, and its id cannot be used again: use `create-group` with a new id, and restore \
                            its file with --group";
@@ -47,7 +48,7 @@ impl<'a> Plan<'a> {
         let pending: Option<BTreeMap<_, _>> = pending.map(|all| {
             all.into_iter()
                 .map(|it| (it.subject, it.backup_time))
-                .collect()
+                .into_map()
         });
         let is_wanted =
             |subject: &Subject| pending.as_ref().is_none_or(|it| it.contains_key(subject));
@@ -69,7 +70,7 @@ impl<'a> Plan<'a> {
             .map(|(id, label)| (*id, Subject::of(*id, label)))
             .filter(|(id, subject)| selected.contains(id) && is_wanted(subject))
             .map(|(id, subject)| (id, Depth::Latest(time_of(&subject))))
-            .collect();
+            .into_map();
         let mut histories = catalog
             .histories(wanted)
             .await
@@ -99,12 +100,11 @@ impl<'a> Plan<'a> {
         let source = question.narrow(&mut histories).map_err(Failure::new)?;
 
         // A name counts more than an id, because a name that was created again has a new one.
-        let existing = BTreeMap::from_iter(
-            inventory
-                .groups
-                .values()
-                .map(|it| (Subject::of(it.id, &it.label), it)),
-        );
+        let existing = inventory
+            .groups
+            .values()
+            .map(|it| (Subject::of(it.id, &it.label), it))
+            .into_map();
 
         let mut plan = Self::default();
         for group in &source.left_out {
@@ -143,7 +143,7 @@ impl<'a> Plan<'a> {
         }
 
         // These are reserved only so that a repeated command returns to them. They serve again as soon as they have failed.
-        plan.jobs.sort_by_key(|job| job.conflict().is_none());
+        sort_by_key(&mut plan.jobs, |job| job.conflict().is_none());
         Ok(plan)
     }
 

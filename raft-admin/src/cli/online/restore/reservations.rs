@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 
-use futures_util::future::join_all;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -15,6 +14,7 @@ use crate::cluster::{
     GroupRecord, NewRestore, PendingGroup, RESERVATIONS_PER_REQUEST_MAX, RestoreReport,
     RestoreStep, RestoreTarget,
 };
+use crate::erased::join_all;
 
 pub(super) struct Reservations<'a> {
     session: &'a Session<'a>,

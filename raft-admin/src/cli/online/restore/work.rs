@@ -1,6 +1,6 @@
 //! The work of a cluster's restore on each of its groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use axum::body::Body;
@@ -25,6 +25,7 @@ use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory};
 use crate::cli::time::in_both_zones;
 use crate::cluster::{RecordState, RestoreStep};
+use crate::erased::IntoTree as _;
 
 const CANNOT_CREATE: &str = "it does not exist, and the hosts have no directory: start all hosts, or use \
                              `create-group` with its id and label";
@@ -73,12 +74,12 @@ impl Work<'_> {
             .listed()
             .filter(|it| !it.is_destroyed)
             .map(|it| &it.group);
-        let mut counted: BTreeSet<_> = jobs
+        let mut counted = jobs
             .iter()
             .map(|job| &job.saved)
             .chain(live)
             .map(SavedGroup::subject)
-            .collect();
+            .into_set();
         let (latest, predecessors): (Vec<_>, Vec<_>) = self
             .destroyed(jobs)
             .into_iter()
@@ -105,11 +106,11 @@ impl Work<'_> {
 
     /// The groups that the backup has as destroyed, except those that are restored.
     fn destroyed(&self, jobs: &[Job<'_>]) -> BTreeMap<u64, &SavedGroup> {
-        let mut destroyed: BTreeMap<_, _> = self
+        let mut destroyed = self
             .listed()
             .filter(|it| it.is_destroyed)
             .map(|it| (it.group.id, &it.group))
-            .collect();
+            .into_map();
 
         for job in jobs {
             destroyed.remove(&job.saved.id);

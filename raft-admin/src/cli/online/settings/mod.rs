@@ -4,7 +4,6 @@ pub(super) mod many_groups;
 
 use std::cmp::Reverse;
 
-use futures_util::future::join_all;
 use raft_core::Config;
 use raft_core::units::HumanDuration;
 use serde_json::Value;
@@ -15,6 +14,7 @@ use crate::api::{
 };
 use crate::cli::failure::Failure;
 use crate::cli::terminal::Table;
+use crate::erased::{join_all, sort_by_key};
 
 /// A new value of a setting, as on a command line: `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq)]
@@ -140,9 +140,9 @@ fn sort_for_change(
         leads(report) && settings.get(HEARTBEAT).and_then(duration) > present
     });
     if becomes_slower {
-        nodes.sort_by_key(|(_, report)| leads(report));
+        sort_by_key(nodes, |(_, report)| leads(report));
     } else {
-        nodes.sort_by_key(|(_, report)| Reverse(leads(report)));
+        sort_by_key(nodes, |(_, report)| Reverse(leads(report)));
     }
 }
 

@@ -8,7 +8,8 @@ use axum::http::header::{
 };
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect};
-use axum::routing::get;
+
+use super::untyped::get;
 
 /// The page asks only the API that serves it, and no other site can show it in a frame.
 const POLICY: &str =

@@ -18,6 +18,7 @@ use tokio::io::copy_bidirectional;
 use super::attempt::is_safe;
 use super::hop_by_hop;
 use crate::api::Problem;
+use crate::erased::boxed;
 use crate::http::watchdog::Silence;
 use crate::http::{OpenStream, Streams, TooManyStreams};
 
@@ -100,13 +101,13 @@ impl Reply {
         };
 
         let host = hyper::upgrade::on(&mut response);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             tokio::select! {
                 () = tunnel(client, host) => {}
                 () = silence => {}
                 () = stream.server_stops() => {}
             }
-        });
+        }));
         Ok(response)
     }
 

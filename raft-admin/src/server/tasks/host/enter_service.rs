@@ -6,10 +6,10 @@
 use std::sync::Weak;
 
 use axum::http::Method;
-use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use crate::api::HostReport;
+use crate::erased::join_all;
 use crate::health::ASK_EVERY;
 use crate::server::host_state::{HostShared, other_urls};
 use crate::server::survey::ANSWER_WITHIN;

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Weak;
 use std::time::UNIX_EPOCH;
 
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::autopilot::LOOK_EVERY;
+use crate::erased::spawn_blocking;
 use crate::server::host_state::HostShared;
 
 /// Runs until no record of a loss is left, the API is dropped or the host has stopped.
