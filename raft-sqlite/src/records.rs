@@ -69,8 +69,12 @@ pub(crate) fn reset_counters(sql: &Connection) -> Result<(), Error> {
     Ok(())
 }
 
-/// Sets `changes()` to 0.
-pub(crate) fn clear_changes(sql: &Connection) -> Result<(), Error> {
+/// Sets `last_insert_rowid()` and `changes()` to 0.
+pub(crate) fn clear_counters(sql: &Connection) -> Result<(), Error> {
+    if sql.last_insert_rowid() != 0 {
+        reset_counters(sql)?;
+    }
+
     cached(sql, "DELETE FROM _raft WHERE key = -1")?.execute([])?;
     Ok(())
 }

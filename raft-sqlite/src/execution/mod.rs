@@ -29,7 +29,7 @@ use crate::error::{Error, Rejection};
 use crate::extensions::{Extension, Programs};
 use crate::functions::moment::Moment;
 use crate::guard::rules::Origin;
-use crate::migrations::{Script, history};
+use crate::migrations::Script;
 use crate::options::Options;
 use crate::schema::tables;
 use crate::stamp::{self, CommandStamp, FIRST_FORMAT, Migration, Plan, Requirement, SECOND_FORMAT};
@@ -251,7 +251,7 @@ fn apply_command<C: Command>(
             former_schema = runner.options.migrations.former_schema(&runner.sql)?;
         }
         _ if !command.needs_migrations() => {} // It may correct the rows on which a migration fails.
-        Requirement::Migration(number) => history::require(&runner.sql, *number)?,
+        Requirement::Migration(number) => runner.require_migration(*number)?,
         Requirement::Unmet(reason) => return Err(reason.clone().into()),
     }
 

@@ -9,6 +9,7 @@ use crate::extensions::Extension;
 use crate::functions::moment::{self, Moment};
 use crate::guard::rules::Origin;
 use crate::guard::{Guard, Observed};
+use crate::migrations::history;
 use crate::options::Options;
 use crate::schema::features::Features;
 use crate::schema::stored_dates::StoredDates;
@@ -39,6 +40,8 @@ pub(crate) struct Runner {
     stored_dates: Option<StoredDates>,
     /// Read when it is first needed.
     features: Option<Features>,
+    /// The migration that was last found in the history, which commands cannot change.
+    found_migration: Option<i64>,
 }
 
 impl Runner {
@@ -59,6 +62,7 @@ impl Runner {
             loaded_version: None,
             stored_dates: None,
             features: None,
+            found_migration: None,
         })
     }
 
@@ -107,6 +111,14 @@ impl Runner {
         }
     }
 
+    pub(super) fn require_migration(&mut self, number: i64) -> Result<(), Error> {
+        if self.found_migration != Some(number) {
+            history::require(&self.sql, number)?;
+            self.found_migration = Some(number);
+        }
+        Ok(())
+    }
+
     /// Runs the user's SQL, and checks its effects.
     pub(crate) fn guarded<T>(
         &mut self,
@@ -114,12 +126,13 @@ impl Runner {
         moment: Option<Moment>,
         user: impl FnOnce(&mut Connection) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        records::reset_counters(&self.sql)?;
-        if self.dialect == Dialect::Stamped {
-            records::clear_changes(&self.sql)?;
+        match self.dialect {
+            Dialect::Unstamped => records::reset_counters(&self.sql)?,
+            Dialect::Stamped => records::clear_counters(&self.sql)?,
         }
 
         let features = self.features()?;
+        let had_full_text = !features.full_text.indexes.is_empty();
         let hidden_modules = self.hidden_modules()?;
         let entered = moment.map(Moment::enter);
         let (result, observed) =
@@ -144,7 +157,14 @@ impl Runner {
         }
         let response = result?;
 
+        // The features are those from before the user's SQL.
+        if had_full_text || self.observed.has_created_virtual_table {
+            self.flush_full_text()?;
+        }
         self.check_effects()?;
+        if features.has_sequences || self.observed.has_defined_table {
+            check::sequences(&self.sql)?;
+        }
         if has_replaced_now {
             self.check_stored_dates()?;
         }
@@ -163,6 +183,7 @@ impl Runner {
         self.loaded_version = None;
         self.stored_dates = None;
         self.features = None;
+        self.found_migration = None;
 
         // The query loads the schema again, which must not happen under a command's limits.
         Ok(self
@@ -211,12 +232,13 @@ impl Runner {
         Ok(modules)
     }
 
+    /// FTS5 writes its pending changes at each savepoint. Otherwise its segments would depend on the batch.
+    fn flush_full_text(&self) -> Result<(), Error> {
+        self.execute("SAVEPOINT _raft")?;
+        self.execute("RELEASE _raft")
+    }
+
     fn check_effects(&mut self) -> Result<(), Error> {
-        if self.dialect == Dialect::Stamped {
-            // FTS5 writes its pending changes at each savepoint. Otherwise its segments would depend on the batch.
-            self.execute("SAVEPOINT _raft")?;
-            self.execute("RELEASE _raft")?;
-        }
         if self.observed.has_ddl {
             self.follow_schema()?;
         }
@@ -232,7 +254,7 @@ impl Runner {
             }
             check::foreign_keys(&self.sql, &self.options)?;
         }
-        check::sequences(&self.sql)
+        Ok(())
     }
 
     fn follow_schema(&mut self) -> Result<(), Error> {

@@ -12,6 +12,8 @@ pub(crate) struct Features {
     pub(crate) full_text: FullTextTables,
     /// Also true if a comment or a name looks like a deferred foreign key.
     pub(crate) may_defer_keys: bool,
+    /// Whether a table has ever had an `AUTOINCREMENT`.
+    pub(crate) has_sequences: bool,
 }
 
 /// The names of FTS5's virtual tables, in lower case.
@@ -27,7 +29,10 @@ impl Features {
             "SELECT name, sql, ifnull(rootpage, 0) = 0 AS is_virtual FROM sqlite_schema
             WHERE type = 'table' AND (is_virtual OR instr(upper(sql), 'DEFERRED'))";
 
-        let mut features = Self::default();
+        let mut features = Self {
+            has_sequences: sql.table_exists(None, "sqlite_sequence")?,
+            ..Self::default()
+        };
         let mut select = sql.prepare(NOTABLE)?;
         let mut rows = select.query([])?;
 

@@ -144,3 +144,49 @@ fn a_command_can_search() {
     ];
     assert_eq!(accepted(stamping(), &statements), [true; 9]);
 }
+
+#[test]
+fn a_command_does_not_see_the_changes_of_an_earlier_one() {
+    let mut member = Member::stamped("CREATE TABLE t(n); INSERT INTO t VALUES (1), (2)");
+
+    member
+        .apply(&["UPDATE t SET n = 7", "UPDATE t SET n = changes()"])
+        .unwrap();
+    assert_eq!(member.number("SELECT sum(n) FROM t"), 0);
+}
+
+#[test]
+fn an_exhausted_sequence_is_rejected_in_a_new_table_and_in_an_old_one() {
+    let create = "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t VALUES (1)";
+    let exhaust = "UPDATE sqlite_sequence SET seq = 0x7fffffffffffffff";
+    let both = format!("{create}; {exhaust}");
+
+    for options in [options(), stamping()] {
+        assert_eq!(
+            accepted(options, &[&both, create, exhaust]),
+            [false, true, false]
+        );
+    }
+}
+
+#[test]
+fn a_full_text_index_does_not_depend_on_the_batches() {
+    let insert = "INSERT INTO search VALUES ('black tea')";
+    let scripts = [
+        SEARCH,
+        insert,
+        insert,
+        "INSERT INTO tag VALUES (last_insert_rowid())",
+    ];
+
+    let [apart, together] = [1, scripts.len()].map(|size| {
+        let mut member = Member::open(directory(), stamping());
+        for batch in scripts.chunks(size) {
+            assert!(member.apply(batch).unwrap().iter().all(Result::is_ok));
+        }
+
+        assert_eq!(member.number("SELECT count(*) FROM search('tea')"), 3);
+        member.digest()
+    });
+    assert_eq!(apart, together);
+}

@@ -5,6 +5,7 @@ mod baselines;
 mod clusters;
 mod commands;
 mod connections;
+mod costs;
 mod extensions;
 mod fixture;
 mod identities;
