@@ -13,7 +13,7 @@ use raft_core::{StateMachineError, codec};
 use serde::{Deserialize, Serialize};
 
 use super::loading::{Loading, encoded};
-use super::state_type::{Decoded, Encoding, Input, State, StateType, output};
+use super::state_type::{Decoded, Encoding, Input, Paths, State, StateType, output};
 
 /// The program that has written a state, as far as the state tells.
 pub(super) struct Writer {
@@ -112,15 +112,15 @@ pub(super) fn is_written_by(stored: &[u8], build: BuildId) -> bool {
 }
 
 /// Reads a state in either encoding, and leaves its trailer in `from`.
-pub(super) fn decode(state_type: StateType, from: &mut Input<'_>) -> Decoded {
+pub(super) fn decode(state_type: StateType, paths: Paths, from: &mut Input<'_>) -> Decoded {
     if from.fill_buf()?.first() != Some(&MARK) {
-        return (state_type.decode)(Encoding::Json, from);
+        return (state_type.decode)(Encoding::Json, paths, from);
     }
 
     let mut header = [0; 2];
     from.read_exact(&mut header)?;
     match header {
-        [_, FORMAT] => (state_type.decode)(Encoding::MessagePack, from),
+        [_, FORMAT] => (state_type.decode)(Encoding::MessagePack, paths, from),
         [_, later] => Err(StateMachineError::new(format!(
             "the state has format {later}, and this program reads format {FORMAT}: upgrade it"
         ))),

@@ -13,7 +13,7 @@ use super::dropped_fields::{DroppedField, Loss, Occurrence, dropped_fields};
 use super::format::{HEADER, Writer, decode, encode, is_written_by, trailer};
 use super::loading::Loading;
 use super::permission::Permission;
-use super::state_type::{Decoded, Encoding, State, StateType, input};
+use super::state_type::{Decoded, Encoding, Paths, State, StateType, input};
 use crate::message_pack::{is_empty, take_value};
 
 impl StateType {
@@ -39,10 +39,13 @@ impl StateType {
                 })?
         };
 
-        match kept {
-            Some(state) => Ok(state),
-            None => Ok(self.load_unchecked(&mut Draining::new(stored))?.0),
+        if let Some(state) = kept {
+            return Ok(state);
         }
+
+        // These bytes cannot be read twice. This build has loaded a group's snapshot before, but perhaps not a backup.
+        let paths = group.map_or(Paths::Tracked, |_| Paths::Untracked);
+        Ok(self.read(paths, &mut Draining::new(stored))?.0)
     }
 
     /// Returns the state too, if the check still has it.
@@ -52,7 +55,7 @@ impl StateType {
         group: Option<GroupId>,
         stored: &[u8],
     ) -> Result<Option<Box<dyn State>>, StateMachineError> {
-        let (state, writer) = self.load_unchecked(&mut &*stored)?;
+        let (state, writer) = self.load_unchecked(stored)?;
         let permission = Permission::new(&writer, self.retired_fields, loading.accepted());
 
         let has_dropped_blank = Cell::new(false);
@@ -99,7 +102,7 @@ impl StateType {
         backup: &[u8],
     ) -> Result<Vec<String>, StateMachineError> {
         let (_, stored) = split_sessions(backup)?;
-        let (state, _) = self.load_unchecked(&mut &*stored)?;
+        let (state, _) = self.load_unchecked(stored)?;
 
         let (dropped, _) = self.dropped(stored, state, &loss_in_restore);
         Ok(dropped.into_iter().map(|field| field.name).collect())
@@ -113,13 +116,13 @@ impl StateType {
         }
 
         let (sessions, stored) = split_sessions(backup).ok()?;
-        let (state, _) = self.load_unchecked(&mut &*stored).ok()?;
+        let (state, _) = self.load_unchecked(stored).ok()?;
         let (dropped, _) = self.dropped(stored, state, &loss_in_restore);
         if dropped.is_empty() {
             return None;
         }
 
-        let (state, _) = self.load_unchecked(&mut &*stored).ok()?;
+        let (state, _) = self.load_unchecked(stored).ok()?;
         let mut converted = sessions.to_vec();
         encode(&*state, self.encoding, &mut converted).ok()?;
         converted.extend(trailer(self, loading).ok()?);
@@ -130,12 +133,18 @@ impl StateType {
         Some(converted)
     }
 
-    fn load_unchecked(
+    fn load_unchecked(self, stored: &[u8]) -> Result<(Box<dyn State>, Writer), StateMachineError> {
+        self.read(Paths::Untracked, &mut &*stored)
+            .or_else(|_| self.read(Paths::Tracked, &mut &*stored))
+    }
+
+    fn read(
         self,
+        paths: Paths,
         from: &mut dyn Read,
     ) -> Result<(Box<dyn State>, Writer), StateMachineError> {
         let mut from = input(from);
-        let state = decode(self, &mut from).map_err(|error| unreadable(&error))?;
+        let state = decode(self, paths, &mut from).map_err(|error| unreadable(&error))?;
 
         let mut rest = Vec::new();
         from.read_to_end(&mut rest)?;
@@ -164,7 +173,7 @@ impl StateType {
         let state = Cell::new(Some(state));
         let loads = |from: &mut dyn Read| {
             drop(state.take());
-            (self.decode)(Encoding::MessagePack, &mut input(from)).is_ok()
+            (self.decode)(Encoding::MessagePack, Paths::Untracked, &mut input(from)).is_ok()
         };
 
         let rewritten = rewritten.strip_prefix(HEADER).unwrap_or_default();
@@ -284,6 +293,16 @@ mod tests {
         Program::new::<Mobile>("new", &["phone"])
             .load(&stored)
             .unwrap();
+    }
+
+    #[test]
+    fn a_value_that_cannot_be_read_is_named_by_its_path() {
+        let stored = Program::new::<(Plain,)>("old", &[]).write(&(Plain {},));
+
+        for build in ["old", "new"] {
+            let error = Program::new::<(u8,)>(build, &[]).load(&stored).unwrap_err();
+            assert!(error.contains("state: [0]: "), "{error}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use raft_core::codec;
 use raft_core::id::GroupId;
 use raft_core::internal::cluster::BuildId;
 
+use super::state_type::Paths;
 use crate::executable;
 
 /// All replicas of a host share it.
@@ -24,6 +25,7 @@ struct Known {
     accepted: Option<Vec<String>>,
     outdated: BTreeSet<GroupId>,
     has_rejected: bool,
+    paths: Paths,
 }
 
 impl Loading {
@@ -57,6 +59,15 @@ impl Loading {
 
     pub(super) fn note_rejection(&self) {
         self.known().has_rejected = true;
+    }
+
+    /// The checks of snapshots track paths once one of them has failed.
+    pub(super) fn paths(&self) -> Paths {
+        self.known().paths
+    }
+
+    pub(super) fn note_unloadable(&self) {
+        self.known().paths = Paths::Tracked;
     }
 
     pub(super) fn note_snapshot(&self, group: GroupId) {

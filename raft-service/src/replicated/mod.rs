@@ -335,16 +335,14 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
         self.loading.note_snapshot(self.group);
 
         let loading = Arc::clone(&self.loading);
-        let state = self.read();
-
-        match state.frozen_copy() {
-            Some(frozen) => Ok(streamed_view(
-                Box::new(frozen),
-                state_type_of::<S>(),
-                loading,
-            )),
-            None => encoded_view(&*state, state_type_of::<S>(), loading),
+        let state_type = state_type_of::<S>();
+        if let Some(frozen) = self.read().frozen_copy() {
+            return Ok(streamed_view(Box::new(frozen), state_type, loading));
         }
+
+        let machine = self.share();
+        let encoder = Box::new(move || state_type.encoded(&*machine.read()));
+        encoded_view(encoder, state_type, loading)
     }
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
@@ -405,6 +403,8 @@ fn digest_bytes<S: Replicated>(state: &S) -> Result<[u8; 16], StateMachineError>
 mod tests {
     use std::collections::BTreeMap;
     use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use raft_core::internal::cluster::BuildId;
 
     use super::*;
 
@@ -501,6 +501,48 @@ mod tests {
         let mut plain = InMemory::new(Watched::<false>::default());
         let expected = plain.digest_view().unwrap().unwrap();
         assert_eq!(digest.compute().unwrap(), expected.compute().unwrap());
+    }
+
+    #[test]
+    fn a_snapshot_and_a_restart_do_not_allocate_for_each_field() {
+        let value = Vec::from_iter((0..1_000_u16).map(|start| start..1_000));
+        let mut machine = InMemory::new(State::<_> { value, added: None });
+        machine.loading.begin(BuildId::of(b"any"), None);
+
+        let allocations = allocation_counter::measure(|| {
+            let mut bytes = Vec::new();
+            machine.snapshot().unwrap().write(&mut bytes).unwrap();
+            machine.restore(&mut bytes.as_slice()).unwrap();
+
+            machine.loading.begin(BuildId::of(b"next"), None);
+            machine.restore(&mut bytes.as_slice()).unwrap();
+        });
+        assert!(allocations.count_total < 100, "{allocations:?}");
+    }
+
+    #[test]
+    fn an_unloadable_value_that_is_gone_at_the_check_fails_its_snapshot_and_is_named_the_next_time()
+    {
+        #[derive(Serialize, serde::Deserialize)]
+        enum Job {
+            Done,
+            #[serde(skip_deserializing)]
+            Running,
+        }
+
+        let mut machine = InMemory::new(State::<_> {
+            value: Job::Done,
+            added: None,
+        });
+
+        for expected in ["unknown variant", "value: unknown variant"] {
+            machine.write().value = Job::Running;
+            let view = machine.snapshot().unwrap();
+            machine.write().value = Job::Done;
+
+            let error = view.write(&mut Vec::new()).unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+        }
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //!
 //! Serde does not promise that a type reads what it has written, and whether it does can depend on the values. So every
 //! snapshot is loaded once before it may replace the log. The node discards the written bytes if a view ends with an error.
+//!
+//! Only an error needs the path of a value. So the first check that fails is repeated with paths, and later ones track them at once.
 
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -13,57 +15,111 @@ use raft_core::{SnapshotView, StateMachineError};
 use super::draining::Draining;
 use super::format::{decode, encode, trailer};
 use super::loading::Loading;
-use super::state_type::{State, StateType, input};
+use super::state_type::{Paths, State, StateType, input};
 
-/// Encodes `state` now. The thread that writes the view loads the bytes, and frees them meanwhile.
+/// Encodes a state, as it is at the time of the call.
+pub(crate) type Encoder = Box<dyn Fn() -> Result<Vec<u8>, StateMachineError> + Send>;
+
+impl StateType {
+    pub(crate) fn encoded(self, state: &dyn State) -> Result<Vec<u8>, StateMachineError> {
+        let mut bytes = Vec::new();
+        encode(state, self.encoding, &mut bytes)?;
+        Ok(bytes)
+    }
+}
+
+/// Encodes the state now. The thread that writes the view loads the bytes, and frees them meanwhile. So it must encode the
+/// state again to find the path of an error.
 pub(crate) fn encoded_view(
-    state: &dyn State,
+    encoder: Encoder,
     state_type: StateType,
     loading: Arc<Loading>,
 ) -> Result<SnapshotView, StateMachineError> {
-    let mut bytes = Vec::new();
-    encode(state, state_type.encoding, &mut bytes)?;
+    let bytes = encoder()?;
 
     Ok(SnapshotView::new(move |out| {
         out.write_all(&bytes)?;
-        check_loads(state_type, &mut Draining::new(bytes))?;
+
+        let check = |paths, bytes| check_loads(state_type, paths, &mut Draining::new(bytes));
+        let paths = loading.paths();
+        check(paths, bytes).map_err(|error| {
+            with_path(error, paths, &loading, || {
+                check(Paths::Tracked, encoder().ok()?).err()
+            })
+        })?;
+
         Ok(out.write_all(&trailer(state_type, &loading)?)?)
     }))
 }
 
-/// Leaves all work to the thread that writes the view. A second thread loads the bytes as they pass, so they are never
-/// in memory as a whole.
+/// Leaves all work to the thread that writes the view.
 pub(super) fn streamed_view(
     frozen: Box<dyn State>,
     state_type: StateType,
     loading: Arc<Loading>,
 ) -> SnapshotView {
     SnapshotView::new(move |out| {
-        thread::scope(|scope| {
-            let (mut from_writer, to_loader) = io::pipe()?;
-            let loader = thread::Builder::new()
-                .name("raft-load-check".into())
-                .spawn_scoped(scope, move || {
-                    let loaded = check_loads(state_type, &mut from_writer);
-                    // Otherwise the writer would report a broken pipe in place of the cause.
-                    io::copy(&mut from_writer, &mut io::sink())?;
-                    loaded
-                })?;
+        let paths = loading.paths();
+        stream(&*frozen, state_type, paths, out)?.map_err(|error| {
+            with_path(error, paths, &loading, || {
+                let repeated = stream(&*frozen, state_type, Paths::Tracked, &mut io::sink());
+                repeated.ok()?.err()
+            })
+        })?;
 
-            let mut both = Tee { out, to_loader };
-            encode(&*frozen, state_type.encoding, &mut both)?;
-            both.write_all(&trailer(state_type, &loading)?)?;
-
-            // This ends the loader's input.
-            drop(both);
-            loader.join().unwrap_or_else(|panic| resume_unwind(panic))
-        })
+        Ok(out.write_all(&trailer(state_type, &loading)?)?)
     })
 }
 
-fn check_loads(state_type: StateType, from: &mut dyn Read) -> Result<(), StateMachineError> {
+/// A second thread loads the bytes as they pass, so they are never in memory as a whole. The inner result is that thread's.
+fn stream(
+    state: &dyn State,
+    state_type: StateType,
+    paths: Paths,
+    out: &mut dyn Write,
+) -> Result<Result<(), StateMachineError>, StateMachineError> {
+    thread::scope(|scope| {
+        let (mut from_writer, to_loader) = io::pipe()?;
+        let loader = thread::Builder::new()
+            .name("raft-load-check".into())
+            .spawn_scoped(scope, move || {
+                let loaded = check_loads(state_type, paths, &mut from_writer);
+                // Otherwise the writer would report a broken pipe in place of the cause.
+                io::copy(&mut from_writer, &mut io::sink())?;
+                Ok(loaded)
+            })?;
+
+        let mut both = Tee { out, to_loader };
+        encode(state, state_type.encoding, &mut both)?;
+
+        // This ends the loader's input.
+        drop(both);
+        loader.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
+/// The `error` of a check, or that of its repetition with paths. The snapshot fails even if a command has fixed the state since.
+fn with_path(
+    error: StateMachineError,
+    paths: Paths,
+    loading: &Loading,
+    repeat: impl FnOnce() -> Option<StateMachineError>,
+) -> StateMachineError {
+    loading.note_unloadable();
+
+    match paths {
+        Paths::Tracked => error,
+        Paths::Untracked => repeat().unwrap_or(error),
+    }
+}
+
+fn check_loads(
+    state_type: StateType,
+    paths: Paths,
+    from: &mut dyn Read,
+) -> Result<(), StateMachineError> {
     // All members take snapshots of the same state, so a panic must not stop them.
-    let load = || decode(state_type, &mut input(from)).map(drop);
+    let load = || decode(state_type, paths, &mut input(from)).map(drop);
     catch_unwind(AssertUnwindSafe(load))
         .unwrap_or_else(|_| Err(StateMachineError::new("its `Deserialize` panicked")))
         .map_err(StateMachineError::unloadable)
@@ -116,7 +172,9 @@ mod tests {
         S: Serialize + DeserializeOwned + Send + 'static,
     {
         let state_type = StateType::of::<S>(encoding, &[]);
-        let encoded = encoded_view(&state, state_type, loading()).unwrap();
+        let bytes = state_type.encoded(&state).unwrap();
+        let encoder = Box::new(move || Ok(bytes.clone()));
+        let encoded = encoded_view(encoder, state_type, loading()).unwrap();
         let streamed = streamed_view(Box::new(state), state_type, loading());
 
         [encoded, streamed].map(|view| {

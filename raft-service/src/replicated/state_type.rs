@@ -14,14 +14,23 @@ pub(crate) enum Encoding {
     Json,
 }
 
+/// Whether an error names the path of the value that cannot be read. In JSON it always does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Paths {
+    #[default]
+    Untracked,
+    /// Copies every key and the name of every field.
+    Tracked,
+}
+
 /// The facts about a type of state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StateType {
     pub(crate) name: &'static str,
     pub(super) encoding: Encoding,
     pub(crate) retired_fields: &'static [&'static str],
-    /// The error has the path of the value that cannot be read. The bytes after a MessagePack value stay in the input.
-    pub(super) decode: fn(Encoding, &mut Input<'_>) -> Decoded,
+    /// The bytes after a MessagePack value stay in the input.
+    pub(super) decode: fn(Encoding, Paths, &mut Input<'_>) -> Decoded,
 }
 
 /// A state of any type.
@@ -71,12 +80,18 @@ pub(super) fn output(to: &mut dyn Write) -> Output<'_> {
 
 fn decode<S: Serialize + DeserializeOwned + Send + 'static>(
     encoding: Encoding,
+    paths: Paths,
     from: &mut Input<'_>,
 ) -> Decoded {
     let state: S = match encoding {
         Encoding::MessagePack => {
             let mut packed = rmp_serde::Deserializer::new(from);
-            serde_path_to_error::deserialize(&mut packed).map_err(StateMachineError::new)?
+            match paths {
+                Paths::Untracked => S::deserialize(&mut packed).map_err(StateMachineError::new)?,
+                Paths::Tracked => {
+                    serde_path_to_error::deserialize(&mut packed).map_err(StateMachineError::new)?
+                }
+            }
         }
         Encoding::Json => {
             let mut json = serde_json::Deserializer::from_reader(from);

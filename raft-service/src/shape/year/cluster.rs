@@ -303,8 +303,10 @@ impl Node {
         let loading = Arc::clone(&process.loading);
         let replica = self.replicas.get_mut(&group).unwrap();
 
+        let encoded = state_type.encoded(replica.state.as_ref().unwrap()).unwrap();
+        let view =
+            encoded_view(Box::new(move || Ok(encoded.clone())), state_type, loading).unwrap();
         let mut bytes = Vec::new();
-        let view = encoded_view(replica.state.as_ref().unwrap(), state_type, loading).unwrap();
         view.write(&mut bytes).unwrap();
 
         replica
