@@ -60,6 +60,8 @@ use self::state_type::Encoding;
 /// # A snapshot that does not load
 ///
 /// Serde can write values that it cannot read back. The replica then serves as before, but its backups fail and its log grows.
+/// At the first failure, the state is encoded once more to find the field. If a command has removed the value by then, only a later
+/// failure names it.
 ///
 /// | usual cause | fix |
 /// |---|---|
@@ -543,6 +545,15 @@ mod tests {
             let error = view.write(&mut Vec::new()).unwrap_err();
             assert!(error.to_string().contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn numbers_and_texts_are_read_across_the_ends_of_the_buffer() {
+        let value = Vec::from_iter((0..30_000).map(|it| (u64::MAX - it, it.to_string())));
+        let bytes = snapshot::<_, false>(value.clone());
+
+        assert!(load::<Vec<(u64, String)>>(&bytes).unwrap().value == value);
+        assert!(load::<Vec<(u64, String)>>(&bytes[..bytes.len() / 2]).is_err());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Hides the type of a state. Only this file and the digest are compiled again for each of the user's states.
 
 use std::any::{Any, type_name};
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 
 use raft_core::StateMachineError;
 use serde::Serialize;
@@ -44,6 +44,9 @@ pub(crate) type Decoded = Result<Box<dyn State>, StateMachineError>;
 pub(super) type Input<'a> = BufReader<&'a mut dyn Read>;
 pub(super) type Output<'a> = BufWriter<&'a mut dyn Write>;
 
+/// Reads a marker or a number without a call. `BufReader` calls `memcpy` even for one byte, which doubles the time to decode a `Vec<u8>`.
+struct Inlined<'a, 'b>(&'a mut Input<'b>);
+
 /// The usual capacity of a pipe.
 pub(super) const BUFFER_BYTES: usize = 64 << 10;
 
@@ -70,6 +73,39 @@ impl<S: Serialize + Send + 'static> State for S {
     }
 }
 
+impl Inlined<'_, '_> {
+    /// Keeps `read_exact` small enough to be inlined.
+    #[cold]
+    #[inline(never)]
+    fn read_exact_slowly(&mut self, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact(out)
+    }
+}
+
+impl Read for Inlined<'_, '_> {
+    #[inline]
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let Some(bytes) = self.0.buffer().get(..out.len()) else {
+            return self.0.read(out);
+        };
+
+        out.copy_from_slice(bytes);
+        self.0.consume(out.len());
+        Ok(out.len())
+    }
+
+    #[inline]
+    fn read_exact(&mut self, out: &mut [u8]) -> io::Result<()> {
+        let Some(bytes) = self.0.buffer().get(..out.len()) else {
+            return self.read_exact_slowly(out);
+        };
+
+        out.copy_from_slice(bytes);
+        self.0.consume(out.len());
+        Ok(())
+    }
+}
+
 pub(super) fn input(from: &mut dyn Read) -> Input<'_> {
     BufReader::with_capacity(BUFFER_BYTES, from)
 }
@@ -85,7 +121,7 @@ fn decode<S: Serialize + DeserializeOwned + Send + 'static>(
 ) -> Decoded {
     let state: S = match encoding {
         Encoding::MessagePack => {
-            let mut packed = rmp_serde::Deserializer::new(from);
+            let mut packed = rmp_serde::Deserializer::new(Inlined(from));
             match paths {
                 Paths::Untracked => S::deserialize(&mut packed).map_err(StateMachineError::new)?,
                 Paths::Tracked => {
