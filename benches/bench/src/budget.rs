@@ -30,7 +30,7 @@ pub(super) async fn budget(
     let leader = cluster.leader().await?;
     let follower = cluster.follower(&leader)?;
     if options.aged {
-        age(&leader, options.first_payload()).await?;
+        age(&leader, options.first_command()).await?;
     }
     let mut runs = Vec::new();
     for _ in 0..options.runs {

@@ -37,7 +37,7 @@ async fn one_run(setting: Setting, options: &BenchOptions) -> Result<[f64; 4], F
     let shape = Shape::new(setting, 3, options).without_snapshots();
     let mut cluster = Cluster::start(shape).await?;
     let leader = cluster.leader().await?;
-    fill(leader, options.entries, options.first_payload()).await?;
+    fill(leader, options.entries, options.first_command()).await?;
     let before = load.alone(load.write(&cluster).await?).await?;
     let learner = cluster.start_node(4).await?;
     let write = load.write(&cluster).await?;

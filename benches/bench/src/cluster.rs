@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::delay::delayed;
 use super::load::Counts;
 use super::options::BenchOptions;
-use super::records::Records;
+use super::records::{Customers, Records};
 use super::setting::Setting;
 use super::sink::Sink;
 use super::thread::RuntimeThread;
@@ -60,6 +60,7 @@ pub(super) enum Machine {
     SinkInSessions,
     Records { offers_frozen_copy: bool },
     RecordsOfVectors,
+    Customers,
 }
 
 /// The nodes, and the values that must exist as long as they run.
@@ -130,6 +131,10 @@ impl Shape {
             Machine::Records { offers_frozen_copy } => {
                 let records = Records::<bytes::Bytes>::of(self.state_bytes, offers_frozen_copy);
                 Box::new(TypedAdapter(InMemory::new(records)))
+            }
+            Machine::Customers => {
+                let customers = Customers::of(self.state_bytes);
+                Box::new(TypedAdapter(InMemory::new(customers)))
             }
             Machine::RecordsOfVectors => {
                 let records = Records::<Vec<u8>>::of(self.state_bytes, false);

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::{Parser, ValueEnum};
 use raft_core::units::HumanDuration;
 
@@ -139,6 +140,11 @@ impl BenchOptions {
     /// The bytes of each write, for work that measures only one size.
     pub(super) fn first_payload(&self) -> usize {
         self.payload.first().copied().unwrap_or_default()
+    }
+
+    /// A command of the first payload size.
+    pub(super) fn first_command(&self) -> Bytes {
+        vec![0x5a; self.first_payload()].into()
     }
 
     /// The time to measure in each run.

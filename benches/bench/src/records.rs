@@ -1,4 +1,7 @@
-//! A large `Replicated` state.
+//! Large `Replicated` states.
+#![expect(clippy::disallowed_types, reason = "no command iterates over a map")]
+
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use immutable_chunkmap::map::Map;
@@ -45,6 +48,50 @@ where
     }
 }
 
+/// A state as most services have it: small structs in a standard map, without a frozen copy. Each command changes one balance,
+/// so the state keeps its size.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Customers(HashMap<u64, Customer>);
+
+#[derive(Serialize, Deserialize)]
+struct Customer {
+    name: String,
+    email: String,
+    note: String,
+    balance: u64,
+}
+
+impl Customers {
+    /// A state whose snapshot has about this size.
+    pub(super) fn of(bytes: u64) -> Self {
+        let customers = (0..bytes.div_ceil(CUSTOMER_BYTES)).map(|id| {
+            let customer = Customer {
+                name: format!("Customer {id:09}"),
+                email: format!("customer-{id:09}@example.com"),
+                note: "pays at the end of a month".into(),
+                balance: 0,
+            };
+            (id, customer)
+        });
+
+        Self(customers.collect())
+    }
+}
+
+impl Replicated for Customers {
+    type Command = Bytes;
+    type Response = ();
+
+    fn apply(&mut self, at: EntryMeta, _: Bytes) {
+        let id = at.id.index.get() % self.0.len().max(1) as u64;
+        if let Some(customer) = self.0.get_mut(&id) {
+            customer.balance += 1;
+        }
+    }
+}
+
+/// The encoded size of a customer with its id.
+const CUSTOMER_BYTES: u64 = 108;
 const VALUE: [u8; 256] = [0x5a; 256];
 /// A prime that spreads the writes, so that each copies a different part of a frozen map.
 const KEY_STEP: u64 = 7_919;

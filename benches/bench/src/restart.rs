@@ -23,7 +23,8 @@ pub(super) async fn restart(
     let shape = Shape::new(setting, 1, options).without_snapshots();
     let mut cluster = Cluster::start(shape).await?;
     let payload = options.first_payload();
-    let last = fill(cluster.leader().await?, options.entries, payload).await?;
+    let leader = cluster.leader().await?;
+    let last = fill(leader, options.entries, options.first_command()).await?;
 
     let mut runs = Vec::new();
     for _ in 0..options.runs {
@@ -58,8 +59,7 @@ pub(super) async fn restart(
 
 /// Appends `entries` commands of `payload` bytes, and returns the index of the last one. Takes the handle,
 /// because stores stay open as long as there is one.
-pub(super) async fn fill(leader: Node, entries: u64, payload: usize) -> Result<LogIndex, Failure> {
-    let payload = Bytes::from(vec![0x5a; payload]);
+pub(super) async fn fill(leader: Node, entries: u64, payload: Bytes) -> Result<LogIndex, Failure> {
     let batch_max = (BATCH_BYTES / payload.len().max(1)).clamp(1, 1000) as u64;
     let (mut left, mut batches) = (entries, JoinSet::new());
     while left > 0 || !batches.is_empty() {

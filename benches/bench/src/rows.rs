@@ -13,7 +13,7 @@ pub struct WriteRows {
     /// The variants of writes, which each run measures in turn. Default: `plain`.
     #[arg(long, value_enum, value_delimiter = ',')]
     rows: Vec<Row>,
-    /// The size of the state in the row `state`, in MiB. Default: 256.
+    /// The size of the state in the row `state`, in MiB. Default: 100. Each node needs six times that in memory.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     state_mib: Option<u32>,
     /// Adds a row to each setting on disk, in which the nodes use this store instead. It may be a registered one, such as
@@ -34,7 +34,7 @@ pub(super) enum Row {
     Plain,
     /// On a log that was purged several times. Only on disk.
     Aged,
-    /// With snapshots of `--state-mib`. Only on disk. Choose `--seconds` long enough for several snapshots.
+    /// To a `Replicated` state of `--state-mib`. Only on disk. Choose `--seconds` long enough for several snapshots.
     State,
     /// Exactly once, through one `SessionClient` with the default window of 64.
     Session,
@@ -51,7 +51,7 @@ pub(super) enum Row {
     OtherTransport(TransportName),
 }
 
-const STATE_MIB: u32 = 256;
+const STATE_MIB: u32 = 100;
 
 impl WriteRows {
     /// The rows that were asked for and that `setting` has a use for, each once.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_admin::failure::{Failure, OrFail};
+use raft_core::codec;
 use raft_core::entry::HEADER_BYTES;
 use raft_core::node::{Node, ProposeError};
 use raft_core::sessions::{SessionClient, SessionError, SessionLimits};
@@ -112,9 +113,9 @@ pub(super) async fn measure_writes(
         shares_runtime: row == Row::SharedRuntime,
         machine: match row {
             Row::Session | Row::Execute => Machine::SinkInSessions,
+            Row::State => Machine::Customers,
             Row::Plain
             | Row::Aged
-            | Row::State
             | Row::SharedRuntime
             | Row::OtherStore
             | Row::OtherTransport(_) => Machine::Sink,
@@ -135,17 +136,19 @@ pub(super) async fn measure_writes(
         true => start_processes(shape).await?,
         false => (Cluster::start(shape).await?, Vec::new()),
     };
-    let write = Write {
+    let mut write = Write {
         through: Through::of(row, cluster.leader().await?).await?,
         processes: Mutex::new(processes),
         ..Write::at_leader(&cluster, subject.payload).await?
     };
 
     if row == Row::State {
+        let command = codec::encode("command", &write.payload);
+        write.payload = command.or_fail(|| "the payload".into())?.into();
         take_first_snapshots(&write).await?;
     }
     if (options.aged || row == Row::Aged) && subject.setting.is_durable() {
-        age(&write.leader, subject.payload).await?;
+        age(&write.leader, write.payload.clone()).await?;
     }
 
     let measured = measure(write, subject.load, options.time()).await;
@@ -155,7 +158,7 @@ pub(super) async fn measure_writes(
 
 /// Nodes that have grown a large state have a snapshot of it, and know its size.
 async fn take_first_snapshots(write: &Write) -> Result<(), Failure> {
-    let last = fill(write.leader.clone(), 1, write.payload.len()).await?;
+    let last = fill(write.leader.clone(), 1, write.payload.clone()).await?;
     for node in &write.nodes {
         applied(node, last).await?;
         node.snapshot()
@@ -166,9 +169,9 @@ async fn take_first_snapshots(write: &Write) -> Result<(), Failure> {
 }
 
 /// Writes the entries of several snapshots, so that the files of the store have reached their size.
-pub(super) async fn age(leader: &Node, payload: usize) -> Result<(), Failure> {
+pub(super) async fn age(leader: &Node, payload: Bytes) -> Result<(), Failure> {
     let config = leader.config();
-    let by_size = config.snapshot_bytes / (HEADER_BYTES + payload) as u64;
+    let by_size = config.snapshot_bytes / (HEADER_BYTES + payload.len()) as u64;
     let between_snapshots = config.snapshot_entries.min(by_size);
     fill(leader.clone(), between_snapshots * AGE_SNAPSHOTS, payload).await?;
     Ok(())
