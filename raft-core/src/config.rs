@@ -56,7 +56,7 @@ pub struct Config {
     pub election_timeout: Duration,
     /// A leader whose own disk has not finished a write for this long steps down.
     /// One whose election has shown that no faster quorum exists waits up to 16 times as long while its disk stays slow.
-    /// Default 2 s, at least the election timeout.
+    /// At least the election timeout. The default, 2 s, stands for the election timeout if that is longer.
     #[serde(with = "duration")]
     pub disk_stall_timeout: Duration,
     /// Whether a leader whose disk is steadily much slower than those of a quorum of followers transfers its
@@ -65,7 +65,7 @@ pub struct Config {
     /// Lets each fsync of entries or votes block the event loop for at most this long. One thread then receives,
     /// stores and acknowledges an entry, which saves two hops between threads on each node. Durability is the same.
     ///
-    /// Default off, because it weakens rule 7: heartbeats, votes and reads may wait for the fsync in progress and
+    /// Default off, because heartbeats, votes and reads may wait for the fsync in progress and
     /// for the next one. If an fsync takes longer, another thread runs the event loop until an fsync is fast again.
     /// So a disk that hangs is still noticed. Try 5 ms on a disk whose fsync takes well under a millisecond. At
     /// most a fifth of [`Config::heartbeat_interval`].
@@ -191,13 +191,15 @@ pub struct Config {
 #[error("{0}")]
 pub struct ConfigError(pub String);
 
+const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Default for Config {
     fn default() -> Self {
         const MIB: usize = 1 << 20;
         Self {
             heartbeat_interval: Duration::from_millis(50),
             election_timeout: Duration::from_millis(300),
-            disk_stall_timeout: Duration::from_secs(2),
+            disk_stall_timeout: DISK_STALL_TIMEOUT,
             slow_disk_handover: true,
             blocking_sync_timeout: None,
             spin_timeout: Duration::from_micros(50),
@@ -241,7 +243,7 @@ impl Config {
         if self.heartbeat_interval < Duration::from_millis(1) {
             return fail("heartbeat_interval must be at least 1 ms".into());
         }
-        if self.election_timeout < 3 * self.heartbeat_interval {
+        if self.election_timeout < self.heartbeat_interval.saturating_mul(3) {
             return fail(format!(
                 "election_timeout ({:?}) must be at least 3 times heartbeat_interval ({:?}), or one \
                  late heartbeat deposes the leader",
@@ -252,7 +254,7 @@ impl Config {
             return fail("election_timeout must be at most 10 minutes".into());
         }
 
-        if self.disk_stall_timeout < self.election_timeout {
+        if self.stall_timeout() < self.election_timeout {
             return fail(format!(
                 "disk_stall_timeout ({:?}) must be at least election_timeout ({:?})",
                 self.disk_stall_timeout, self.election_timeout
@@ -327,6 +329,16 @@ impl Config {
         let one_entry = self.entry_bytes_max.saturating_add(HEADER_BYTES);
         let entries = one_entry.max(self.append_bytes_max);
         entries.saturating_add(MESSAGE_BYTES)
+    }
+
+    /// The meaning of [`Config::disk_stall_timeout`].
+    #[inline]
+    pub(crate) fn stall_timeout(&self) -> Duration {
+        if self.disk_stall_timeout == DISK_STALL_TIMEOUT {
+            DISK_STALL_TIMEOUT.max(self.election_timeout)
+        } else {
+            self.disk_stall_timeout
+        }
     }
 
     /// The meaning of [`Config::snapshot_entries`].

@@ -8,6 +8,7 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::backend_config::BackendConfig;
+use super::defaults::GivenKeys;
 use crate::address::Address;
 use crate::registry::{self, KEYS};
 use crate::settings::Settings;
@@ -32,6 +33,7 @@ impl<'de> Visitor<'de> for ConfigVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<BackendConfig, A::Error> {
         let mut config = BackendConfig::new("", Address::checked(""));
         let mut seen = BTreeSet::new();
+        let mut given = GivenKeys::default();
 
         while let Some(key) = map.next_key_seed(KnownKey)? {
             if !seen.insert(key) {
@@ -43,9 +45,9 @@ impl<'de> Visitor<'de> for ConfigVisitor {
                 "transport" => config.set_transport(map.next_value()?),
                 "listen" => config.listen = map.next_value::<NodeAddress>()?.0,
                 "tls" => config.tls = map.next_value()?,
-                "tuning" => config.tuning = map.next_value()?,
+                "tuning" => config.tuning = map.next_value_seed(given.section())?,
                 "host" => config.host = map.next_value()?,
-                "network" => config.network = map.next_value()?,
+                "network" => config.network = map.next_value_seed(given.section())?,
                 "redb" => config.redb = map.next_value()?,
                 "wal" => config.wal = map.next_value()?,
                 "rocksdb" => config.rocksdb = map.next_value()?,
@@ -55,6 +57,7 @@ impl<'de> Visitor<'de> for ConfigVisitor {
                 }
             }
         }
+        given.adjust_others(&mut config);
 
         match ["directory", "listen"]
             .into_iter()

@@ -1,6 +1,7 @@
 //! The section of a program's configuration that chooses its backends.
 
 mod backend_config;
+mod defaults;
 mod keys;
 mod store_settings;
 

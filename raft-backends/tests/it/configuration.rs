@@ -115,7 +115,7 @@ fn a_bad_value_is_refused_with_its_line_and_an_example() {
 
 #[test]
 fn settings_that_contradict_each_other_are_refused_with_the_section_and_the_fix() {
-    let error = error_after("500ms", "10ms");
+    let error = error_after("500ms\"", "10ms\"\nheartbeat_interval = '50ms'");
     assert_says(
         &error,
         "line 4: [tuning]",
@@ -125,6 +125,75 @@ fn settings_that_contradict_each_other_are_refused_with_the_section_and_the_fix(
     let error = from_toml::<Settings>(before).unwrap_err().to_string();
     assert!(error.contains("needs a section [tls]"), "{error}");
     from_toml::<Settings>(&before.replace("\"tls\"", "\"tcp\"")).unwrap();
+}
+
+#[test]
+fn an_omitted_key_follows_a_key_that_its_default_would_contradict() {
+    let read = |keys: &str| {
+        let text = format!("directory = 'a'\nlisten = 'a:1'\ntransport = 'tcp'\n{keys}");
+        from_toml::<BackendConfig>(&text)
+    };
+
+    for (given, other, follows, contradicts) in [
+        (
+            "tuning.election_timeout = '3s'",
+            "tuning.disk_stall_timeout",
+            "2s",
+            "1s",
+        ),
+        (
+            "tuning.election_timeout = '150ms'",
+            "tuning.heartbeat_interval",
+            "50ms",
+            "1s",
+        ),
+        (
+            "tuning.election_timeout = '100ms'",
+            "tuning.heartbeat_interval",
+            "16ms",
+            "50ms",
+        ),
+        (
+            "tuning.heartbeat_interval = '1s'",
+            "tuning.election_timeout",
+            "6s",
+            "300ms",
+        ),
+        (
+            "network.keepalive = '20s'",
+            "network.idle_timeout",
+            "60s",
+            "30s",
+        ),
+        (
+            "network.idle_timeout = '9s'",
+            "network.keepalive",
+            "3s",
+            "10s",
+        ),
+        (
+            "network.backoff_min = '1s'",
+            "network.backoff_max",
+            "1s",
+            "500ms",
+        ),
+        (
+            "network.backoff_max = '5ms'",
+            "network.backoff_min",
+            "5ms",
+            "20ms",
+        ),
+    ] {
+        let with = |value| read(&format!("{given}\n{other} = '{value}'"));
+        assert_eq!(read(given).unwrap(), with(follows).unwrap(), "{given}");
+        assert!(with(contradicts).is_err(), "{given}");
+    }
+
+    let large = read("tuning.entry_bytes_max = '1GiB'").unwrap();
+    assert_eq!(
+        large.network.frame_max.in_memory(),
+        large.tuning.message_bytes_max()
+    );
 }
 
 #[cfg(not(feature = "rocksdb"))]

@@ -80,7 +80,7 @@ impl NodeState {
 
     /// Whether the oldest write has been waiting for the disk for too long.
     pub(super) fn has_stalled_disk(&self) -> bool {
-        self.disk_waits() >= self.config.disk_stall_timeout
+        self.disk_waits() >= self.config.stall_timeout()
             || (self.hosting.as_ref()).is_some_and(|hosting| hosting.is_disk_stalled)
     }
 

@@ -2,6 +2,7 @@
 //! without threads.
 
 use std::io;
+use std::time::Duration;
 
 use crate::config::Config;
 use crate::host::link::notice::HostHeartbeat;
@@ -105,4 +106,9 @@ pub fn read_log(log: &mut dyn LogReader, read: LogRead, through: LogIndex) -> Op
 pub fn describe_host_message(data: &[u8]) -> String {
     let heartbeat = HostHeartbeat::decode(data);
     heartbeat.map_or_else(|| format!("{data:02x?}"), |it| format!("{it:?}"))
+}
+
+/// The time after which a disk counts as stalled with these settings.
+pub fn stall_timeout(config: &Config) -> Duration {
+    config.stall_timeout()
 }

@@ -1,6 +1,7 @@
 //! Only a node with a vote, a complete state and a working disk campaigns, and not right after a pause.
 
 use raft_core::consensus::RoleName;
+use raft_core::internal::sim::stall_timeout;
 
 use super::step::{Moment, Says, Step, Took};
 use super::watched::Watched;
@@ -51,7 +52,7 @@ impl Step<'_> {
         }
 
         let local = self.moment.local;
-        let stall = 2 * self.config.disk_stall_timeout;
+        let stall = 2 * stall_timeout(self.config);
         let oldest = watched.writes.front();
         let is_stalled = oldest.is_some_and(|(_, since)| local.since(*since) > stall);
         let overslept = self.moment.election_deadline.is_some_and(|deadline| {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use raft_core::consensus::Effect;
+use raft_core::internal::sim::stall_timeout;
 
 use raft_core::time::Timestamp;
 
@@ -50,7 +51,7 @@ impl Step<'_> {
         let stalled = watched.writes.front().map(|(_, since)| waits(*since));
         // A node may have been elected just now, by the first write that its disk has completed since.
         let has_looked = waits(watched.leads_since) > slack;
-        let stall_max = self.config.disk_stall_timeout.max(watched.stall_allowance) + slack;
+        let stall_max = stall_timeout(self.config).max(watched.stall_allowance) + slack;
         if has_looked && stalled.is_some_and(|stalled| stalled > stall_max) {
             let detail = format!("node {node} leads, and its disk has stalled for {stalled:?}");
             return broken(PROPERTY, detail);

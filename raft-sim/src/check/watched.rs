@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft_core::consensus::{Effect, Raft, RoleName, Sequence};
 use raft_core::entry::{Entry, Payload};
 use raft_core::id::{Incarnation, LogIndex, NodeId};
+use raft_core::internal::sim::stall_timeout;
 use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
@@ -232,7 +233,7 @@ impl Watched {
         }
 
         if step.is_elected() {
-            let most = step.config.disk_stall_timeout.saturating_mul(16);
+            let most = stall_timeout(step.config).saturating_mul(16);
             self.stall_allowance = most.min(4 * local.since(self.term_since));
         } else if let (Took::Persisted(_), Some((_, since))) =
             (step.moment.took, self.writes.front())

@@ -34,7 +34,7 @@ const ALLOWANCE_FACTOR_MAX: u32 = 16;
 impl Leader {
     /// The election of this leader took this long.
     pub(crate) fn allow_for_election(&mut self, state: &NodeState, took: Duration) {
-        let timeout = state.config.disk_stall_timeout;
+        let timeout = state.config.stall_timeout();
         let allowance = ELECTION_FACTOR * took;
         if allowance > timeout {
             self.stall_allowance.0 = allowance.min(timeout.saturating_mul(ALLOWANCE_FACTOR_MAX));
@@ -50,7 +50,7 @@ impl Leader {
         }
 
         *allowance = (ALLOWANCE_FACTOR_MAX * state.disk_waits()).min(*allowance);
-        if *allowance <= state.config.disk_stall_timeout {
+        if *allowance <= state.config.stall_timeout() {
             *allowance = Duration::ZERO;
         }
     }

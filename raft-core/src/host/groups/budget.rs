@@ -244,7 +244,7 @@ impl<D: Driver> Groups<D> {
     /// The time at which the disk counts as stalled. That holds for idle groups too, so that none of them leads from here.
     pub(super) fn stall_deadline(&self) -> Option<Timestamp> {
         let waits = self.sums.writing > 0 && !self.disk.is_stalled;
-        waits.then(|| self.disk.progressed + self.settings.config.disk_stall_timeout)
+        waits.then(|| self.disk.progressed + self.settings.config.stall_timeout())
     }
 
     pub(super) fn watch_disk(&mut self) {
