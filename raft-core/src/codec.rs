@@ -23,16 +23,17 @@ pub const CONTROL_BYTES_MAX: usize = 1 << 20;
 pub(crate) const LARGE_BYTES_MAX: usize = 1 << 30;
 
 /// The reason why a value could not be encoded or decoded.
+// `r#source` keeps the errors of bincode out of the chain of causes, because they print as their `Debug` form.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CodecError {
     /// The bytes are not such a value, or claim more than [`CONTROL_BYTES_MAX`].
-    #[error("malformed {what}: {source}")]
+    #[error("malformed {what}: {}", describe_decoding(.r#source))]
     Malformed {
         /// The expected value.
         what: &'static str,
         /// The error of bincode.
-        source: Box<bincode::error::DecodeError>,
+        r#source: Box<bincode::error::DecodeError>,
     },
     /// There are more bytes after the value.
     #[error("malformed {what}: {left} bytes follow its end")]
@@ -43,12 +44,12 @@ pub enum CodecError {
         left: usize,
     },
     /// The value is larger than [`CONTROL_BYTES_MAX`] or cannot be represented.
-    #[error("cannot encode {what}: {source}")]
+    #[error("cannot encode {what}: {}", describe_encoding(.r#source))]
     Unencodable {
         /// The value.
         what: &'static str,
         /// The error of bincode.
-        source: Box<bincode::error::EncodeError>,
+        r#source: Box<bincode::error::EncodeError>,
     },
     /// A typed command was encoded, and cannot be decoded again, so it was not proposed.
     #[error(
@@ -76,6 +77,36 @@ const SKIPPED: &str =
     "move each variant that has serde's `skip` or `skip_deserializing` to the end of its enum";
 const UNSUPPORTED: &str = "its type needs a self-describing format, which the codec is not. Wrap each part that has a \
     `serde_json::Value`, or serde's `skip_serializing_if`, `flatten`, `untagged` or `tag`, in `raft_service::ByName`";
+
+fn describe_decoding(error: &bincode::error::DecodeError) -> String {
+    use bincode::error::DecodeError;
+
+    match error {
+        DecodeError::OtherString(text) => text.clone(),
+        DecodeError::Other(text) => (*text).to_owned(),
+        DecodeError::UnexpectedEnd { .. } => "it ends too early".to_owned(),
+        DecodeError::LimitExceeded => "a length in it exceeds the limit".to_owned(),
+        DecodeError::UnexpectedVariant {
+            type_name, found, ..
+        } => format!("{type_name} has no variant {found}"),
+        DecodeError::InvalidBooleanValue(byte) => format!("{byte} is not a bool"),
+        DecodeError::Utf8 { .. } | DecodeError::InvalidCharEncoding(_) => {
+            "its text is not UTF-8".to_owned()
+        }
+        DecodeError::Serde(_) => "the encoding has no names or types".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+fn describe_encoding(error: &bincode::error::EncodeError) -> String {
+    use bincode::error::EncodeError;
+
+    match error {
+        EncodeError::OtherString(text) => text.clone(),
+        EncodeError::Other(text) => (*text).to_owned(),
+        other => other.to_string(),
+    }
+}
 
 thread_local! {
     static IS_DECODING_RESPONSE: Cell<bool> = const { Cell::new(false) };
@@ -318,6 +349,29 @@ const UNLIMITED: Configuration<LittleEndian, Fixint> =
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn errors_are_plain_text_without_a_cause_of_bincode() {
+        use std::error::Error as _;
+
+        for (error, text) in [
+            (
+                encode_within("sum", &1_u64, 1).unwrap_err(),
+                "cannot encode sum: it takes 8 bytes, and the limit is 1",
+            ),
+            (
+                decode::<u64>("sum", &[1]).unwrap_err(),
+                "malformed sum: it ends too early",
+            ),
+            (
+                decode::<std::num::NonZeroU8>("sum", &[0]).unwrap_err(),
+                "malformed sum: invalid value: integer `0`, expected a nonzero u8",
+            ),
+        ] {
+            assert_eq!(error.to_string(), text);
+            assert!(error.source().is_none());
+        }
+    }
 
     #[test]
     fn a_length_that_lies_is_an_error_and_not_an_allocation() {

@@ -4,10 +4,6 @@
 pub(crate) const ON_A_HOST: &str =
     "Never do that on a host, whose directory has other groups too: use `raftctl discard-group`";
 
-/// Follows the news that no leader is known. The released errors have no field for the reason, and callers retry on them until an
-/// operator has bootstrapped the group.
-pub const UNTIL_FOUND: &str = " (the sole voter of a new group leads only after `found`)";
-
 /// Follows the description of a corrupt store.
 pub(crate) const KEEP_DIRECTORY: &str = "; keep the directory for inspection";
 

@@ -206,6 +206,7 @@ impl Replica {
         let retry = Retry::within(self.timeout);
         let deadline = Instant::now() + self.timeout;
         let mut outcome = Outcome::NeverApplied;
+        let mut earlier = None;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let cause = match node.propose(command.clone(), left).await {
@@ -216,8 +217,10 @@ impl Replica {
                 outcome = Outcome::Unknown;
             }
             if !cause.is_retryable() || node.is_gone() || !retry.pause().await {
+                let cause = cause.after(earlier);
                 return Err(SessionError::Unanswered { outcome, cause });
             }
+            earlier = Some(cause);
         }
     }
 
@@ -383,7 +386,7 @@ impl Proposer for Local {
         };
 
         let proposed = self.node.propose_with(command, options).await;
-        if let Err(ProposeError::TooNew { .. } | ProposeError::NewVariant { .. }) = proposed {
+        if proposed.as_ref().is_err_and(ProposeError::is_held_back) {
             // Fails outside of `unless_too_new`.
             let _ = IS_TOO_NEW.try_with(|is| is.set(true));
         }
@@ -393,7 +396,7 @@ impl Proposer for Local {
     fn is_gone(&self) -> bool {
         // A session retries until its proposer is gone, so this is how it learns what the client prefers.
         let is_unwanted = Retry::within(Retry::TIMEOUT).left().is_zero();
-        let now = *self.node.watch().borrow();
+        let now = self.node.leadership();
         let is_deposed = self
             .term
             .is_some_and(|term| now.term != term || now.role != RoleName::Leader);

@@ -8,7 +8,7 @@ use raft_admin::server::Problem;
 use raft_core::internal::program::HookSlot;
 use raft_core::internal::stamps::{Stamper, stamper_of};
 use raft_core::node::{Node, Outcome, ProposeError};
-use raft_core::sessions::{NamedLimits, SessionError};
+use raft_core::sessions::{NamedLimits, Proposer as _, SessionError};
 use tokio::time::timeout;
 
 use crate::replica::{Replica, unless_too_new};
@@ -59,15 +59,19 @@ impl Submission {
         }
         executed.map_err(|error| Failed {
             needs_fallback: self.has_fallback && needs_fallback(&error, has_sessions),
-            is_lasting: matches!(
-                error,
-                SessionError::Unanswered {
-                    cause: ProposeError::Unprepared { .. },
-                    ..
-                }
-            ),
+            is_lasting: self.is_lasting(&error, &replica),
             problem: problem_of(error),
         })
+    }
+
+    fn is_lasting(&self, error: &SessionError, replica: &Replica) -> bool {
+        let SessionError::Unanswered { cause, .. } = error else {
+            return false;
+        };
+
+        // The replica has then retried for the whole timeout, and a further attempt would only report the deadline.
+        let has_waited = !self.has_fallback && !replica.node().is_gone();
+        matches!(cause, ProposeError::Unprepared { .. }) || (cause.is_held_back() && has_waited)
     }
 
     /// Whether a second attempt is harmless after one with an unknown outcome.
@@ -142,10 +146,9 @@ fn needs_fallback(error: &SessionError, has_sessions: bool) -> bool {
     match error {
         // This may be the retry of a request that was applied in its earlier form.
         SessionError::NameReused => true,
-        SessionError::Unanswered {
-            outcome,
-            cause: ProposeError::TooNew { .. } | ProposeError::NewVariant { .. },
-        } => *outcome == Outcome::NeverApplied || !has_sessions,
+        SessionError::Unanswered { outcome, cause } if cause.is_held_back() => {
+            *outcome == Outcome::NeverApplied || !has_sessions
+        }
         _ => false,
     }
 }

@@ -347,6 +347,10 @@ fn check_loopback(proof: &Proof) -> Result<(), Problem> {
         (true, _) if proof.is_proxied => "a request through a proxy needs a token or a certificate",
         (true, true) => return Ok(()),
         (true, false) => "without a token or a certificate, use the address 127.0.0.1 in the URL",
+        (false, _) if proof.from.is_none() => {
+            "the HTTP server does not pass on the client's address: serve the routes with Embedded::http_server, or \
+             with axum's into_make_service_with_connect_info::<SocketAddr>()"
+        }
         (false, _) => "without authentication, this API accepts only requests from its own machine",
     };
     Err(Problem::new(StatusCode::FORBIDDEN, "not_local", &text))

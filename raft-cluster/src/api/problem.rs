@@ -10,7 +10,6 @@ use axum::response::{IntoResponse, Response};
 use raft_core::consensus::{ChangeRefusal, TransferError};
 use raft_core::host::{DestroyedGroup, GroupError};
 use raft_core::id::NodeId;
-use raft_core::internal::cluster::UNTIL_FOUND;
 use raft_core::node::{
     ChangeMembershipError, FoundError, Outcome, ProposeError, ReadError, RestoreError,
     SetConfigError, SnapshotError, StopReason, TransferLeadershipError,
@@ -45,12 +44,9 @@ pub struct Problem {
 impl Problem {
     /// A problem of a service's own API. `message` should name the remedy.
     pub fn new(status: StatusCode, code: &str, message: &dyn Display) -> Self {
-        // In an outage that hint would mislead. A service has its status and its readiness, which name the actual obstacle.
-        let message = message.to_string().replace(UNTIL_FOUND, "");
-
         Self {
             code: code.to_owned(),
-            message,
+            message: message.to_string(),
             leader: None,
             status: status.as_u16(),
         }

@@ -19,7 +19,6 @@ pub use crate::machine_error::corrupt_paths;
 pub use crate::node::builds::ledger::{BuildLedger, UnreadableLedger};
 pub use crate::node::requests::loss_hook::{LOSS_HOOK_WITHIN, LossHook, StateLoss};
 pub use crate::node::startup::state_repair::{BadState, REPAIRS_MAX, StateRepair};
-pub use crate::remedy::UNTIL_FOUND;
 
 /// Whether a log that ends with `last` is at least as up-to-date as one that ends with `other`, as a voter judges it.
 pub fn is_as_recent(last: LogId, other: LogId) -> bool {

@@ -11,7 +11,7 @@ use crate::config::ConfigError;
 use crate::consensus::{ChangeRefusal, Fault, RecoveryError, Refusal, TransferError};
 use crate::hard_state::Identity;
 use crate::id::{LogId, LogIndex, NodeId, Term};
-use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST, UNTIL_FOUND};
+use crate::remedy::{KEEP_DIRECTORY, ON_A_HOST};
 use crate::state_machine::StateMachineError;
 use crate::store::StoreError;
 
@@ -26,7 +26,7 @@ pub enum StopReason {
     /// Continuing would have lost data.
     #[error("the node stopped to protect its data: {0}")]
     Fault(Fault),
-    /// A store failed. Whether the failed operation took effect is unknown (rule 4).
+    /// A store failed. Whether the failed operation took effect is unknown ([rule 4](crate::manual::rules)).
     #[error("the node stopped because its store failed: {0}")]
     Store(Arc<StoreError>),
     /// The state machine failed or panicked.
@@ -89,7 +89,7 @@ pub enum FoundError {
     InvalidMembership(String),
 }
 
-/// Whether a failed write may still take effect (rule 6).
+/// Whether a failed write may still take effect ([rule 6](crate::manual::rules)).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The command is in no log and never will be. It is safe to propose it again.
@@ -103,7 +103,8 @@ pub enum Outcome {
 #[non_exhaustive]
 #[doc(alias = "ClientWriteError")]
 pub enum ProposeError {
-    /// Another node leads, or none does. Propose the command there, or here again later.
+    /// Another node leads, or none does. Propose the command there, or here again later. The sole voter of a new group leads
+    /// only after [`Node::found`](crate::Node::found).
     #[error("this node is not the leader{}", hint(.leader))]
     #[doc(alias("ErrNotLeader", "ForwardToLeader"))]
     NotLeader {
@@ -670,6 +671,22 @@ impl ProposeError {
         )
     }
 
+    /// Whether the command waits for the upgrade of a member.
+    #[doc(hidden)]
+    pub fn is_held_back(&self) -> bool {
+        matches!(self, Self::TooNew { .. } | Self::NewVariant { .. })
+    }
+
+    /// The cause to report for this attempt and the `earlier` one. The last attempt may have had no time to learn the cause again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after(self, earlier: Option<Self>) -> Self {
+        let is_cut_short = matches!(self, Self::TimedOut { appended: None });
+        earlier
+            .filter(|earlier| is_cut_short && earlier.is_held_back())
+            .unwrap_or(self)
+    }
+
     pub(crate) fn refused(reason: &Refusal) -> Self {
         match *reason {
             Refusal::NotLeader(leader) => Self::NotLeader { leader },
@@ -720,7 +737,7 @@ impl RestoreError {
 fn hint(leader: &Option<NodeId>) -> String {
     match leader {
         Some(leader) => format!("; try node {leader}"),
-        None => format!("; no leader is known{UNTIL_FOUND}"),
+        None => "; no leader is known".to_owned(),
     }
 }
 

@@ -42,7 +42,7 @@ use crate::transport::Transport;
 /// last handle is dropped. A replica in a [`Host`](crate::host::Host) also runs without handles of its own.
 ///
 /// Every method may be called on any thread and any executor. Every future resolves: with a result, with an
-/// error that says whether anything may have changed, or with the reason why the node stopped (rule 6).
+/// error that says whether anything may have changed, or with the reason why the node stopped ([rule 6](crate::manual::rules)).
 #[derive(Clone)]
 #[doc(alias("NodeHost", "server", "replica"))]
 pub struct Node {
@@ -264,8 +264,16 @@ impl Node {
         self.shared.loan.stored_bytes()
     }
 
-    /// Role, term and known leader, as a value that changes. Reading it is cheap, and does not involve the
-    /// event loop.
+    /// The current role, term and known leader. Reading them is cheap, and does not involve the event loop.
+    pub fn leadership(&self) -> Leadership {
+        self.shared.leadership.get()
+    }
+
+    /// The [leadership](Node::leadership), as a value whose changes you can await.
+    ///
+    /// **Copy the value out at once,** as in `let now = *watch.wait_for(..).await?;`. The `Ref` that `borrow` and `wait_for` return
+    /// holds Tokio's lock of the channel. While you keep one, the next change blocks the event loop, with all groups of its host,
+    /// and [`Node::shutdown`] does not return. [`Node::leadership`] and [`Node::wait_for`] hold no lock.
     ///
     /// A node that stops, for whatever reason, publishes a last value before [`Node::stopped`] resolves: it
     /// is a follower and knows no leader. Then the channel closes.

@@ -197,6 +197,7 @@ pub(super) async fn ask<P: Proposer>(
     let mut pause = PAUSE_MIN;
     let mut limit = room.map_or(0, Room::first_limit);
     let mut is_raised = false;
+    let mut earlier = None;
     // The first attempt need not read the clock again.
     let mut at_first = Some(within);
 
@@ -233,10 +234,18 @@ pub(super) async fn ask<P: Proposer>(
             outcome = Outcome::Unknown;
         }
         let is_over = proposer.is_gone() || !cause.is_retryable();
-        if is_over || Instant::now() + pause >= deadline {
+        // A forwarded attempt that the deadline cuts short would make the outcome unknown.
+        let needed = if cause.is_held_back() {
+            2 * pause
+        } else {
+            pause
+        };
+        if is_over || Instant::now() + needed >= deadline {
+            let cause = cause.after(earlier);
             return Err(SessionError::Unanswered { outcome, cause });
         }
 
+        earlier = Some(cause);
         tokio::time::sleep(pause).await;
         pause = (2 * pause).min(PAUSE_MAX);
     }

@@ -87,7 +87,10 @@ async fn a_bootstrap_is_checked_and_durable_and_leaves_no_read_waiting() {
     cluster.join(1).await;
     let early = fails(cluster.node(1).propose("early")).await;
     assert_matches!(early, ProposeError::NotLeader { leader: None });
-    assert!(early.to_string().contains("only after `found`"), "{early}");
+    assert!(!early.to_string().contains("found"), "{early}");
+    let status = succeeds(cluster.node(1).wait_for(|now| now.raft.obstacle.is_some())).await;
+    let obstacle = status.raft.obstacle.unwrap().to_string();
+    assert!(obstacle.contains("Node::found"), "{obstacle}");
     succeeds(cluster.node(1).found()).await;
     cluster.write(1, 0..1).await;
 }
