@@ -54,7 +54,7 @@ use crate::message::Message;
 /// empty address is reached if it has connected to this node.
 ///
 /// **Lanes.** Messages whose body [is control](crate::message::Body::is_control) never queue behind
-/// entries, and neither kind queues behind a snapshot (rule 7).
+/// entries, and neither kind queues behind a snapshot ([rule 7](crate::manual::rules)).
 #[doc(alias("RaftNetwork", "RaftNetworkFactory"))]
 pub trait Transport: Send + Sync + 'static {
     /// Begins to listen, and to deliver into `inbox`.
@@ -155,5 +155,69 @@ pub trait Transport: Send + Sync + 'static {
     /// connections.
     fn connections(&self) -> Option<u64> {
         None
+    }
+}
+
+/// For a transport that is chosen at run time.
+#[warn(clippy::missing_trait_methods)]
+impl Transport for Box<dyn Transport> {
+    fn start(&self, local: Identity, inbox: Inbox) -> io::Result<()> {
+        (**self).start(local, inbox)
+    }
+
+    fn start_host(&self, local: HostIdentity, inbox: Inbox) -> io::Result<()> {
+        (**self).start_host(local, inbox)
+    }
+
+    fn send_envelope(&self, to: &Peer, envelope: Envelope) {
+        (**self).send_envelope(to, envelope);
+    }
+
+    fn send(&self, to: &Peer, message: Message) {
+        (**self).send(to, message);
+    }
+
+    fn connect(&self, to: &Peer) {
+        (**self).connect(to);
+    }
+
+    fn set_members(&self, members: &[Peer]) {
+        (**self).set_members(members);
+    }
+
+    fn set_fallback_addresses(&self, configured: &[Peer]) {
+        (**self).set_fallback_addresses(configured);
+    }
+
+    fn address_form(&self) -> AddressForm {
+        (**self).address_form()
+    }
+
+    fn send_snapshot(&self, to: &Peer, snapshot: OutboundSnapshot) {
+        (**self).send_snapshot(to, snapshot);
+    }
+
+    fn set_snapshot_rate(&self, bytes_per_second: Option<u64>) {
+        (**self).set_snapshot_rate(bytes_per_second);
+    }
+
+    fn stop(&self) {
+        (**self).stop();
+    }
+
+    fn message_bytes_max(&self) -> Option<usize> {
+        (**self).message_bytes_max()
+    }
+
+    fn local_address(&self) -> Option<String> {
+        (**self).local_address()
+    }
+
+    fn stated_address(&self) -> Option<String> {
+        (**self).stated_address()
+    }
+
+    fn connections(&self) -> Option<u64> {
+        (**self).connections()
     }
 }

@@ -61,7 +61,7 @@ pub trait HostStore: Send + 'static {
     /// Makes every earlier `put`, `erase` and staged write durable. Readers see the staged entries from then on.
     ///
     /// # Errors
-    /// [`StoreError::Io`]. A failed commit is never repeated (rule 4).
+    /// [`StoreError::Io`]. A failed commit is never repeated ([rule 4](crate::manual::rules)).
     #[doc(alias = "fsync")]
     fn commit(&mut self) -> Result<(), StoreError>;
 
@@ -112,6 +112,54 @@ pub trait HostStore: Send + 'static {
     /// them on its event loop.
     fn may_block(&self) -> bool {
         true
+    }
+}
+
+/// For a store that is chosen at run time.
+#[warn(clippy::missing_trait_methods)]
+impl HostStore for Box<dyn HostStore> {
+    fn catalog(&self) -> Result<Vec<(GroupId, Bytes)>, StoreError> {
+        (**self).catalog()
+    }
+
+    fn put(&mut self, group: GroupId, record: &[u8]) -> Result<(), StoreError> {
+        (**self).put(group, record)
+    }
+
+    fn open(&mut self, group: GroupId) -> Result<Stores, StoreError> {
+        (**self).open(group)
+    }
+
+    fn erase(&mut self, group: GroupId) -> Result<(), StoreError> {
+        (**self).erase(group)
+    }
+
+    fn commit(&mut self) -> Result<(), StoreError> {
+        (**self).commit()
+    }
+
+    fn oldest_groups(&mut self, log_bytes_max: u64) -> Vec<GroupId> {
+        (**self).oldest_groups(log_bytes_max)
+    }
+
+    fn reclaim(&mut self, space: SpaceUse) -> Result<bool, StoreError> {
+        (**self).reclaim(space)
+    }
+
+    fn may_repair(&self) -> bool {
+        (**self).may_repair()
+    }
+
+    fn directory(&self) -> Option<PathBuf> {
+        (**self).directory()
+    }
+
+    fn space_meter(&self) -> Option<SpaceMeter> {
+        (**self).space_meter()
+    }
+
+    fn may_block(&self) -> bool {
+        (**self).may_block()
     }
 }
 
