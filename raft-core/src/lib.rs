@@ -68,6 +68,7 @@
 //! | to | use |
 //! |---|---|
 //! | write a state machine | [`TypedStateMachine`] for Rust values, [`DurableStateMachine`] for a database, [`StateMachine`] for bytes |
+//! | await in a state machine | [`AsyncStateMachine`], [`AsyncDurableStateMachine`] |
 //! | keep a large state on disk | [`SnapshotView::placeholder`], [`checkpoint`] |
 //! | start and tune a node | [`NodeBuilder`], [`Config`] |
 //! | write | [`Node::propose`]; after an error, [`Outcome`] says whether a retry is safe |
@@ -150,5 +151,6 @@ pub use state_machine::{Committed, SnapshotView, StateMachine, StateMachineError
 pub use store::{StoreError, Stores};
 pub use transport::Transport;
 pub use typed::{
-    DurableStateMachine, EntryMeta, TypedAdapter, TypedError, TypedNode, TypedStateMachine,
+    Async, AsyncDurableStateMachine, AsyncStateMachine, DurableStateMachine, EntryMeta,
+    TypedAdapter, TypedError, TypedNode, TypedStateMachine,
 };

@@ -5,6 +5,7 @@
 //! | a service with its state in memory; begin here | `Replicated`, of the crate `raft-service` |
 //! | a state in memory, with a snapshot format of your own | [`TypedStateMachine`](crate::typed::TypedStateMachine) |
 //! | a state in a database | [`DurableStateMachine`](crate::typed::DurableStateMachine) |
+//! | either of these two, with `async fn` | [`AsyncStateMachine`](crate::AsyncStateMachine), [`AsyncDurableStateMachine`](crate::AsyncDurableStateMachine) |
 //! | commands as bytes, or a wrapper around a machine | [`StateMachine`] |
 //! | commands as bytes, and sessions in a database | that, and [`DurableSessions`](crate::sessions::DurableSessions) |
 //!
@@ -207,58 +208,79 @@ pub trait StateMachine: Send + 'static {
     /// memory, the node applies commands on its event loop. This saves two hops between threads for each
     /// write.
     ///
-    /// # Async databases
-    ///
     /// While this returns true, which is the default, `apply`, `snapshot` and `restore` run outside of any async runtime. So they can
-    /// wait for the futures of an async client with `Handle::block_on`:
-    ///
-    /// ```
-    /// use std::io::Read;
-    /// use std::time::Duration;
-    ///
-    /// use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
-    /// # use raft_core::{Membership, MemoryStores, Network, TypedAdapter, TypedNode};
-    /// use tokio::runtime::Handle;
-    ///
-    /// struct Remote(Handle);
-    ///
-    /// impl TypedStateMachine for Remote {
-    ///     type Command = u64;
-    ///     type Response = u64;
-    ///
-    ///     fn apply(&mut self, _: EntryMeta, number: u64) -> u64 {
-    ///         self.0.block_on(async {
-    ///             tokio::time::sleep(Duration::from_millis(1)).await; // A call of the database.
-    ///             number
-    ///         })
-    ///     }
-    ///
-    ///     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-    ///         Ok(SnapshotView::of_bytes(self.0.block_on(async { "" })))
-    ///     }
-    ///
-    ///     fn restore(&mut self, _: &mut dyn Read) -> Result<(), StateMachineError> {
-    ///         self.0.block_on(async { Ok(()) })
-    ///     }
-    /// }
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// #     let machine = TypedAdapter(Remote(Handle::current()));
-    /// #     let node = TypedNode::builder(1, MemoryStores::new().open(), Network::new().transport(1), machine)
-    /// #         .initial_membership(Membership::of_voters([(1, "here")])?)
-    /// #         .start()
-    /// #         .await?;
-    /// #     node.found().await?;
-    /// #     assert_eq!(node.propose(&7).await?.1, 7);
-    /// #     Ok(node.shutdown().await?)
-    /// # }
-    /// ```
-    ///
-    /// Use a multi-thread runtime, and shut the node down before the runtime. Never wait for the node itself, as with `propose` or
-    /// `read_barrier`, because the node waits for the machine. A lone node opens its database and reads its records within an async
-    /// task, so wrap `block_on` in `tokio::task::block_in_place` there.
+    /// wait for a future with [`block_on`](crate::typed::block_on), as [`Async`](crate::Async) does. Never wait for the node
+    /// itself, as with `propose` or `read_barrier`, because the node waits for the machine.
     fn may_block(&self) -> bool {
         true
+    }
+}
+
+/// For a machine that is chosen at run time.
+#[warn(clippy::missing_trait_methods)]
+impl StateMachine for Box<dyn StateMachine> {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        (**self).apply(batch)
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        (**self).snapshot()
+    }
+
+    fn snapshot_for_purge(&mut self) -> Result<SnapshotView, StateMachineError> {
+        (**self).snapshot_for_purge()
+    }
+
+    fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
+        (**self).digest_view()
+    }
+
+    fn state_directory(&self) -> Option<StateDirectory> {
+        (**self).state_directory()
+    }
+
+    fn restore(
+        &mut self,
+        meta: &SnapshotMeta,
+        from: &mut dyn Read,
+    ) -> Result<(), StateMachineError> {
+        (**self).restore(meta, from)
+    }
+
+    fn backup_kind(&self) -> String {
+        (**self).backup_kind()
+    }
+
+    fn restore_check(&self) -> Option<RestoreCheck> {
+        (**self).restore_check()
+    }
+
+    fn command_versions(&self) -> CommandVersions {
+        (**self).command_versions()
+    }
+
+    fn upgrade_first_format(&self, command: Bytes) -> Bytes {
+        (**self).upgrade_first_format(command)
+    }
+
+    fn last_applied(&self) -> Option<LogId> {
+        (**self).last_applied()
+    }
+
+    fn advance_to(&mut self, through: LogId) -> Result<(), StateMachineError> {
+        (**self).advance_to(through)
+    }
+
+    fn membership_changed(&mut self, at: LogId, membership: &Membership) {
+        (**self).membership_changed(at, membership);
+    }
+
+    fn is_stand_in(&self) -> bool {
+        (**self).is_stand_in()
+    }
+
+    fn may_block(&self) -> bool {
+        (**self).may_block()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The part of a service that its author writes.
 
 use std::fmt;
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
@@ -12,22 +13,26 @@ use raft_core::id::GroupId;
 use raft_core::internal::cluster::BadState;
 use raft_core::node::ReadError;
 use raft_core::sessions::Sessions;
+use tokio::task::spawn_blocking;
 
+use crate::boxed::Boxed;
 use crate::config::ServiceConfig;
-use crate::group::{Group, Link};
+use crate::group::{Group, Link, Machines};
 use crate::replica::Replica;
 
 /// A state machine and the HTTP routes that use it, for one run of a node. See
 /// [`Service::open`](crate::Service::open).
 pub struct App {
-    pub(crate) machine: Box<dyn StateMachine>,
+    pub(crate) machine: PendingMachine,
     pub(crate) link: Option<Arc<Link>>,
     pub(crate) routes: Box<dyn FnOnce(Replica) -> Router + Send>,
 }
 
+type PendingMachine = Boxed<'static, Result<Box<dyn StateMachine>, Failure>>;
+
 impl App {
     /// The application of [`Service::one_group`](crate::Service::one_group), for a service with settings of its own. Opens the
-    /// state machine, and may block.
+    /// state machine, and may block. The service opens an async machine afterwards.
     ///
     /// # Errors
     /// [`Failure`] if the machine cannot be opened, or if `group` is from [`Group::of_node`] or from [`Groups`](crate::Groups).
@@ -40,9 +45,14 @@ impl App {
             Failure::new("this Group belongs to a different node or host: make one with Group::in_memory, Group::of_machine or Group::on_disk")
         })?;
         let machines = link.machines(&config.raft.directory);
-        let machine = machines.open(&GroupInfo::new(GroupId::default(), ""));
+        let machine = if machines.are_async() {
+            open_on_thread(machines.clone())
+        } else {
+            opened(open(&machines)?)
+        };
+
         Ok(Self {
-            machine: machine.or_fail(|| "cannot open the state machine".into())?,
+            machine,
             link: Some(Arc::clone(&link)),
             routes: Box::new(move |replica| {
                 link.set_node(replica, &machines);
@@ -61,7 +71,7 @@ impl App {
     ) -> Self {
         Self {
             link: None,
-            machine: Box::new(machine),
+            machine: opened(Box::new(machine)),
             routes: Box::new(routes),
         }
     }
@@ -70,7 +80,7 @@ impl App {
     pub(crate) fn stand_in(fault: BadState) -> Self {
         let reject = async || Problem::from(ReadError::Repairing);
         Self {
-            machine: Box::new(fault.stand_in()),
+            machine: opened(Box::new(fault.stand_in())),
             link: None,
             routes: Box::new(move |_| Router::new().fallback(reject)),
         }
@@ -82,3 +92,24 @@ impl fmt::Debug for App {
         f.debug_struct("App").finish_non_exhaustive()
     }
 }
+
+fn open(machines: &Machines) -> Result<Box<dyn StateMachine>, Failure> {
+    machines
+        .open(&GroupInfo::new(GroupId::default(), ""))
+        .or_fail(|| NOT_OPENED.into())
+}
+
+/// The service's task may have the only thread of the runtime that the machine awaits.
+fn open_on_thread(machines: Machines) -> PendingMachine {
+    Box::pin(async move {
+        spawn_blocking(move || open(&machines))
+            .await
+            .or_fail(|| NOT_OPENED.into())?
+    })
+}
+
+fn opened(machine: Box<dyn StateMachine>) -> PendingMachine {
+    Box::pin(ready(Ok(machine)))
+}
+
+const NOT_OPENED: &str = "cannot open the state machine";

@@ -53,6 +53,7 @@
 //! | use JSON values, tagged enums or later optional fields in a command | [`ByName`] |
 //! | keep the state in a database | [`Group::on_disk`], or the crate `raft-sqlite` |
 //! | write the snapshots of a state in memory yourself | [`Group::of_machine`] |
+//! | await in the state machine | [`Group::of_async_machine`], [`Group::on_disk_async`] |
 //! | have a group for each tenant or shard | [`Groups`] and [`Service::many_groups`] |
 //! | run a task only on the leader | [`Group::while_leader`] |
 //! | follow the applied commands | [`Group::subscribe`] |
@@ -129,8 +130,11 @@ pub use server::Embedded;
 pub use service::Service;
 pub use shape::Shape;
 
+pub use raft_admin::Raftctl;
 pub use raft_admin::failure::{Failure, OrFail};
 pub use raft_admin::server::{Access, AdminOptions, Problem, Right};
+pub use raft_admin::signals::stop_signal;
 pub use raft_core::host::GroupInfo;
 pub use raft_core::id::{GroupId, LogIndex};
+pub use raft_core::time::ClusterTime;
 pub use raft_core::{EntryMeta, Outcome, ReadMode};

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::node::TypedCommands;
-use super::panic::naming_command;
+use super::panic::{naming_async_command, naming_command};
 use super::records::{Records, StoredKeys};
 use super::response::encode_response;
 use super::{EntryMeta, command_versions, decode_committed};
@@ -225,6 +225,22 @@ impl<M: DurableStateMachine> Batch<'_, M> {
         Ok((self.finish)(responses)?)
     }
 
+    /// As [`Batch::run`], with an async closure. Each command is complete before the next one begins.
+    ///
+    /// # Errors
+    /// As [`Batch::run`].
+    pub async fn run_async(
+        self,
+        mut apply: impl AsyncFnMut(EntryMeta, M::Command) -> Result<M::Response, DurableError>,
+    ) -> Result<Records, DurableError> {
+        let mut responses = Vec::with_capacity(self.commands.len());
+        for ((at, command), entry) in self.commands.into_iter().zip(self.entries) {
+            let response = naming_async_command::<M::Command, _>(entry, apply(at, command)).await?;
+            responses.push(encode_response(entry.id, &response));
+        }
+        Ok((self.finish)(responses)?)
+    }
+
     /// Whether the batch has no commands, and so changes only records.
     pub fn is_empty(&self) -> bool {
         self.commands.is_empty()
@@ -245,6 +261,13 @@ impl<M: DurableStateMachine> Durable<M> {
     /// [`StateMachineError`] if the records cannot be read, are corrupt, or are not those of one transaction.
     pub fn open(machine: M) -> Result<Sessions<Self>, StateMachineError> {
         let records = machine.records().map_err(StateMachineError::new)?;
+        Self::with_records(machine, records)
+    }
+
+    pub(super) fn with_records(
+        machine: M,
+        records: Vec<(u64, Vec<u8>)>,
+    ) -> Result<Sessions<Self>, StateMachineError> {
         let (stored, applied, sessions) = StoredKeys::read(records)?;
         let durable = Self {
             machine,

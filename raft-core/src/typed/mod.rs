@@ -2,7 +2,7 @@
 //!
 //! A [`TypedStateMachine`] applies its own command type; [`TypedAdapter`] makes it a [`StateMachine`], and
 //! [`TypedNode`] proposes to it. A machine that keeps its state on disk implements [`DurableStateMachine`]
-//! instead.
+//! instead. [`AsyncStateMachine`] and [`AsyncDurableStateMachine`] are their forms with `async fn`.
 //!
 //! Both sides encode with [`crate::codec`], which is compact and not self-describing. So a command or a
 //! response cannot contain a `serde_json::Value`, or use serde's `skip_serializing_if`, `flatten`, `untagged`
@@ -69,6 +69,7 @@
 //! # }
 //! ```
 
+mod asynchronous;
 mod durable;
 mod host;
 pub(crate) mod node;
@@ -78,6 +79,7 @@ mod response;
 mod session;
 
 pub use crate::deprecated::typed::*;
+pub use asynchronous::{Async, AsyncBatch, AsyncDurableStateMachine, AsyncStateMachine, block_on};
 pub use durable::{Batch, Durable, DurableError, DurableStateMachine};
 pub use host::{TypedHost, TypedStateMachines};
 pub use node::{TypedCommands, TypedError, TypedNode};
@@ -119,7 +121,7 @@ pub trait TypedStateMachine: Send + 'static {
 
     /// The [version](TypedStateMachine::COMMAND_VERSION) from which an encoded command may exceed 1 MiB, up to
     /// [`entry_bytes_max`](crate::config::Config::entry_bytes_max). By default such a command is rejected,
-    /// because it would stop a member that was built with release `ffeac9a`.
+    /// because it would stop a member that was built with release 0.1.1.
     ///
     /// Use `Some(0)` for a new group. For a running one, increase the version and give the new one here. The
     /// leader then accepts large commands once every member knows that version.
@@ -180,6 +182,22 @@ pub trait TypedStateMachine: Send + 'static {
     fn may_block(&self) -> bool {
         true
     }
+
+    /// Only [`Async`] replaces this, to enter its runtime once for the batch.
+    #[doc(hidden)]
+    fn apply_encoded_batch(
+        &mut self,
+        batch: &[Committed],
+    ) -> Result<Vec<Bytes>, StateMachineError> {
+        let mut responses = Vec::with_capacity(batch.len());
+        for committed in batch {
+            let (at, command) = decode_committed(committed)?;
+            let response =
+                naming_command::<Self::Command, _>(committed, || self.apply(at, command));
+            responses.push(encode_response(committed.id, &response));
+        }
+        Ok(responses)
+    }
 }
 
 /// The entry of a command: the same on every replica.
@@ -205,13 +223,7 @@ pub struct TypedAdapter<M>(pub M);
 
 impl<M: TypedStateMachine> StateMachine for TypedAdapter<M> {
     fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
-        let mut responses = Vec::with_capacity(batch.len());
-        for committed in batch {
-            let (at, command) = decode_committed(committed)?;
-            let response = naming_command::<M::Command, _>(committed, || self.0.apply(at, command));
-            responses.push(encode_response(committed.id, &response));
-        }
-        Ok(responses)
+        self.0.apply_encoded_batch(batch)
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {

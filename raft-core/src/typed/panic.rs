@@ -1,6 +1,8 @@
 //! Adds the entry and the command's variant to the message of a panic in `apply` (rule 264).
 
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::pin;
 
 use serde::de::DeserializeOwned;
 use serde::ser::{self, Impossible, Serialize, Serializer};
@@ -23,6 +25,15 @@ pub(super) fn naming_command<C: Serialize + DeserializeOwned, T>(
         );
         resume_unwind(Box::new(message))
     })
+}
+
+/// As [`naming_command`], for a future.
+pub(super) async fn naming_async_command<C: Serialize + DeserializeOwned, T>(
+    committed: &Committed,
+    applying: impl Future<Output = T>,
+) -> T {
+    let mut applying = pin!(applying);
+    poll_fn(|context| naming_command::<C, _>(committed, || applying.as_mut().poll(context))).await
 }
 
 /// Decodes the command again, because `apply` has consumed it. Its values may be secret, and are left out.

@@ -3,6 +3,7 @@
 #![cfg(test)] // Tells Clippy that the helpers are test code too.
 
 mod agreement;
+mod async_runtime;
 #[path = "../../src/memory/fixtures.rs"]
 mod fixtures;
 mod fuzzing;

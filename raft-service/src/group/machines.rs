@@ -12,10 +12,12 @@ use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
 use raft_core::sessions::Sessions;
 use raft_core::store::{file_bytes, sync_directory};
-use raft_core::typed::{Durable, DurableError};
+use raft_core::typed::{Durable, DurableError, block_on};
 use raft_core::{
-    DurableStateMachine, StateMachine, StateMachineError, TypedAdapter, TypedStateMachine,
+    Async, AsyncDurableStateMachine, AsyncStateMachine, DurableStateMachine, StateMachine,
+    StateMachineError, TypedAdapter, TypedStateMachine,
 };
+use tokio::runtime::Handle;
 
 use crate::by_name::LostFields;
 use crate::replicated::{InMemory, Loading, Replicated, StateType, state_type_of};
@@ -31,6 +33,7 @@ pub struct Opening<'a> {
     has_fsynced: &'a AtomicBool,
     /// Whether this opening has created the directory.
     has_created: &'a AtomicBool,
+    runtime: Option<&'a Handle>,
 }
 
 /// The part of a state that reads use. [`TypedState`](super::TypedState) knows its type.
@@ -44,6 +47,8 @@ pub(super) struct Opener {
     is_custom: bool,
     /// Whether the machine continues from its own files after a restart.
     pub(super) is_on_disk: bool,
+    /// Whether opening blocks until the service's runtime has completed a future.
+    is_async: bool,
     pub(super) program: Program,
     pub(super) sampler: Arc<Sampler>,
     pub(super) lost_fields: LostFields,
@@ -62,6 +67,8 @@ struct Shared {
     opener: Opener,
     data_directory: PathBuf,
     has_fsynced: AtomicBool,
+    /// The runtime of the service.
+    runtime: Option<Handle>,
     views: Mutex<BTreeMap<GroupId, KeptView>>,
 }
 
@@ -113,6 +120,18 @@ impl Opening<'_> {
     #[doc(hidden)]
     pub fn states_directory(&self) -> PathBuf {
         self.data_directory.join(STATES)
+    }
+
+    fn block_on(
+        self,
+        open: impl Future<Output = Result<Opened, StateMachineError>>,
+    ) -> Result<Opened, StateMachineError> {
+        let runtime = self.runtime.ok_or_else(|| {
+            StateMachineError::new(
+                "an async state machine needs a runtime: make its App or HostApp within one",
+            )
+        })?;
+        block_on(runtime, open)?
     }
 }
 
@@ -170,11 +189,49 @@ impl Opener {
         }
     }
 
+    pub(super) fn of_async_machine<M: AsyncStateMachine, R: Send + Sync + 'static>(
+        open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        let open: Arc<Open> = Arc::new(move |opening| {
+            opening.block_on(async {
+                let (machine, reader) = open(opening).await.map_err(StateMachineError::new)?;
+                let machine = Sessions::new(TypedAdapter(Async::new(machine, &Handle::current())));
+                Ok::<Opened, _>((Box::new(machine), Arc::new(reader)))
+            })
+        });
+        let shape = Shape::of_program::<M::Command, M::Response>(&[]);
+
+        Self {
+            is_async: true,
+            ..Self::custom(open, shape, M::COMMAND_VERSION)
+        }
+    }
+
+    pub(super) fn on_disk_async<M: AsyncDurableStateMachine, R: Send + Sync + 'static>(
+        open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        let open: Arc<Open> = Arc::new(move |opening| {
+            opening.block_on(async {
+                let (machine, reader) = open(opening).await.map_err(StateMachineError::new)?;
+                let machine = Durable::open_async(machine).await?;
+                Ok::<Opened, _>((Box::new(machine), Arc::new(reader)))
+            })
+        });
+        let shape = Shape::of_program::<M::Command, M::Response>(&[]);
+
+        Self {
+            is_on_disk: true,
+            is_async: true,
+            ..Self::custom(open, shape, M::COMMAND_VERSION)
+        }
+    }
+
     fn custom(open: Arc<Open>, shape: Shape, command_version: u16) -> Self {
         Self {
             open,
             is_custom: true,
             is_on_disk: false,
+            is_async: false,
             sampler: Arc::new(Sampler::new(shape.clone())),
             lost_fields: LostFields::default(),
             program: Program::new(shape, Some(command_version)),
@@ -187,12 +244,18 @@ impl Opener {
             opener: self.clone(),
             data_directory: data_directory.to_owned(),
             has_fsynced: AtomicBool::new(false),
+            runtime: Handle::try_current().ok(),
             views: Mutex::default(),
         }))
     }
 }
 
 impl Machines {
+    /// Whether a machine must be opened outside of any async task.
+    pub(crate) fn are_async(&self) -> bool {
+        self.0.opener.is_async
+    }
+
     /// The view of the machine that was opened last for a group.
     pub(crate) fn view(&self, group: GroupId) -> Option<View> {
         match self.views().get(&group)? {
@@ -229,6 +292,7 @@ impl StateMachines for Machines {
             data_directory,
             has_fsynced: &self.0.has_fsynced,
             has_created: &has_created,
+            runtime: self.0.runtime.as_ref(),
         };
 
         let (machine, view) = (opener.open)(opening).inspect_err(|_| {

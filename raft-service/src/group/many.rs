@@ -11,7 +11,10 @@ use raft_admin::http::Retry;
 use raft_admin::server::Problem;
 use raft_core::host::{GroupInfo, Host};
 use raft_core::id::GroupId;
-use raft_core::typed::{DurableError, DurableStateMachine, TypedStateMachine};
+use raft_core::typed::{
+    Async, AsyncDurableStateMachine, AsyncStateMachine, DurableError, DurableStateMachine,
+    TypedStateMachine,
+};
 
 use super::engine::Engine;
 use super::link::Link;
@@ -64,6 +67,24 @@ impl<M: DurableStateMachine, R: Send + Sync + 'static> Groups<OnDisk<M, R>> {
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
         Self::opened_by(Opener::on_disk(open))
+    }
+}
+
+impl<M: AsyncStateMachine, R: Send + Sync + 'static> Groups<Machine<Async<M>, R>> {
+    /// Groups with an [`AsyncStateMachine`] each. See [`Group::of_async_machine`].
+    pub fn of_async_machine(
+        open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_async_machine(open))
+    }
+}
+
+impl<M: AsyncDurableStateMachine, R: Send + Sync + 'static> Groups<OnDisk<Async<M>, R>> {
+    /// Groups with an [`AsyncDurableStateMachine`] each. See [`Group::on_disk_async`].
+    pub fn on_disk_async(
+        open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::on_disk_async(open))
     }
 }
 

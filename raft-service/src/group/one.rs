@@ -11,7 +11,10 @@ use raft_admin::server::Problem;
 use raft_core::id::{GroupId, LogIndex, Term};
 use raft_core::node::{Node, ReadMode, ReadPoint};
 use raft_core::sessions::NamedLimits;
-use raft_core::typed::{DurableError, DurableStateMachine, TypedStateMachine};
+use raft_core::typed::{
+    Async, AsyncDurableStateMachine, AsyncStateMachine, DurableError, DurableStateMachine,
+    TypedStateMachine,
+};
 
 use super::engine::Engine;
 use super::key::IdempotencyKey;
@@ -87,9 +90,8 @@ impl<M: TypedStateMachine, R: Send + Sync + 'static> Group<Machine<M, R>> {
     /// use std::sync::{Arc, RwLock};
     /// use std::time::Duration;
     ///
-    /// use raft_core::time::ClusterTime;
     /// use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
-    /// use raft_service::Group;
+    /// use raft_service::{ClusterTime, Group};
     ///
     /// /// The end of the lease on each lock.
     /// type Ends = BTreeMap<String, ClusterTime>;
@@ -149,6 +151,27 @@ impl<M: DurableStateMachine, R: Send + Sync + 'static> Group<OnDisk<M, R>> {
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
         Self::opened_by(Opener::on_disk(open))
+    }
+}
+
+impl<M: AsyncStateMachine, R: Send + Sync + 'static> Group<Machine<Async<M>, R>> {
+    /// As [`Group::of_machine`], for an [`AsyncStateMachine`]. Write `open` as `async |opening| { .. }`. Its future and those of the
+    /// machine use the runtime of the service, as [`Async`] describes.
+    ///
+    /// To await in a [read](Group::read), take the reader out: `group.read(Arc::clone).await?.lock().await`.
+    pub fn of_async_machine(
+        open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_async_machine(open))
+    }
+}
+
+impl<M: AsyncDurableStateMachine, R: Send + Sync + 'static> Group<OnDisk<Async<M>, R>> {
+    /// As [`Group::on_disk`], for an [`AsyncDurableStateMachine`]. See [`Group::of_async_machine`].
+    pub fn on_disk_async(
+        open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::on_disk_async(open))
     }
 }
 
@@ -247,8 +270,8 @@ impl<S: TypedState> Group<S> {
 
     /// Reads the local state. The read is linearizable: it sees every command that any node acknowledged before the call.
     ///
-    /// `read` runs on the calling task, and commands to a state in memory wait for it. For a slow query of a database, return
-    /// a clone of the reader, and use that on a blocking thread.
+    /// `read` runs on the calling task, and commands to a state in memory wait for it. For an async or slow query, return
+    /// a clone of the reader, and use that for this one request.
     ///
     /// # Errors
     /// A [`Problem`] with the status 503 if no leader has confirmed the read within the timeout, or if this host has no replica.

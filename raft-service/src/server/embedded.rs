@@ -151,8 +151,9 @@ impl Embedded {
     /// own router, at its root; they are its fallback. They respond with 503 while the node restarts, and after its stop.
     /// Your other routes get no permission checks and no forwarding. Put a fallback of your own into the routes of the service.
     ///
-    /// The permissions need the address or the certificate of each client. [`Embedded::http_server`] gives both, and
-    /// `axum::serve` gives the address with `into_make_service_with_connect_info::<SocketAddr>()`.
+    /// The permissions need the address or the certificate of each client. [`Embedded::http_server`] gives both.
+    /// `axum::serve` gives the address with `into_make_service_with_connect_info::<SocketAddr>()`. With the feature `grpc`, so does tonic's
+    /// `Server` without TLS, which needs `accept_http1(true)` for the admin API.
     ///
     /// If the transport `grpc` shares the HTTP port, its calls are among these routes. A server of your own must then take HTTP/2,
     /// put no timeout or body limit around them, and run until [`Embedded::shutdown`] has returned.
@@ -232,6 +233,9 @@ async fn respond(
     State((serving, peers)): State<(watch::Receiver<Option<Serving>>, PeerRoute)>,
     request: Request,
 ) -> Response {
+    #[cfg(feature = "grpc")]
+    let request = with_both_addresses(request);
+
     // Only a server of a different kind passes these calls on.
     if let Some(answer) = peers.at(request.uri().path()) {
         return answer(request, PeerProof::default());
@@ -244,6 +248,26 @@ async fn respond(
             Problem::unavailable(&"the node does not run: ask a different node").into_response()
         }
     }
+}
+
+/// axum and tonic each have a type for the client's address. The permissions read the first, and tonic's handlers the second.
+#[cfg(feature = "grpc")]
+fn with_both_addresses(mut request: Request) -> Request {
+    use axum::extract::ConnectInfo;
+    use tonic::transport::server::TcpConnectInfo;
+
+    let extensions = request.extensions_mut();
+    let of_axum = extensions.get().map(|ConnectInfo(address)| *address);
+    let of_tonic = extensions.get().and_then(TcpConnectInfo::remote_addr);
+
+    if let Some(address) = of_axum.or(of_tonic) {
+        extensions.insert(ConnectInfo(address));
+        extensions.get_or_insert(TcpConnectInfo {
+            local_addr: None,
+            remote_addr: Some(address),
+        });
+    }
+    request
 }
 
 async fn result_of(mut ended: watch::Receiver<Option<Result<(), String>>>) -> Result<(), Failure> {

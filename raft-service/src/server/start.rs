@@ -170,26 +170,28 @@ impl Start<'_> {
         is_new: bool,
     ) -> Result<Started, End> {
         let config = self.config;
-        let app = app.map_err(|failure| match failure.corrupt_paths() {
+        let not_opened = |failure: Failure| match failure.corrupt_paths() {
             Some(paths) => {
                 let repair = StateRepair::of_files(&failure.to_string(), paths);
                 corrupt_state_or(config, repair, failure)
             }
             None => End::Failed(failure),
-        })?;
+        };
+        let app = app.map_err(not_opened)?;
+        let machine = app.machine.await.map_err(not_opened)?;
 
         let mut exchange = None;
         // The handles wait for the application's next start.
-        if !app.machine.is_stand_in() {
+        if !machine.is_stand_in() {
             let of_handle = app.link.as_ref().map(|link| link.program().shape);
             self.attach(app.link)?;
 
-            let versions = app.machine.command_versions();
+            let versions = machine.command_versions();
             let program = Program::of_machine(&versions, self.parts.shape.clone().or(of_handle));
             exchange = self.compare(program, false)?;
         }
 
-        let mut builder = Node::builder_boxed(config.id, stores, transport, app.machine)
+        let mut builder = Node::builder_boxed(config.id, stores, transport, machine)
             .cluster(ClusterId::from_name(&config.cluster))
             .config(config.raft.tuning.clone())
             .recovery_epoch(self.epoch.max(RecoveryEpoch::new(config.recovery_epoch)));

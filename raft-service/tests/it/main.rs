@@ -6,8 +6,10 @@
     reason = "the states of users have hash collections"
 )]
 
+mod async_machines;
 mod dev;
 mod edits;
+mod held_back;
 mod suites;
 mod test_cluster;
 mod unusual_states;

@@ -192,10 +192,13 @@ async fn an_embedded_node_takes_its_peers_through_a_server_of_a_different_kind()
     let tickets = Group::in_memory(Tickets::default);
     let service = Service::one_group("test-one-port", tickets, Router::new());
     let two = service.start(cluster.file(2)).await.unwrap();
-    let server = tonic::transport::Server::builder().add_routes(two.router().into());
+    let server = tonic::transport::Server::builder()
+        .accept_http1(true)
+        .add_routes(two.router().into());
     tokio::spawn(server.serve(cluster.addresses(2)[1].parse().unwrap()));
 
     assert_eq!(one.draw().await, 2);
+    assert_eq!(cluster.send(2, "GET", "/raft/status").await.0, 200);
     one.stop().await;
     two.shutdown().await.unwrap();
 }
