@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 checkout="$PWD"
 version="$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)"
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}/packages"
-published=(--workspace --exclude 'raft-test-*')
+published=(--workspace --exclude 'raft-test-*' --exclude job-queue)
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 

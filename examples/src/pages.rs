@@ -9,6 +9,9 @@ mod changing_commands {}
 #[doc = include_str!("../../docs/build/core-api.md")]
 mod core_api {}
 
+#[doc = include_str!("../../docs/build/embedding.md")]
+mod embedding {}
+
 #[doc = include_str!("../../docs/start/getting-started.md")]
 mod getting_started {}
 

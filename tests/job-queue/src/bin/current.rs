@@ -1,0 +1,3 @@
+//! The example as it is.
+
+include!(concat!(env!("OUT_DIR"), "/current/src/main.rs"));

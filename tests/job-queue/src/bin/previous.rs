@@ -1,0 +1,3 @@
+//! The example before jobs had a priority.
+
+include!(concat!(env!("OUT_DIR"), "/previous/src/main.rs"));
