@@ -49,13 +49,14 @@ fn a_future_never_sees_that_the_shutdown_has_dropped_a_task_which_it_awaits() {
             polled
         });
 
+        // A new thread has no wake-up left over from the round before.
         thread::scope(|scope| {
             scope.spawn(move || {
-                is_waiting.recv().unwrap();
-                drop(runtime);
+                assert_says(block_on(&handle, asking).unwrap_err(), "was shut down");
+                drop(returned);
             });
-            assert_says(block_on(&handle, asking).unwrap_err(), "was shut down");
-            drop(returned);
+            is_waiting.recv().unwrap();
+            drop(runtime);
         });
         assert!(!has_continued);
     }

@@ -74,9 +74,9 @@ impl Driver {
         let work = unconstrained(self.until_end(future));
 
         match catch_unwind(AssertUnwindSafe(|| self.runtime.block_on(work))) {
-            Ok(Some(output)) if !self.end.initialized() => Ok(output),
+            Ok(Some(output)) => Ok(output),
             Err(panic) if !self.is_ending() => resume_unwind(panic),
-            Ok(_) | Err(_) => Err(StateMachineError::new(
+            Ok(None) | Err(_) => Err(StateMachineError::new(
                 "the runtime of the async state machine was shut down: stop the node before its runtime",
             )),
         }
@@ -88,11 +88,13 @@ impl Driver {
         let mut has_waited = false;
 
         poll_fn(|context| {
-            if self.end.initialized() || (has_waited && self.is_ending()) {
+            // Asking the runtime wakes one of its threads, which a machine that never waits should not pay for.
+            let has_ended = || self.end.initialized() || (has_waited && self.is_ending());
+            if has_ended() {
                 return Poll::Ready(None);
             }
             if let Poll::Ready(output) = future.as_mut().poll(context) {
-                return Poll::Ready(Some(output));
+                return Poll::Ready((!has_ended()).then_some(output));
             }
 
             has_waited = true;
