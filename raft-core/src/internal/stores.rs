@@ -1,6 +1,7 @@
 //! Locks, formats, reserves and salvage, for this project's stores and for the tools that open a data directory.
 
-use crate::store::StoreError;
+use crate::id::GroupId;
+use crate::store::{LogBounds, StoreError};
 
 pub use crate::host::catalog::LOST_RECORD;
 pub use crate::host::recovered_record::recovered_record;
@@ -25,6 +26,11 @@ pub use crate::store::support::other_store::{
 pub use crate::store::support::paths::{exists, names_in, place, remove_directory, rename};
 pub use crate::store::support::reserve::{LackOfSpace, WriteSize, is_reserve_in_use, with_reserve};
 
+/// Appends the bytes of [`encode_log`](crate::store::records::encode_log), without allocating.
+pub fn put_log_record(out: &mut Vec<u8>, group: GroupId, bounds: LogBounds) {
+    crate::store::records::put_log(out, group, bounds);
+}
+
 /// Appends the checksum that all [records](crate::store::records) have.
 pub fn seal_record(name: &str, value: Vec<u8>) -> Vec<u8> {
     crate::store::records::seal(name, value)
@@ -48,7 +54,7 @@ pub fn unseal_record<'a>(
 /// [`StoreError::Damaged`].
 pub fn stable_value<'a>(
     place: &str,
-    group: crate::id::GroupId,
+    group: GroupId,
     sealed: &'a [u8],
     key: crate::store::StableKey,
 ) -> Result<Option<&'a [u8]>, StoreError> {

@@ -13,6 +13,8 @@ use crate::state::Place;
 pub(super) struct Extents {
     list: VecDeque<Extent>,
     bytes: u64,
+    /// From the first entry to the last one, so that an append need not read the list.
+    span: Range<LogIndex>,
 }
 
 /// Consecutive entries in one frame.
@@ -49,8 +51,7 @@ impl Extents {
 
     /// Forgets the entries outside `kept`. Returns whether there were any.
     pub(super) fn keep(&mut self, kept: &Range<LogIndex>) -> bool {
-        let end = self.list.back().map_or(kept.end, |last| last.end);
-        self.remove(kept.end..end) | self.remove(LogIndex::ZERO..kept.start)
+        self.remove(kept.end..self.span.end) | self.remove(LogIndex::ZERO..kept.start)
     }
 
     /// Records the place of entries. Returns whether any of them had one.
@@ -68,16 +69,21 @@ impl Extents {
             self.list.reserve_exact(1);
         }
         self.bytes += extent.place.length;
-        match self.list.back().is_none_or(|last| last.end <= extent.first) {
-            true => self.list.push_back(extent),
-            false => self.list.insert(self.ending_by(extent.first), extent),
+
+        if self.list.is_empty() || extent.first < self.span.start {
+            self.span.start = extent.first;
+        }
+        if self.span.end <= extent.first {
+            self.span.end = extent.end;
+            self.list.push_back(extent);
+        } else {
+            self.list.insert(self.ending_by(extent.first), extent);
         }
     }
 
     fn remove(&mut self, range: Range<LogIndex>) -> bool {
         // An append removes nothing, and must not pay for searches in a long list.
-        let is_outside = self.list.back().is_none_or(|it| it.end <= range.start)
-            || self.list.front().is_some_and(|it| it.first >= range.end);
+        let is_outside = self.span.end <= range.start || self.span.start >= range.end;
         if range.is_empty() || is_outside {
             return false;
         }
@@ -89,6 +95,7 @@ impl Extents {
         let ends = [from, to - 1].map(|at| self.list.get(at).copied());
         let removed = self.list.drain(from..to).map(|it| it.place.length);
         self.bytes -= removed.sum::<u64>();
+        self.span = self.find_span();
         if let [Some(mut before), Some(mut after)] = ends {
             (before.end, after.first) = (range.start, range.end);
             self.add(before);
@@ -98,6 +105,12 @@ impl Extents {
             self.list.shrink_to_fit();
         }
         true
+    }
+
+    fn find_span(&self) -> Range<LogIndex> {
+        let ends = self.list.front().zip(self.list.back());
+        ends.map(|(front, back)| front.first..back.end)
+            .unwrap_or_default()
     }
 
     /// The number of extents that end before the entry `index`.
@@ -140,6 +153,8 @@ mod tests {
             assert_eq!(kept.keep(&(new.first..new.end)), range != (1..10));
             assert!(replaced.cover(&(LogIndex::new(1)..LogIndex::new(10))));
             assert!(kept.cover(&(new.first..new.end)));
+            assert_eq!(replaced.span, replaced.find_span());
+            assert_eq!(kept.span, kept.find_span());
             assert_eq!(kept.bytes(), kept.iter().count() as u64);
 
             for index in 1..10 {

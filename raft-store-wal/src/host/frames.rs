@@ -77,16 +77,22 @@ impl Frames {
     }
 
     /// Adds new bounds of the log. `entries` are new, and its end; there may be none.
-    pub(super) fn log(
+    pub(super) fn log<'a>(
         &mut self,
         group: GroupId,
         bounds: LogBounds,
-        entries: &[&Entry],
+        mut entries: impl Iterator<Item = &'a Entry>,
     ) -> Result<(), StoreError> {
-        match entries.is_empty() {
-            true => self.frame(group, |out| put_log(out, group, bounds)),
-            false => self.entries(group, Some(bounds), entries),
-        }
+        let Some(first) = entries.next() else {
+            return self.frame(group, |out| put_log(out, group, bounds));
+        };
+        // Among many groups most writes have one entry, which needs no vector.
+        let Some(second) = entries.next() else {
+            return self.entries(group, Some(bounds), &[first]);
+        };
+
+        let all: Vec<&Entry> = [first, second].into_iter().chain(entries).collect();
+        self.entries(group, Some(bounds), &all)
     }
 
     /// Adds entries. Without `bounds` they are copies, and change only the places of entries in the log.

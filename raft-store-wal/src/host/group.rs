@@ -69,7 +69,7 @@ impl Group {
 
     fn change<T>(&self, change: impl FnOnce(&mut Unstaged) -> T) -> T {
         change(lock(&self.unstaged).get_or_insert_with(|| {
-            let log = WriteBuffer::new(self.log.view(self.id).bounds);
+            let log = WriteBuffer::new(self.log.bounds(self.id));
             Box::new(Unstaged { log, stable: None })
         }))
     }
@@ -79,14 +79,14 @@ impl Group {
         let unstaged = lock(&self.unstaged)
             .as_ref()
             .and_then(|it| it.stable.clone());
-        unstaged.unwrap_or_else(|| self.log.view(self.id).stable)
+        unstaged.unwrap_or_else(|| self.log.stable(self.id))
     }
 
     /// The link of a staged or durable entry.
     fn link(&self, index: LogIndex) -> Result<ChainLink, StoreError> {
         // Only durable entries can be read. A host stages each group once for a commit, so it seldom has to wait here.
         let files = &self.log.files;
-        let staged = self.log.view(self.id).bounds;
+        let staged = self.log.bounds(self.id);
         if files.look(self.id, |it| it.bounds) != staged {
             self.log.commit_group(self.id)?;
         }
@@ -107,15 +107,12 @@ impl Group {
         self.log.stage(self.id, |frames, view| {
             if let Some(stable) = changes.stable {
                 frames.record(self.id, Kind::Stable, &stable)?;
-                view.stable = stable;
+                view.stable = Some(stable);
             }
             if !changes.log.is_empty() {
-                view.bounds = changes.log.bounds();
-                frames.log(
-                    self.id,
-                    view.bounds,
-                    &changes.log.entries().collect::<Vec<_>>(),
-                )?;
+                let bounds = changes.log.bounds();
+                view.bounds = Some(bounds);
+                frames.log(self.id, bounds, changes.log.entries())?;
             }
             Ok(())
         })
@@ -130,7 +127,7 @@ impl Group {
 impl LogStore for Handle {
     fn bounds(&self) -> Result<LogBounds, StoreError> {
         let unstaged = lock(&self.0.unstaged).as_ref().map(|it| it.log.bounds());
-        Ok(unstaged.unwrap_or_else(|| self.0.log.view(self.0.id).bounds))
+        Ok(unstaged.unwrap_or_else(|| self.0.log.bounds(self.0.id)))
     }
 
     fn append(&mut self, entries: &[Entry]) -> Result<(), StoreError> {

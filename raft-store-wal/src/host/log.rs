@@ -13,6 +13,7 @@ use raft_core::store::{DirectoryLock, LogBounds, SpaceUse, StoreError, SyncCount
 
 use super::files::{Files, lock};
 use super::frames::{CommitStart, Frames, Restatement};
+use super::state::GroupState;
 use super::upkeep::Upkeep;
 use crate::format::frame::{HEADER_BYTES, Header};
 use crate::writer::Writer;
@@ -54,12 +55,21 @@ struct Staged {
     writing: HashMap<GroupId, View>,
 }
 
-/// The state of a group, including its staged changes.
-#[derive(Clone, Debug, Default)]
+/// The state of a group after a batch. A part is `None` if the batch does not change it.
+#[derive(Debug, Default)]
 pub(super) struct View {
-    pub(super) bounds: LogBounds,
+    pub(super) bounds: Option<LogBounds>,
     /// The encoded stable records; empty if there are none.
-    pub(super) stable: Arc<[u8]>,
+    pub(super) stable: Option<Arc<[u8]>>,
+}
+
+impl View {
+    pub(super) fn erased() -> Self {
+        Self {
+            bounds: Some(LogBounds::default()),
+            stable: Some(Arc::default()),
+        }
+    }
 }
 
 impl Log {
@@ -88,23 +98,33 @@ impl Log {
         }
     }
 
-    pub(super) fn view(&self, group: GroupId) -> View {
-        let staged = lock(&self.staged);
-        let found = staged.views.get(&group).cloned();
-        found
-            .or_else(|| self.view_before(&staged.writing, group))
-            .unwrap_or_default()
+    /// The bounds of a group's log, including its staged changes.
+    pub(super) fn bounds(&self, group: GroupId) -> LogBounds {
+        self.latest(group, |view| view.bounds, |state| state.bounds)
     }
 
-    /// The view without the next batch. `None` if the group was never in this log.
-    fn view_before(&self, writing: &HashMap<GroupId, View>, group: GroupId) -> Option<View> {
-        if let Some(view) = writing.get(&group) {
-            return Some(view.clone());
-        }
-        self.files.state().get(group).map(|it| View {
-            bounds: it.bounds,
-            stable: Arc::clone(&it.stable),
-        })
+    /// The encoded stable records of a group, including its staged changes. Empty if there are none.
+    pub(super) fn stable(&self, group: GroupId) -> Arc<[u8]> {
+        self.latest(
+            group,
+            |view| view.stable.clone(),
+            |state| Arc::clone(&state.stable),
+        )
+    }
+
+    /// A part of a group's state, from the last batch that changes it.
+    fn latest<T: Default>(
+        &self,
+        group: GroupId,
+        changed: impl Fn(&View) -> Option<T>,
+        durable: impl FnOnce(&GroupState) -> T,
+    ) -> T {
+        let staged = lock(&self.staged);
+        [&staged.views, &staged.writing]
+            .into_iter()
+            .find_map(|views| changed(views.get(&group)?))
+            .or_else(|| self.files.state().get(group).map(durable))
+            .unwrap_or_default()
     }
 
     /// Adds frames of a group to the next commit. `change` keeps the view in step with them.
@@ -117,11 +137,12 @@ impl Log {
         let view = match staged.views.entry(group) {
             Entry::Occupied(view) => view.into_mut(),
             Entry::Vacant(place) => {
-                let known = self.view_before(&staged.writing, group);
-                if known.is_none() {
+                let is_known =
+                    staged.writing.contains_key(&group) || self.files.state().get(group).is_some();
+                if !is_known {
                     staged.frames.restate(group, &Restatement::default())?;
                 }
-                place.insert(known.unwrap_or_default())
+                place.insert(View::default())
             }
         };
         change(&mut staged.frames, view)

@@ -64,7 +64,7 @@ impl HostStore for WalHostStore {
     fn erase(&mut self, group: GroupId) -> Result<(), StoreError> {
         self.erased.insert(group);
         self.log.stage(group, |frames, view| {
-            *view = View::default();
+            *view = View::erased();
             frames.record(group, Kind::Removal, &[])
         })
     }

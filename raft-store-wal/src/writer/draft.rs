@@ -2,7 +2,8 @@
 
 use raft_core::entry::Entry;
 use raft_core::id::{ChainLink, GroupId, LogIndex};
-use raft_core::store::records::{self, StableRecords};
+use raft_core::internal::stores::put_log_record;
+use raft_core::store::records::StableRecords;
 use raft_core::store::{LogBounds, StoreError};
 
 use crate::format::blocks::Blocks;
@@ -138,8 +139,9 @@ impl Draft {
 }
 
 pub(crate) fn put_log(out: &mut Vec<u8>, group: GroupId, bounds: LogBounds) {
-    let log = records::encode_log(group, bounds);
-    frame::put_record(out, Kind::Log, group, |out| out.extend(log));
+    frame::put_record(out, Kind::Log, group, |out| {
+        put_log_record(out, group, bounds);
+    });
 }
 
 pub(crate) fn put_entries(out: &mut Vec<u8>, group: GroupId, entries: &[&Entry]) {

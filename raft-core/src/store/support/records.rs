@@ -105,9 +105,19 @@ pub fn decode_store(place: &str, known: u32, sealed: &[u8]) -> Result<u64, Store
 /// The value of [`log_name`], with its checksum.
 pub fn encode_log(group: GroupId, bounds: LogBounds) -> Vec<u8> {
     let mut value = Vec::with_capacity(LOG_BYTES);
-    put_link(&mut value, bounds.purged);
-    put_link(&mut value, bounds.last);
-    seal(Name::of_log(group).as_str(), value)
+    put_log(&mut value, group, bounds);
+    value
+}
+
+/// Appends the bytes of [`encode_log`].
+pub(crate) fn put_log(out: &mut Vec<u8>, group: GroupId, bounds: LogBounds) {
+    let start = out.len();
+    put_link(out, bounds.purged);
+    put_link(out, bounds.last);
+
+    let value = out.get(start..).unwrap_or_default();
+    let check = checksum(Name::of_log(group).as_str(), value);
+    out.put_u32_le(check);
 }
 
 /// Two links and the checksum.
