@@ -46,6 +46,11 @@ impl<T> NodeMap<T> {
         self.iter().map(|(node, _)| node)
     }
 
+    /// For a loop that cannot keep the map borrowed.
+    pub(crate) fn at(&self, position: usize) -> Option<(NodeId, &T)> {
+        self.0.get(position).map(|(node, value)| (*node, value))
+    }
+
     pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
         self.iter().map(|(_, value)| value)
     }

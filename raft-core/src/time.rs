@@ -54,6 +54,16 @@ impl Timestamp {
     }
 }
 
+/// The earliest of these times. `flatten().min()` takes several times as long, and every turn of a replica needs this.
+#[inline]
+pub(crate) fn earliest<const N: usize>(times: [Option<Timestamp>; N]) -> Option<Timestamp> {
+    let nanos = times
+        .iter()
+        .map(|time| time.map_or(u64::MAX, Timestamp::as_nanos));
+    let first = Timestamp(nanos.fold(u64::MAX, u64::min));
+    times.iter().any(Option::is_some).then_some(first)
+}
+
 impl Add<Duration> for Timestamp {
     type Output = Self;
 

@@ -1,4 +1,4 @@
-//! The costs of a write in the core and in the codec: steps, messages, writes to the disk, allocations, and
+//! The costs of a write in the core, on hosts and in the codec: steps, messages, writes to the disk, allocations, and
 //! instructions.
 //!
 //! Times depend on the machine. These counts do not, so tests can hold them. A cost that rises by more than 5 % fails.
@@ -10,19 +10,28 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 use std::collections::{BTreeMap, VecDeque};
+use std::io::Read;
 use std::process::Command;
+use std::time::Duration;
 
 use allocation_counter::{AllocationInfo, measure};
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use raft_core::HardState;
 use raft_core::config::Config;
 use raft_core::consensus::{Conditions, Effect, Effects, Event, Raft, Recovery, Setup};
 use raft_core::entry::{Entries, Entry, Payload, Proposal};
+use raft_core::host::{GroupInfo, Host, StateMachines};
 use raft_core::id::{ChainLink, GroupId, Incarnation, LogIndex, NodeId, Term};
 use raft_core::membership::Membership;
+use raft_core::memory::{MemoryHostStores, Network};
 use raft_core::message::{Body, Message};
+use raft_core::node::Node;
+use raft_core::snapshot::SnapshotMeta;
+use raft_core::state_machine::{Committed, SnapshotView, StateMachine, StateMachineError};
 use raft_core::time::{ClusterTime, Timestamp};
 use raft_core::wire::{Frame, FrameLimits, OutBuffer};
+use tokio::runtime::{Builder, Handle};
+use tokio::task::JoinSet;
 
 /// The costs of one write on all nodes together.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -176,12 +185,104 @@ fn assert_write_costs(batch: usize, expected: [f64; 5]) {
 
 #[test]
 fn a_write_alone_costs_the_core_no_more_than_before() {
-    assert_write_costs(1, [11.0, 4.0, 3.0, 8.05, 1788.0]);
+    assert_write_costs(1, [11.0, 4.0, 3.0, 1.03, 779.0]);
 }
 
 #[test]
 fn a_write_among_many_costs_the_core_no_more_than_before() {
-    assert_write_costs(64, [0.172, 0.0625, 0.0469, 0.126, 272.0]);
+    assert_write_costs(64, [0.172, 0.0625, 0.0469, 0.0161, 201.0]);
+}
+
+/// A state machine without a state. It is opened and runs on the event loop.
+struct Stateless;
+
+impl StateMachines for Stateless {
+    fn open(&self, _: &GroupInfo) -> Result<Box<dyn StateMachine>, StateMachineError> {
+        Ok(Box::new(Self))
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+impl StateMachine for Stateless {
+    fn apply(&mut self, batch: &[Committed]) -> Result<Vec<Bytes>, StateMachineError> {
+        Ok(vec![Bytes::new(); batch.len()])
+    }
+
+    fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
+        Ok(SnapshotView::of_bytes(""))
+    }
+
+    fn restore(&mut self, _: &SnapshotMeta, _: &mut dyn Read) -> Result<(), StateMachineError> {
+        Ok(())
+    }
+
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+/// Three hosts in memory that do all their work on this thread, and the leaders of their groups.
+async fn start_hosts() -> (Vec<Host>, Vec<Node>) {
+    let network = Network::new();
+    let mut hosts = Vec::new();
+    for id in 1..=3_u64 {
+        let store = MemoryHostStores::new().open();
+        let host = Host::builder(id, store, network.transport(id), Stateless);
+        hosts.push(host.runtime(Handle::current()).start().await.unwrap());
+    }
+
+    let voters = (1..=3_u64).map(|id| (id, format!("node-{id}")));
+    let membership = Membership::of_voters(voters).unwrap();
+    let mut leaders = Vec::new();
+    for (number, host) in (0..GROUPS).zip(hosts.iter().cycle()) {
+        let group = GroupId::new(number.into());
+        leaders.push(host.create(group, membership.clone()).await.unwrap());
+    }
+    (hosts, leaders)
+}
+
+/// Each group gets its writes one after the other, with this pause.
+async fn write_to_all(leaders: &[Node], pause: Duration) {
+    let mut writers = JoinSet::new();
+    for leader in leaders {
+        let leader = leader.clone();
+        writers.spawn(async move {
+            for _ in 0..WRITES_TO_A_GROUP {
+                tokio::time::sleep(pause).await;
+                let command = Bytes::from_static(&[7; PAYLOAD_BYTES]);
+                leader.propose(command).await.unwrap();
+            }
+        });
+    }
+    writers.join_all().await;
+}
+
+/// Counts the allocations of the caller and of all hosts. The clock is paused, so a slow machine adds no heartbeats.
+fn assert_costs_on_hosts(pause: Duration, expected: f64) {
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .start_paused(true)
+        .build()
+        .unwrap();
+    let (_hosts, leaders) = runtime.block_on(start_hosts());
+    runtime.block_on(write_to_all(&leaders, pause));
+
+    let allocations = measure(|| runtime.block_on(write_to_all(&leaders, pause)));
+    let found = allocations.count_total as f64 / f64::from(GROUPS * WRITES_TO_A_GROUP);
+    assert_costs("a write on hosts", &[("allocations", found)], &[expected]);
+}
+
+#[test]
+fn a_write_over_many_busy_groups_costs_no_more_than_before() {
+    assert_costs_on_hosts(Duration::from_millis(10), 14.8);
+}
+
+#[test]
+fn a_write_over_many_idle_groups_costs_no_more_than_before() {
+    assert_costs_on_hosts(Duration::from_millis(500), 25.2);
 }
 
 /// Valgrind counts the instructions within this function.
@@ -237,19 +338,19 @@ const WORK: [Work; 5] = [
         name: "a write alone",
         run: || write_batches(1),
         writes: COUNTED_BATCHES,
-        expected: 15_760.0,
+        expected: 13_470.0,
     },
     Work {
         name: "a write among 64",
         run: || write_batches(64),
         writes: 64 * COUNTED_BATCHES,
-        expected: 1_320.0,
+        expected: 1_176.0,
     },
     Work {
         name: "replacing an entry in the view of the log",
         run: replace,
         writes: 64 * COUNTED_BATCHES,
-        expected: 437.0,
+        expected: 394.0,
     },
     Work {
         name: "encoding an entry",
@@ -400,6 +501,8 @@ fn no_work_needs_more_instructions_than_before() {
     }
 }
 
+const GROUPS: u32 = 100;
+const WRITES_TO_A_GROUP: u32 = 32;
 const WARM_UP: u32 = 50;
 const BATCHES: u32 = 1000;
 /// Valgrind takes fifty times as long.

@@ -97,6 +97,7 @@ impl Raft {
         let state = &self.state;
         state.log.check();
         state.pending.check();
+        state.memberships.check(state.id);
 
         let last = state.log.last().id;
         let committed = state.committed;

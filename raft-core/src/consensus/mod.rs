@@ -136,7 +136,7 @@ impl Raft {
             last_versions: None,
             hard_state,
             log,
-            memberships: recovery.memberships,
+            memberships: recovery.memberships.of_node(setup.id),
             jump: recovery.jump.filter(|it| it.at > applied).map(Box::new),
             pending: Pending::default(),
             timers,

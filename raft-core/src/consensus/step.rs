@@ -418,13 +418,13 @@ impl Raft {
     fn on_persisted(&mut self, sequence: Sequence, out: &mut Effects) {
         self.state.time_write();
         self.if_leader(|leader, state| leader.review_stall_allowance(state));
-        let released = self.state.pending.persisted(sequence);
+        let mut released = self.state.pending.persisted(sequence);
         self.state.compaction.cost.note_commit();
         if let Some(log_end) = released.log_end {
             self.state.log.set_durable(log_end);
             self.state.pump_apply(out);
         }
-        for deferred in released.deferred {
+        for deferred in released.deferred.pop_each() {
             match deferred {
                 Deferred::Send(message) => out.push(Effect::Send(message)),
                 Deferred::SolicitVotes(term) => self.solicit_votes(term, out),

@@ -6,13 +6,13 @@ use std::ops::Range;
 
 use super::{Entries, Entry};
 use crate::id::LogIndex;
-use crate::queue::pop_front_if;
+use crate::queue::{ShortQueue, pop_front_if};
 
 /// Consecutive entries, in the batches in which they were appended. A reader usually wants exactly one of
 /// them, and then shares its memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batches {
-    batches: VecDeque<Batch>,
+    batches: ShortQueue<Batch>,
     /// The size of all entries.
     bytes: usize,
     /// The batches that a snapshot has replaced. They are freed bit by bit, because to free a hundred
@@ -24,6 +24,8 @@ pub(crate) struct Batches {
 #[derive(Clone, Debug)]
 struct Batch {
     entries: Entries,
+    /// The index of the last one, so that a search reads no entry.
+    last: LogIndex,
     /// Their size.
     bytes: usize,
 }
@@ -38,7 +40,7 @@ const SCANNED_MAX: usize = 4;
 impl Batches {
     /// The index of the oldest entry.
     pub(crate) fn first(&self) -> Option<LogIndex> {
-        self.batches.front()?.entries.first().map(Entry::index)
+        self.batches.front().map(Batch::first)
     }
 
     /// The newest entry.
@@ -77,23 +79,31 @@ impl Batches {
     }
 
     /// Adds all entries of `next`, which follow the newest one.
-    pub(crate) fn append(&mut self, next: Self) {
-        for batch in next.batches {
+    pub(crate) fn append(&mut self, mut next: Self) {
+        for batch in next.batches.pop_each() {
             self.add(batch.entries);
         }
     }
 
     fn add(&mut self, entries: Entries) {
+        let Some(last) = entries.last().map(Entry::index) else {
+            return;
+        };
+
         let bytes = bytes_of(&entries);
         self.bytes += bytes;
-        self.batches.push_back(Batch { entries, bytes });
+        self.batches.push_back(Batch {
+            entries,
+            last,
+            bytes,
+        });
     }
 
     /// Removes the entry at `from` and all later ones, and returns them.
     pub(crate) fn split_off(&mut self, from: LogIndex) -> Self {
         let (at, kept) = self.find(from);
         let mut removed = Self::default();
-        for mut batch in self.batches.split_off(at.min(self.batches.len())) {
+        for mut batch in self.batches.split_off(at).pop_each() {
             self.bytes -= batch.bytes;
             if removed.batches.is_empty() && kept > 0 {
                 let mut before = batch.entries.clone();
@@ -101,9 +111,7 @@ impl Batches {
                 self.add(before);
                 batch.entries.advance(kept);
             }
-            if !batch.entries.is_empty() {
-                removed.add(batch.entries);
-            }
+            removed.add(batch.entries);
         }
         removed
     }
@@ -136,11 +144,16 @@ impl Batches {
     pub(crate) fn shrink(&mut self, bytes_max: usize, through: LogIndex) {
         while self.bytes > bytes_max
             && let Some(batch) = self.batches.front_mut()
-            && let Some(first) = batch.entries.first()
-            && first.index() <= through
+            && batch.first() <= through
         {
-            let bytes = first.record_bytes();
-            batch.entries.advance(1);
+            let is_whole = batch.last <= through && self.bytes - batch.bytes >= bytes_max;
+            let (count, bytes) = if is_whole {
+                (batch.entries.len(), batch.bytes)
+            } else {
+                (1, batch.entries.first().map_or(0, Entry::record_bytes))
+            };
+
+            batch.entries.advance(count);
             batch.bytes -= bytes;
             self.bytes -= bytes;
             if batch.entries.is_empty() {
@@ -161,14 +174,12 @@ impl Batches {
         let mut part = batch.entries.clone();
         part.advance(skipped);
         let is_newest = at + 1 == self.batches.len();
-        if is_newest
-            && batch.bytes <= bytes_max
-            && self.last().is_some_and(|last| last.index() < range.end)
-        {
-            return part; // Most calls want all that is new, so its entries need not be counted.
+        let ends_here = batch.last.next() == range.end || (is_newest && batch.last < range.end);
+        if ends_here && batch.bytes <= bytes_max {
+            return part; // Most calls want the rest of one batch, so its entries need not be counted.
         }
 
-        let later = self.batches.range(at + 1..);
+        let later = self.batches.iter_from(at + 1);
         let entries = part.iter().chain(later.flat_map(|batch| &batch.entries));
         let mut bytes = 0;
         let fitting = entries.clone().take_while(|entry| {
@@ -188,19 +199,23 @@ impl Batches {
     /// The position of the first batch that ends at or after `index`, and the number of its entries before
     /// `index`.
     fn find(&self, index: LogIndex) -> (usize, usize) {
-        let is_before = |entry: &Entry| entry.index() < index;
-        let ends_before = |batch: &Batch| batch.entries.last().is_none_or(is_before);
+        let ends_before = |batch: &Batch| batch.last < index;
         // Most calls want one of the newest batches, and a binary search would miss the cache at each step.
-        let mut newest = self.batches.iter().rev().take(SCANNED_MAX);
-        let at = match newest.position(ends_before) {
-            Some(later) => self.batches.len() - later,
+        let mut newest = (0..self.batches.len()).rev().take(SCANNED_MAX);
+        let at = match newest.find(|at| self.batches.get(*at).is_some_and(ends_before)) {
+            Some(before) => before + 1,
             None => self.batches.partition_point(ends_before),
         };
-        let batch = self.batches.get(at);
-        (
-            at,
-            batch.map_or(0, |batch| batch.entries.partition_point(is_before)),
-        )
+
+        let first = self.batches.get(at).map_or(index, Batch::first);
+        let skipped = index.get().saturating_sub(first.get());
+        (at, usize::try_from(skipped).unwrap_or(usize::MAX))
+    }
+}
+
+impl Batch {
+    fn first(&self) -> LogIndex {
+        self.last.minus(self.entries.len() as u64 - 1)
     }
 }
 

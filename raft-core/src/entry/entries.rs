@@ -15,7 +15,8 @@ use super::Entry;
 /// dropped.
 #[derive(Clone, Default)]
 pub struct Entries {
-    shared: Arc<[Entry]>,
+    /// `None` by default, because all threads would contend for the counter of the one empty `Arc`.
+    shared: Option<Arc<[Entry]>>,
     /// The positions of the first entry, and after the last one.
     start: usize,
     end: usize,
@@ -43,15 +44,18 @@ impl Deref for Entries {
     type Target = [Entry];
 
     fn deref(&self) -> &[Entry] {
-        self.shared.get(self.start..self.end).unwrap_or_default()
+        let shared = self.shared.as_deref().unwrap_or_default();
+        shared.get(self.start..self.end).unwrap_or_default()
     }
 }
 
 impl From<Arc<[Entry]>> for Entries {
     fn from(shared: Arc<[Entry]>) -> Self {
-        let end = shared.len();
-        let start = 0;
-        Self { shared, start, end }
+        Self {
+            start: 0,
+            end: shared.len(),
+            shared: Some(shared),
+        }
     }
 }
 

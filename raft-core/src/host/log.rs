@@ -14,6 +14,7 @@ use crate::node::startup::stores::stage_if_empty;
 use crate::node::workers::completion::Completion;
 use crate::node::workers::log_writer::{LogWriter, Persisted};
 use crate::node::{StartError, StopReason};
+use crate::queue::ShortQueue;
 use crate::store::{HostStore, SpaceUse, StoreError, Stores};
 use crate::time::Timestamp;
 
@@ -25,6 +26,8 @@ pub struct HostLog {
     replicas: Vec<Option<Attached>>,
     /// The replicas that have work, in the order of their turns.
     waiting: VecDeque<ReplicaKey>,
+    /// The writes of the replica that has its turn. All use this buffer, so that an idle one needs none.
+    batch: Vec<Write>,
     share: Share,
     catalog_jobs: VecDeque<LogJob>,
     log_bytes_max: u64,
@@ -41,7 +44,7 @@ struct Attached {
     key: ReplicaKey,
     /// `None` after an error.
     writer: Option<LogWriter>,
-    writes: Vec<Write>,
+    writes: ShortQueue<Box<Write>>,
     is_waiting: bool,
     detaches: bool,
 }
@@ -68,6 +71,7 @@ impl HostLog {
             store: None,
             replicas: Vec::new(),
             waiting: VecDeque::new(),
+            batch: Vec::new(),
             share: Share::default(),
             catalog_jobs: VecDeque::new(),
             log_bytes_max: u64::MAX,
@@ -89,13 +93,13 @@ impl HostLog {
                     *place = Some(Attached {
                         key,
                         writer: Some(writer),
-                        writes: Vec::new(),
+                        writes: ShortQueue::default(),
                         is_waiting: false,
                         detaches: false,
                     });
                 }
             }
-            LogJob::Write(key, write) => self.give(key, |replica| replica.writes.push(*write)),
+            LogJob::Write(key, write) => self.give(key, |replica| replica.writes.push_back(write)),
             LogJob::CheckSpace(space) => {
                 self.owes_check = true;
                 self.reclaiming = Some(space);
@@ -179,9 +183,10 @@ impl HostLog {
             let Some(replica) = place else { continue };
 
             let room = if total < COMMIT_BYTES_MAX { share } else { 0 };
-            let (taken, bytes) = replica.take(room);
-            total += bytes;
-            let done = replica.write(taken, self.store.is_some());
+            total += replica.take(room, &mut self.batch);
+            let taken = self.batch.len();
+            let done = replica.write(&self.batch, self.store.is_some());
+            self.batch.clear();
             reports.extend(done.map(|completion| Report::Completed(key, completion)));
 
             match (replica.writes.is_empty(), taken) {
@@ -277,11 +282,11 @@ impl Attached {
         Some(Report::Completed(self.key, Completion::Failed(reason)))
     }
 
-    /// The number of writes whose entries all begin within `room` bytes, and the size of those. Divides the write that
-    /// crosses this limit.
-    fn take(&mut self, room: usize) -> (usize, usize) {
+    /// Moves the writes whose entries all begin within `room` bytes to `batch`, and returns the size of those. Divides the
+    /// write that crosses this limit.
+    fn take(&mut self, room: usize, batch: &mut Vec<Write>) -> usize {
         let mut bytes = 0;
-        for (position, write) in self.writes.iter_mut().enumerate() {
+        while let Some(write) = self.writes.front_mut() {
             let mut count = 0;
             for entry in &write.append {
                 if bytes >= room && (count == 0 || only_appends(write)) {
@@ -290,30 +295,31 @@ impl Attached {
                 bytes += entry.record_bytes();
                 count += 1;
             }
-            if count == write.append.len() {
-                continue;
+
+            if count < write.append.len() {
+                if count > 0 {
+                    batch.push(split_off_beginning(write, count));
+                }
+                break;
             }
-            if count == 0 {
-                return (position, bytes);
-            }
-            let beginning = split_off_beginning(write, count);
-            self.writes.insert(position, beginning);
-            return (position + 1, bytes);
+            batch.extend(self.writes.pop_front().map(|write| *write));
         }
-        (self.writes.len(), bytes)
+        bytes
     }
 
-    /// Gives the first `count` writes to the stores. After an error the stores are dropped, and later writes too.
-    fn write(&mut self, count: usize, is_staged: bool) -> Option<Completion> {
-        let writes = self.writes.get(..count).filter(|it| !it.is_empty())?;
+    /// Gives writes to the stores. After an error the stores are dropped, and later writes too.
+    fn write(&mut self, writes: &[Write], is_staged: bool) -> Option<Completion> {
+        if writes.is_empty() {
+            return None;
+        }
+
         let done: Option<Result<Persisted, _>> = self.writer.as_mut().map(|it| match is_staged {
             true => it.stage(writes),
             false => it.perform(writes),
         });
-        self.writes.drain(..count);
-        if is_staged && self.writes.is_empty() {
+        if is_staged {
             // An idle replica keeps no buffer.
-            self.writes = Vec::new();
+            self.writes.shrink();
         }
         Some(match done? {
             Ok(persisted) => Completion::Persisted(persisted, std::time::Duration::ZERO),

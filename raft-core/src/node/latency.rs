@@ -1,6 +1,6 @@
 //! Measures how long the parts of a node's work take.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::id::{LogIndex, NodeId};
 use crate::membership::Membership;
 use crate::message::Round;
 use crate::node_map::NodeMap;
-use crate::queue::{free_if_empty, pop_front_if};
+use crate::queue::ShortQueue;
 use crate::time::Timestamp;
 
 /// Durations since the node started. In a host they are those of all its groups.
@@ -101,8 +101,8 @@ impl SharedLatencies {
 #[derive(Debug, Default)]
 pub(super) struct LatencyMeter {
     pub(super) measured: SharedLatencies,
-    uncommitted: VecDeque<Batch>,
-    unapplied: VecDeque<Batch>,
+    uncommitted: ShortQueue<Batch>,
+    unapplied: ShortQueue<Batch>,
     /// The heartbeat to each member whose answer is awaited.
     heartbeats: NodeMap<(Round, Timestamp)>,
     snapshot_since: Option<Timestamp>,
@@ -134,14 +134,14 @@ impl LatencyMeter {
 
     /// The appended entries may be replaced.
     pub(super) fn leadership_lost(&mut self) {
-        self.uncommitted.clear();
+        self.uncommitted = ShortQueue::default();
         self.heartbeats = NodeMap::default();
     }
 
     /// Frees the memory of the measurements that have ended.
     pub(super) fn shrink(&mut self) {
-        free_if_empty(&mut self.uncommitted);
-        free_if_empty(&mut self.unapplied);
+        self.uncommitted.shrink();
+        self.unapplied.shrink();
     }
 
     /// The state machine gets `count` entries.
@@ -193,8 +193,8 @@ impl LatencyMeter {
     }
 }
 
-fn end(waiting: &mut VecDeque<Batch>, through: LogIndex, mut record: impl FnMut(u64, Timestamp)) {
-    while let Some(batch) = pop_front_if(waiting, |batch| batch.last <= through) {
+fn end(waiting: &mut ShortQueue<Batch>, through: LogIndex, mut record: impl FnMut(u64, Timestamp)) {
+    while let Some(batch) = waiting.pop_front_if(|batch| batch.last <= through) {
         record(batch.count, batch.since);
     }
 }

@@ -182,13 +182,21 @@ fn split_entries(tail: &Bytes, count: usize) -> Result<Entries, FrameError> {
             need: least,
         });
     }
-    let mut entries = Vec::with_capacity(count);
+
     let mut rest = tail.clone();
-    for _ in 0..count {
-        entries.push(Entry::take(&mut rest)?);
-    }
+    // Among many groups most appends have one entry, which needs no vector.
+    let entries = if count == 1 {
+        Entries::from([Entry::take(&mut rest)?])
+    } else {
+        let mut entries = Vec::with_capacity(count);
+        for _ in 0..count {
+            entries.push(Entry::take(&mut rest)?);
+        }
+        Entries::from(entries)
+    };
+
     match rest.len() {
-        0 => Ok(entries.into()),
+        0 => Ok(entries),
         left => Err(FrameError::Tail {
             have: tail.len(),
             need: tail.len() - left,

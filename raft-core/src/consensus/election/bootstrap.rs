@@ -52,7 +52,7 @@ impl NodeState {
     /// The founding of the group that this node's data belongs to. `None` if it has no data of a founded
     /// group.
     pub(crate) fn founding(&self) -> Option<FoundingId> {
-        self.membership().founding()
+        self.memberships.founding()
     }
 
     /// Whether `entries` must wait until the bootstrap among them is committed. Until then a different bootstrap

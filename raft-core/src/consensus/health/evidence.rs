@@ -30,13 +30,12 @@ impl Raft {
             is_outdated,
             ..Evidence::default()
         };
-        let membership = state.membership();
-        let is_recorded = membership.incarnation(state.id) == Some(state.incarnation);
+        let is_recorded = state.memberships.own_incarnation() == Some(state.incarnation);
         // A repair lasts until the vote is committed. Before that, a different leader could take it back.
         let repair = state.repair.as_deref();
         if !is_recorded || repair.is_some() {
             evidence.is_repairing = repair.and_then(Repair::in_progress).is_some();
-            evidence.lacks_vote = membership.is_voter(state.id);
+            evidence.lacks_vote = state.membership().is_voter(state.id);
             evidence.has_old_disk = state.other_incarnation_with_vote().is_some()
                 && state.ended_incarnation_with_vote().is_none();
         }

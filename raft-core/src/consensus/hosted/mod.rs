@@ -20,7 +20,6 @@ use super::state::{Hosting, quorum};
 use crate::config::Config;
 use crate::id::{FoundingId, LogId, LogIndex, NodeId};
 use crate::membership::Membership;
-use crate::queue::free_if_empty;
 use crate::time::Timestamp;
 
 /// How a core knows that a member is alive.
@@ -237,11 +236,11 @@ impl Raft {
         }
         state.pending.shrink();
         state.log.shrink();
-        free_if_empty(&mut state.apply.outstanding);
+        state.apply.outstanding.shrink();
         // No truncation brings back a membership from before the committed one.
         state.memberships.forget_before(state.committed);
         if let Role::Leader(leader) = &mut self.role {
-            free_if_empty(&mut leader.unapplied);
+            leader.unapplied.shrink();
             leader.peers.values_mut().for_each(Progress::shrink);
         }
         true

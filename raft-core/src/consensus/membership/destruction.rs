@@ -13,7 +13,7 @@ impl Raft {
     /// most an election timeout.
     pub(crate) fn committed_destruction(&self) -> Option<LogId> {
         let state = &self.state;
-        if !state.membership().is_being_destroyed() || state.lacks_recovery() {
+        if !state.memberships.is_being_destroyed() || state.lacks_recovery() {
             return None;
         }
         let at = state.memberships.current_at();

@@ -51,9 +51,8 @@ impl NodeState {
 
     /// The incarnation of this node that has the vote in place of the present one, if there is one.
     pub(crate) fn other_incarnation_with_vote(&self) -> Option<Incarnation> {
-        let membership = Some(self.membership()).filter(|_| !self.lacks_recovery());
-        let recorded = membership?.incarnation(self.id)?;
-        (recorded != self.incarnation).then_some(recorded)
+        let recorded = self.memberships.own_incarnation()?;
+        (recorded != self.incarnation && !self.lacks_recovery()).then_some(recorded)
     }
 
     /// Reports once if another incarnation has this node's vote and only an operator can change that.

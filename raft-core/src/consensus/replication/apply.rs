@@ -9,7 +9,6 @@ use crate::consensus::state::disk_speed::Unhashed;
 use crate::consensus::state::{ApplyQueue, Integrity, NodeState};
 use crate::entry::{Entries, Entry};
 use crate::id::LogIndex;
-use crate::queue::pop_front_if;
 use crate::snapshot::SnapshotMeta;
 use crate::time::Timestamp;
 
@@ -80,8 +79,7 @@ impl ApplyQueue {
             self.handed
         );
         self.applied = self.applied.max(index);
-        while let Some((_, bytes)) = pop_front_if(&mut self.outstanding, |(last, _)| *last <= index)
-        {
+        while let Some((_, bytes)) = self.outstanding.pop_front_if(|(last, _)| *last <= index) {
             self.outstanding_bytes -= bytes;
             self.bytes_since_snapshot += bytes as u64;
         }

@@ -33,20 +33,25 @@ impl Leader {
             || self.needs_full_round(state)
             || self.peers.iter().any(awaits_vote);
 
-        let peers = self.peers.iter();
-        let can_wait = peers.filter(|(peer, it)| !asks_all && self.can_wait(state, **peer, it));
-        let can_wait: Vec<NodeId> = can_wait.map(|(peer, _)| *peer).collect();
-        for (peer, progress) in self.peers.iter_mut() {
-            progress.heartbeats_withheld = match can_wait.contains(peer) {
-                true => progress.heartbeats_withheld.saturating_add(1),
-                false => 0,
+        let mut position = 0;
+        while let Some((peer, progress)) = self.peers.at(position) {
+            let withheld = if !asks_all && self.can_wait(state, peer, progress) {
+                progress.heartbeats_withheld.saturating_add(1)
+            } else {
+                0
             };
+            if let Some(progress) = self.peers.get_mut(&peer) {
+                progress.heartbeats_withheld = withheld;
+            }
+            position += 1;
         }
 
+        let is_asked = |progress: &Progress| progress.heartbeats_withheld == 0;
         if asks_all {
             self.start_full_round(state, out);
-        } else if can_wait.len() < self.peers.iter().count() {
-            self.start_round_to(|_, peer| !can_wait.contains(&peer), state, out);
+        } else if self.peers.values().any(is_asked) {
+            let asks = |leader: &Self, peer| leader.peers.get(&peer).is_some_and(is_asked);
+            self.start_round_to(asks, state, out);
         }
     }
 

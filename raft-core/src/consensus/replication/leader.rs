@@ -13,7 +13,6 @@ use crate::consensus::state::{NodeState, quorum};
 use crate::entry::{Entries, Entry, Payload, Proposal};
 use crate::id::{ChainLink, Incarnation, LogIndex, NodeId};
 use crate::message::{Acknowledged, Body, Round};
-use crate::queue::pop_front_if;
 use crate::time::{ClusterTime, Timestamp};
 
 /// A group is at rest if nothing was written for this many election timeouts.
@@ -81,26 +80,24 @@ impl Leader {
     pub(crate) fn on_proposed(
         &mut self,
         state: &mut NodeState,
-        batch: Vec<Proposal>,
+        mut batch: Vec<Proposal>,
         out: &mut Effects,
     ) {
-        let mut accepted: Vec<Proposal> = Vec::with_capacity(batch.len());
         let next = state.log.last().id.index.next();
         // `run` has the indexes of accepted commands that are not reported yet.
         let (mut run, mut bytes) = (next..next, 0);
-        for proposal in batch {
-            let size = proposal.len();
-            if let Some(reason) = self.refusal(state, &proposal, bytes) {
+        batch.retain(|proposal| {
+            if let Some(reason) = self.refusal(state, proposal, bytes) {
                 self.report_accepted(&mut run, out);
                 out.push(Effect::Refused { count: 1, reason });
-                continue;
+                return false;
             }
             run.end = run.end.next();
-            bytes += size;
-            accepted.push(proposal);
-        }
+            bytes += proposal.len();
+            true
+        });
         self.report_accepted(&mut run, out);
-        self.append_commands(state, accepted, bytes, out);
+        self.append_commands(state, batch, bytes, out);
     }
 
     /// Appends commands that were not refused. `bytes` is their size.
@@ -210,8 +207,7 @@ impl Leader {
     /// Only entries on this node's disk are applied (rule 46). So this limit bounds what waits for the state
     /// machine, and also what waits for the disk.
     pub(crate) fn on_applied(&mut self, applied: LogIndex) {
-        while let Some((_, bytes)) = pop_front_if(&mut self.unapplied, |(last, _)| *last <= applied)
-        {
+        while let Some((_, bytes)) = self.unapplied.pop_front_if(|(last, _)| *last <= applied) {
             self.unapplied_bytes -= bytes;
         }
     }

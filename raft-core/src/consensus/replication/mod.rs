@@ -36,9 +36,10 @@ enum Next {
 
 impl Leader {
     pub(super) fn replicate_to_all(&mut self, state: &mut NodeState, out: &mut Effects) {
-        let peers: Vec<NodeId> = self.peers.keys().copied().collect();
-        for peer in peers {
+        let mut position = 0;
+        while let Some((peer, _)) = self.peers.at(position) {
             self.replicate_to(peer, state, out);
+            position += 1;
         }
     }
 

@@ -24,17 +24,30 @@ pub(crate) struct LogView {
     versions: VecDeque<(LogIndex, u16)>,
     /// The first index of each term, after `base`.
     terms: VecDeque<(LogIndex, Term)>,
-    /// The checksum of each entry after `base`.
-    checksums: VecDeque<u32>,
-    /// The size of each entry after `base`, in bytes.
-    sizes: VecDeque<u32>,
-    /// The sum of `sizes`.
+    /// The first index in the last of `terms`; zero if there is none. Nearly every lookup is in that term.
+    last_term_start: LogIndex,
+    /// Each entry after `base`.
+    outlines: VecDeque<Outline>,
+    /// The size of those entries.
     bytes: u64,
     newest: Batches,
     /// The limit for the size of `newest`, in bytes. Entries that are not durable may exceed it.
     newest_bytes_max: usize,
     /// The index through which the log is on disk.
     durable: LogIndex,
+}
+
+/// The checksum and the size of an entry.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Outline {
+    checksum: u32,
+    bytes: u32,
+}
+
+impl Outline {
+    fn bytes(self) -> u64 {
+        u64::from(self.bytes)
+    }
 }
 
 impl LogView {
@@ -47,8 +60,8 @@ impl LogView {
             base_version: 0,
             versions: VecDeque::new(),
             terms: VecDeque::new(),
-            checksums: VecDeque::new(),
-            sizes: VecDeque::new(),
+            last_term_start: LogIndex::ZERO,
+            outlines: VecDeque::new(),
             bytes: 0,
             newest: Batches::default(),
             newest_bytes_max,
@@ -106,9 +119,8 @@ impl LogView {
         if index < self.base.id.index || index > self.last.id.index {
             return None;
         }
-        // Nearly every lookup is in the last term.
-        if let Some((_, term)) = self.terms.back().filter(|(first, _)| *first <= index) {
-            return Some(*term);
+        if index >= self.last_term_start {
+            return Some(self.last.id.term);
         }
         let run = self.terms.partition_point(|(first, _)| *first <= index);
         self.terms.get(run.checked_sub(1)?).map(|(_, term)| *term)
@@ -125,9 +137,13 @@ impl LogView {
         if index == self.base.id.index {
             return Some(self.base);
         }
+        if index == self.last.id.index {
+            return Some(self.last);
+        }
+
         let term = self.term_at(index)?;
         let offset = index.distance_from(self.base.id.index) - 1;
-        let checksum = *self.checksums.get(usize::try_from(offset).ok()?)?;
+        let checksum = self.outlines.get(usize::try_from(offset).ok()?)?.checksum;
         Some(ChainLink {
             id: LogId::new(term, index),
             checksum,
@@ -170,11 +186,12 @@ impl LogView {
     /// Adds durable entries of the last entry's term at the end of a durable log, without their content.
     pub(crate) fn append_outlined(&mut self, entries: &[OutlinedEntry]) {
         let Some(last) = entries.last() else { return };
-        let checksums = entries.iter().map(|entry| entry.checksum);
-        self.checksums.extend(checksums);
-        let sizes = entries.iter().map(|entry| entry.record_bytes);
-        self.bytes += sizes.clone().map(u64::from).sum::<u64>();
-        self.sizes.extend(sizes);
+        let outlines = entries.iter().map(|entry| Outline {
+            checksum: entry.checksum,
+            bytes: entry.record_bytes,
+        });
+        self.bytes += outlines.clone().map(Outline::bytes).sum::<u64>();
+        self.outlines.extend(outlines);
         self.last.id.index = self.last.id.index.plus(entries.len() as u64);
         self.last.checksum = last.checksum;
         self.durable = self.last.id.index;
@@ -190,7 +207,12 @@ impl LogView {
             self.last
         );
         if entry.term() != self.last.id.term || self.terms.is_empty() {
+            // Most logs have few terms, and a host has many logs.
+            if self.terms.is_empty() {
+                self.terms.reserve_exact(2);
+            }
             self.terms.push_back((entry.index(), entry.term()));
+            self.last_term_start = entry.index();
         }
         self.last = entry.link();
         self.last_time = self.last_time.max(entry.time());
@@ -198,9 +220,9 @@ impl LogView {
             let raised = (entry.index(), entry.command_version());
             self.versions.push_back(raised);
         }
-        self.checksums.push_back(entry.link().checksum);
+        let checksum = entry.link().checksum;
         let bytes = u32::try_from(entry.record_bytes()).unwrap_or(u32::MAX);
-        self.sizes.push_back(bytes);
+        self.outlines.push_back(Outline { checksum, bytes });
         self.bytes += u64::from(bytes);
     }
 
@@ -216,11 +238,11 @@ impl LogView {
         };
         self.newest.split_off(from);
         let kept = self.offset(keep);
-        self.checksums.truncate(kept);
-        self.bytes -= self.sizes.drain(kept..).map(u64::from).sum::<u64>();
+        self.bytes -= self.outlines.drain(kept..).map(Outline::bytes).sum::<u64>();
         while pop_back_if(&mut self.terms, |(first, _)| *first >= from).is_some() {}
         while pop_back_if(&mut self.versions, |(first, _)| *first >= from).is_some() {}
         self.last = last;
+        self.last_term_start = self.find_last_term_start();
         self.durable = self.durable.min(keep);
     }
 
@@ -233,8 +255,11 @@ impl LogView {
         );
 
         let count = self.offset(through.id.index);
-        self.checksums.drain(..count);
-        self.bytes -= self.sizes.drain(..count).map(u64::from).sum::<u64>();
+        self.bytes -= self
+            .outlines
+            .drain(..count)
+            .map(Outline::bytes)
+            .sum::<u64>();
         self.newest.remove_through(through.id.index);
 
         let first = through.id.index.next();
@@ -253,6 +278,13 @@ impl LogView {
         }
 
         self.base = through;
+        self.last_term_start = self.find_last_term_start();
+    }
+
+    fn find_last_term_start(&self) -> LogIndex {
+        self.terms
+            .back()
+            .map_or(LogIndex::ZERO, |(first, _)| *first)
     }
 
     /// Removes all entries. The log continues after `base`, the last entry of a received snapshot. Nothing of
@@ -283,19 +315,19 @@ impl LogView {
     /// The size of the entries after `after` and through `through`, in bytes.
     pub(crate) fn bytes_between(&self, after: LogIndex, through: LogIndex) -> u64 {
         let (from, to) = (self.offset(after), self.offset(through));
-        let sizes = self.sizes.iter().take(to).skip(from);
-        sizes.copied().map(u64::from).sum()
+        let outlines = self.outlines.iter().take(to).skip(from);
+        outlines.copied().map(Outline::bytes).sum()
     }
 
     /// The index through which the log can be purged after a snapshot that ends with `end`, so that the
     /// newest of the entries through `end` stay: as many as possible, but at most `entries_max` entries and
     /// `bytes_max` bytes.
     pub(crate) fn purge_end(&self, end: LogIndex, entries_max: u64, bytes_max: u64) -> LogIndex {
-        let covered = self.offset(end).min(self.sizes.len());
+        let covered = self.offset(end).min(self.outlines.len());
         let mut bytes = 0;
-        let newest_first = self.sizes.iter().take(covered).rev();
-        let fits = newest_first.take_while(|size| {
-            bytes += u64::from(**size);
+        let newest_first = self.outlines.iter().take(covered).rev();
+        let fits = newest_first.take_while(|outline| {
+            bytes += outline.bytes();
             bytes <= bytes_max
         });
         end.minus(entries_max.min(fits.count() as u64))
@@ -338,12 +370,7 @@ impl LogView {
     /// Checks the relations between the parts.
     pub(crate) fn check(&self) {
         let entries = self.last.id.index.distance_from(self.base.id.index);
-        assert_eq!(
-            self.checksums.len() as u64,
-            entries,
-            "one checksum an entry"
-        );
-        assert_eq!(self.sizes.len(), self.checksums.len(), "one size an entry");
+        assert_eq!(self.outlines.len() as u64, entries, "one outline an entry");
         assert!(
             self.durable <= self.last.id.index,
             "durable {} > {}",
@@ -363,6 +390,7 @@ impl LogView {
                 "the first term begins after the base"
             );
         }
+        assert_eq!(self.last_term_start, self.find_last_term_start());
         let rises = self
             .terms
             .iter()

@@ -15,7 +15,7 @@ pub(super) mod snapshot_attempts;
 pub(super) mod snapshot_cost;
 pub(super) mod timer;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +36,7 @@ use crate::hard_state::HardState;
 use crate::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
 use crate::membership::Membership;
 use crate::message::{ForwardId, ReadId};
+use crate::queue::ShortQueue;
 use crate::time::Timestamp;
 
 /// The state of a node in every role.
@@ -144,7 +145,7 @@ pub(crate) struct ApplyQueue {
     pub(crate) applied: LogIndex,
     /// The batches that the state machine was given and has not applied: the last index and the bytes of
     /// each.
-    pub(crate) outstanding: VecDeque<(LogIndex, usize)>,
+    pub(crate) outstanding: ShortQueue<(LogIndex, usize)>,
     /// The size of all those batches, in bytes.
     pub(crate) outstanding_bytes: usize,
     /// Whether entries for the state machine are being read from the log store.

@@ -12,7 +12,7 @@ use crate::entry::Entries;
 use crate::hard_state::HardState;
 use crate::id::{ChainLink, LogIndex, Term};
 use crate::message::{Body, Message};
-use crate::queue::pop_front_if;
+use crate::queue::{ShortQueue, pop_front_if};
 use crate::time::Timestamp;
 
 /// The stream of writes. The changes that one step stages become one [`Write`].
@@ -27,7 +27,7 @@ pub(crate) struct Pending {
     /// The end of the log after the draft, if the draft changes it.
     draft_log_end: Option<LogIndex>,
     /// The writes that are not durable yet.
-    writes: VecDeque<Issued>,
+    writes: ShortQueue<Issued>,
     /// The actions that wait, each with the write that it waits for.
     deferred: VecDeque<(Sequence, Deferred)>,
 }
@@ -58,7 +58,7 @@ pub(crate) struct Released {
     /// The index through which the log is on disk now. `None` if this has not changed.
     pub(crate) log_end: Option<LogIndex>,
     /// The actions that may be taken now, in order.
-    pub(crate) deferred: Vec<Deferred>,
+    pub(crate) deferred: ShortQueue<Deferred>,
 }
 
 /// States that differ only in the number of past writes are equal, so each sequence is hashed by its distance
@@ -82,7 +82,7 @@ impl Hash for Pending {
             sequence,
             at,
             log_end,
-        } in writes
+        } in writes.iter()
         {
             (behind(sequence), at, log_end).hash(state);
         }
@@ -108,7 +108,7 @@ impl Pending {
         );
         self.draft.truncate_from = Some(from);
         self.draft_log_end = Some(from.previous());
-        for write in &mut self.writes {
+        for write in self.writes.iter_mut() {
             write.log_end = write.log_end.map(|end| end.min(from.previous()));
         }
     }
@@ -131,7 +131,7 @@ impl Pending {
     pub(crate) fn stage_reset(&mut self, base: ChainLink) {
         self.draft.purge_through = Some(base);
         self.draft_log_end = Some(base.id.index);
-        for write in &mut self.writes {
+        for write in self.writes.iter_mut() {
             write.log_end = None;
         }
     }
@@ -186,13 +186,13 @@ impl Pending {
         );
         self.durable = self.durable.max(sequence);
         let mut released = Released::default();
-        while let Some(write) = pop_front_if(&mut self.writes, |write| write.sequence <= sequence) {
+        while let Some(write) = self.writes.pop_front_if(|write| write.sequence <= sequence) {
             released.log_end = write.log_end.or(released.log_end);
         }
         while let Some((_, deferred)) = pop_front_if(&mut self.deferred, |(at, _)| *at <= sequence)
         {
             if !merge(&mut released.deferred, &deferred) {
-                released.deferred.push(deferred);
+                released.deferred.push_back(deferred);
             }
         }
         released
@@ -254,8 +254,8 @@ impl Pending {
 
 /// Merges `next` into the last released message, if both acknowledge entries to the same leader in the same
 /// term. One acknowledgement covers all earlier ones. Returns whether it did.
-fn merge(released: &mut [Deferred], next: &Deferred) -> bool {
-    let Some(Deferred::Send(last)) = released.last_mut() else {
+fn merge(released: &mut ShortQueue<Deferred>, next: &Deferred) -> bool {
+    let Some(Deferred::Send(last)) = released.back_mut() else {
         return false;
     };
     let Deferred::Send(next) = next else {
@@ -344,13 +344,13 @@ mod tests {
     fn an_overwritten_tail_never_counts_as_durable() {
         let mut pending = Pending {
             issued: Sequence(1),
-            writes: VecDeque::from([Issued {
-                sequence: Sequence(1),
-                at: Timestamp::ZERO,
-                log_end: Some(LogIndex::new(10)),
-            }]),
             ..Pending::default()
         };
+        pending.writes.push_back(Issued {
+            sequence: Sequence(1),
+            at: Timestamp::ZERO,
+            log_end: Some(LogIndex::new(10)),
+        });
         pending.stage_truncate(LogIndex::new(6));
         pending.issue(Timestamp::ZERO);
         assert_eq!(

@@ -1,13 +1,12 @@
 //! A leader's knowledge of one follower, with the window of appends that it has not acknowledged. This file
 //! decides nothing: the rules are in `replication` and `incarnations`.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::disk_speed::Unhashed;
 use crate::id::{Incarnation, LogIndex};
 use crate::message::Round;
-use crate::queue::{free_if_empty, pop_front_if};
+use crate::queue::ShortQueue;
 use crate::time::Timestamp;
 
 /// One follower, as its leader sees it.
@@ -98,7 +97,7 @@ pub(crate) enum Replication {
 /// The appends on their way to one follower.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct InFlight {
-    messages: VecDeque<Sent>,
+    messages: ShortQueue<Sent>,
     bytes: usize,
 }
 
@@ -134,7 +133,7 @@ impl Progress {
     /// Frees the memory of the window if nothing is in flight.
     pub(crate) fn shrink(&mut self) {
         if let Replication::Replicate(in_flight) = &mut self.state {
-            free_if_empty(&mut in_flight.messages);
+            in_flight.messages.shrink();
         }
     }
 
@@ -403,7 +402,7 @@ impl InFlight {
 
     /// Acknowledgements are cumulative.
     fn free_through(&mut self, matched: LogIndex) {
-        while let Some(sent) = pop_front_if(&mut self.messages, |sent| sent.last <= matched) {
+        while let Some(sent) = self.messages.pop_front_if(|sent| sent.last <= matched) {
             self.bytes -= sent.bytes;
         }
     }

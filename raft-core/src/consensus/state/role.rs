@@ -11,6 +11,7 @@ use crate::consensus::effect::RoleName;
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::message::{ReadId, Round};
 use crate::node_map::NodeMap;
+use crate::queue::ShortQueue;
 use crate::time::{ClusterTime, Timestamp};
 
 /// A node's role. Its data is dropped when the node leaves the role.
@@ -93,7 +94,7 @@ pub(crate) struct Leader {
     pub(crate) read_quorum: ReadQuorum,
     /// Proposals that this node's state machine has not applied yet: the last index and the bytes of each
     /// batch.
-    pub(crate) unapplied: VecDeque<(LogIndex, usize)>,
+    pub(crate) unapplied: ShortQueue<(LogIndex, usize)>,
     /// The size of all those batches, in bytes.
     pub(crate) unapplied_bytes: usize,
     /// The time of the election, by the clock of this node.

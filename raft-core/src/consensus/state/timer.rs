@@ -29,11 +29,14 @@ pub(crate) enum Timer {
 }
 
 const COUNT: usize = Timer::Snapshot as usize + 1;
+/// The deadline of a timer that does not run. With options, the table would not fit into a cache line.
+const STOPPED: Timestamp = Timestamp::from_nanos(u64::MAX);
+const LATEST: Timestamp = Timestamp::from_nanos(u64::MAX - 1);
 
 /// The deadline of each running timer, and the random numbers for elections.
 #[derive(Clone, Debug)]
 pub(crate) struct Timers {
-    deadlines: [Option<Timestamp>; COUNT],
+    deadlines: [Timestamp; COUNT],
     rng: Pcg64Mcg,
 }
 
@@ -48,7 +51,7 @@ impl Hash for Timers {
 impl Timers {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            deadlines: [None; COUNT],
+            deadlines: [STOPPED; COUNT],
             rng: Pcg64Mcg::seed_from_u64(seed),
         }
     }
@@ -58,7 +61,7 @@ impl Timers {
         reason = "the table has a place for every timer"
     )]
     pub(crate) fn set(&mut self, timer: Timer, deadline: Timestamp) {
-        self.deadlines[timer as usize] = Some(deadline);
+        self.deadlines[timer as usize] = deadline.min(LATEST);
     }
 
     /// Moves the deadline of `timer` forward to `deadline`, unless it is earlier already. Starts a timer that
@@ -73,7 +76,7 @@ impl Timers {
         reason = "the table has a place for every timer"
     )]
     pub(crate) fn stop(&mut self, timer: Timer) {
-        self.deadlines[timer as usize] = None;
+        self.deadlines[timer as usize] = STOPPED;
     }
 
     #[expect(
@@ -81,21 +84,20 @@ impl Timers {
         reason = "the table has a place for every timer"
     )]
     pub(crate) fn deadline(&self, timer: Timer) -> Option<Timestamp> {
-        self.deadlines[timer as usize]
+        Some(self.deadlines[timer as usize]).filter(|deadline| *deadline != STOPPED)
     }
 
     /// The deadline of `timer` if it has passed. The timer is then stopped.
-    #[expect(
-        clippy::indexing_slicing,
-        reason = "the table has a place for every timer"
-    )]
     pub(crate) fn take_due(&mut self, timer: Timer, now: Timestamp) -> Option<Timestamp> {
-        self.deadlines[timer as usize].take_if(|deadline| *deadline <= now)
+        let deadline = self.deadline(timer).filter(|deadline| *deadline <= now)?;
+        self.stop(timer);
+        Some(deadline)
     }
 
     /// The earliest deadline.
     pub(crate) fn next(&self) -> Option<Timestamp> {
-        self.deadlines.iter().flatten().min().copied()
+        let first = self.deadlines.iter().copied().fold(STOPPED, Timestamp::min);
+        (first != STOPPED).then_some(first)
     }
 
     /// A random time between `least` and twice that. It is drawn again each time, so that two nodes that

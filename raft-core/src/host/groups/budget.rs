@@ -38,8 +38,11 @@ impl<D: Driver> Groups<D> {
             hosted.replica.raft_mut().clear_cache();
         }
 
-        let (raft, own) = (hosted.replica.raft(), &hosted.replica.counters);
-        let leadership = raft.leadership();
+        let leadership = hosted.replica.raft().leadership();
+        let judged = self.judge(hosted, leadership.leader);
+
+        let raft = hosted.replica.raft();
+        let own = &hosted.replica.counters;
         let counted = Counted {
             leader: leadership.leader,
             unapplied_bytes: raft.unapplied_bytes(),
@@ -48,7 +51,7 @@ impl<D: Driver> Groups<D> {
             is_writing: raft.is_writing(),
             hands_over: raft.hands_over(),
             is_behind: raft.members_behind().next().is_some(),
-            judged: self.judge(hosted, leadership.leader),
+            judged,
             counters: [
                 own.proposals_accepted,
                 own.proposals_refused,

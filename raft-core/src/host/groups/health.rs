@@ -21,7 +21,11 @@ const ELECTIONS_MAX: u8 = 10;
 
 impl<D: Driver> Groups<D> {
     /// The verdict on a replica that knows this leader. The caller counts it.
-    pub(super) fn judge(&mut self, hosted: &Hosted<D::Workers>, leader: Option<NodeId>) -> Judged {
+    pub(super) fn judge(
+        &mut self,
+        hosted: &mut Hosted<D::Workers>,
+        leader: Option<NodeId>,
+    ) -> Judged {
         let raft = hosted.replica.raft();
         let mut judged = Judged::default();
         judged.is_known = true;
@@ -45,13 +49,15 @@ impl<D: Driver> Groups<D> {
         // A read would wait for the entries that the disk does not take. A lone node has nowhere to send it.
         let is_stalled = own.disk_is_stalled && self.lone.is_none();
         let is_late = (is_slow || is_stalled) && !leads;
-        hosted.replica.published.set_slow(is_late);
+        hosted.replica.publish_slow(is_late);
+
         judged.note(Finding::Conflict, hosted.namesake().is_some());
         judged.note(
             Finding::UnloadableSnapshot,
             hosted.replica.unloadable_snapshot().is_some(),
         );
 
+        let raft = hosted.replica.raft();
         let Some(leader) = leader else {
             let is_empty = raft.membership_in_force().1.members().is_empty();
             let is_new = raft.bootstraps() && !own.is_repairing;

@@ -53,10 +53,12 @@ pub struct Groups<D: Driver> {
     /// The replicas that have had input since they last settled, and in this turn.
     pub(super) unsettled: VecDeque<ReplicaKey>,
     pub(super) touched: Vec<ReplicaKey>,
+    /// The replicas that return to both lists after the inputs of this turn.
+    pub(super) postponed: Vec<ReplicaKey>,
     /// The deadline of each replica that has one. Idle replicas have none.
     pub(super) deadlines: BTreeSet<(Timestamp, ReplicaKey)>,
     /// The buffers of the replica that handles an input, so that idle ones need none.
-    pub(super) queues: Queues,
+    pub(super) queues: Option<Box<Queues>>,
     pub(super) effects: Effects,
 
     pub(super) neighbors: BTreeMap<NodeId, Neighbor>,
@@ -119,6 +121,8 @@ pub struct Settings {
     pub notices_max: usize,
     /// The largest number of slots that one turn visits for a sweep, and for deadlines.
     pub slice: usize,
+    /// The number of replicas with input from which on [`Groups::finish_some`] finishes them.
+    pub finished_together: usize,
     /// Set if the host keeps track of builds.
     pub(crate) ledger: Option<Arc<BuildLedger>>,
 }
@@ -228,6 +232,7 @@ impl Settings {
             stated_address: None,
             notices_max: 4_096,
             slice: 256,
+            finished_together: 16,
             ledger: None,
         }
     }
@@ -254,8 +259,9 @@ impl<D: Driver> Groups<D> {
             opening: 0,
             unsettled: VecDeque::new(),
             touched: Vec::new(),
+            postponed: Vec::new(),
             deadlines: BTreeSet::new(),
-            queues: Queues::default(),
+            queues: None,
             effects: Effects::new(),
             neighbors: BTreeMap::new(),
             stated: BTreeMap::new(),

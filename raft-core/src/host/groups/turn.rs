@@ -12,12 +12,37 @@ use crate::node::error::panic_message;
 use crate::node::replica::output::Output;
 use crate::node::requests::request::ReplicaKey;
 use crate::node::{NodeEvent, StopReason};
-use crate::time::Timestamp;
+use crate::time::{Timestamp, earliest};
 
 impl<D: Driver> Groups<D> {
     /// Sets the time of the following inputs.
     pub fn set_time(&mut self, now: Timestamp) {
         self.now = self.now.max(now);
+    }
+
+    /// Between two inputs: ends the turn of the replicas that have had input, if there are enough of them. They are still in the
+    /// processor's cache, which has no room for those of a whole turn.
+    #[inline]
+    pub fn finish_some(&mut self) {
+        if self.touched.len() >= self.settings.finished_together {
+            self.drain_touched(Self::finish_early);
+        }
+    }
+
+    fn finish_early(&mut self, key: ReplicaKey) {
+        // It is nearly always the first one.
+        if let Some(position) = self.unsettled.iter().position(|other| *other == key) {
+            self.unsettled.remove(position);
+        }
+
+        // No timeout takes effect before the last input of the turn, which may be the awaited one.
+        let due = self.slots.get(key).and_then(|slot| slot.hosted()?.due);
+        if due.is_some_and(|due| due <= self.now) {
+            return self.postponed.push(key);
+        }
+
+        self.settle_one(key);
+        self.end_turn_of(key);
     }
 
     /// Does a slice of the work that is due. Call it once in each turn, after the inputs.
@@ -48,49 +73,67 @@ impl<D: Driver> Groups<D> {
 
     /// Lets each replica that has had input do everything that needs no thread. So its proposals of a turn become one write.
     pub fn settle(&mut self) {
+        while let Some(key) = self.postponed.pop() {
+            self.unsettled.push_front(key);
+            self.touched.push(key);
+        }
+
         while let Some(key) = self.unsettled.pop_front() {
-            let end = |groups: &mut Self, hosted: &mut Hosted<D::Workers>| {
-                hosted.is_unsettled = false;
-                groups.resign_if_stopped(hosted);
-            };
-            let settled = self.enter(key, |groups, hosted| {
-                groups.settle_replica(hosted);
-                end(groups, hosted);
-            });
-            if settled.is_none() {
-                // After a panic the replica resigns.
-                self.enter(key, end);
-            }
+            self.settle_one(key);
+        }
+    }
+
+    fn settle_one(&mut self, key: ReplicaKey) {
+        let end = |groups: &mut Self, hosted: &mut Hosted<D::Workers>| {
+            hosted.is_unsettled = false;
+            groups.resign_if_stopped(hosted);
+        };
+        let settled = self.enter(key, |groups, hosted| {
+            groups.settle_replica(hosted);
+            end(groups, hosted);
+        });
+        if settled.is_none() {
+            // After a panic the replica resigns.
+            self.enter(key, end);
         }
     }
 
     /// Draws the conclusions from the turn, and sends the notices.
     pub fn end_turn(&mut self) {
-        let mut touched = std::mem::take(&mut self.touched);
-        for key in touched.drain(..) {
-            let has_resigned = self.enter(key, |groups, hosted| {
-                hosted.is_touched = false;
-                if !hosted.has_resigned {
-                    groups.end_replica_turn(hosted);
-                }
-                hosted.has_resigned
-            });
-            match has_resigned {
-                Some(true) => self.close(key),
-                Some(false) => {}
-                // It may have panicked.
-                None => drop(self.visit(key, |_, _| ())),
-            }
-        }
-
-        if self.touched.is_empty() {
-            self.touched = touched;
-        }
+        self.drain_touched(Self::end_turn_of);
 
         if self.lone.is_none() {
             self.send_heartbeats();
             self.log_summary();
             self.leave_if_drained();
+        }
+    }
+
+    /// Replicas that `each` touches are in the list again afterwards.
+    fn drain_touched(&mut self, each: impl Fn(&mut Self, ReplicaKey)) {
+        let mut touched = std::mem::take(&mut self.touched);
+        for key in touched.drain(..) {
+            each(self, key);
+        }
+
+        if self.touched.is_empty() {
+            self.touched = touched;
+        }
+    }
+
+    fn end_turn_of(&mut self, key: ReplicaKey) {
+        let has_resigned = self.enter(key, |groups, hosted| {
+            hosted.is_touched = false;
+            if !hosted.has_resigned {
+                groups.end_replica_turn(hosted);
+            }
+            hosted.has_resigned
+        });
+        match has_resigned {
+            Some(true) => self.close(key),
+            Some(false) => {}
+            // It may have panicked.
+            None => drop(self.visit(key, |_, _| ())),
         }
     }
 
@@ -123,7 +166,7 @@ impl<D: Driver> Groups<D> {
             self.copies.deadline(),
             self.leaves_at,
         ];
-        deadlines.into_iter().flatten().min()
+        earliest(deadlines)
     }
 
     /// Gives a running replica one input, and carries out all that follows from it. `None` if it does not run, or panics.
@@ -318,7 +361,7 @@ impl<D: Driver> Groups<D> {
             .machine_is_slow_at()
             .filter(|_| self.lone.is_none());
         let due = [hosted.replica.deadline(), hosted.pace.invites_at, slow_at];
-        self.set_deadline(hosted, due.into_iter().flatten().min());
+        self.set_deadline(hosted, earliest(due));
 
         if self.lone.is_none() && hosted.due == hosted.replica.verification_scheduled() {
             hosted.replica.shrink();

@@ -83,12 +83,15 @@ impl EventLoop {
         let batch = &mut self.sources.batch;
         for inbound in batch.control.drain(..) {
             groups.receive(inbound);
+            groups.finish_some();
         }
         for report in batch.reports.drain(..) {
             groups.report(report);
+            groups.finish_some();
         }
         for inbound in batch.bulk.drain(..) {
             groups.receive(inbound);
+            groups.finish_some();
         }
         pass_on(groups, &mut batch.requests);
         for call in batch.calls.drain(..) {
@@ -99,6 +102,8 @@ impl EventLoop {
         }
 
         groups.wake();
+        // Not between the requests, because the proposals of a turn become one write for each group.
+        groups.finish_some();
         self.work_in_place();
 
         // The writes do not wait for the rest of the turn.

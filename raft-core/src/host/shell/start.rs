@@ -332,6 +332,7 @@ fn assemble(
         disk,
         spin: Spin::new(launch.config.spin_timeout),
         done: Vec::new(),
+        spare_jobs: Vec::new(),
         callers: HostCallers::new(common.settings.limits.call_timeout),
         conditions: Vec::new(),
         internal: Vec::new(),

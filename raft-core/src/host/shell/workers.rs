@@ -58,6 +58,8 @@ pub(in crate::host) struct Shell {
     pub(super) spin: Spin,
     /// The reports of the work that the event loop has done itself.
     pub(super) done: Vec<Report>,
+    /// Empty buffers for the jobs of state machines on the event loop. An idle replica keeps none.
+    pub(super) spare_jobs: Vec<Vec<Job>>,
     pub(super) callers: HostCallers<Arc<Shared>>,
     /// Each is called after every turn, until it returns true.
     pub(super) conditions: Vec<Condition>,
@@ -103,6 +105,9 @@ struct LifecycleTask {
     config: Arc<Config>,
     reports: Reports,
 }
+
+/// Enough for the replicas that are [finished together](Groups::finish_some).
+const SPARE_BUFFERS_MAX: usize = 32;
 
 impl Driver for Shell {
     type Workers = Workers;
@@ -173,7 +178,12 @@ impl Driver for Shell {
             Output::ReadLog(read, through) => {
                 workers.reads.push(ReadJob::Subscriber(read, through));
             }
-            Output::Apply(job) => workers.jobs.push(job),
+            Output::Apply(job) => {
+                if workers.jobs.capacity() == 0 {
+                    workers.jobs = self.spare_jobs.pop().unwrap_or_default();
+                }
+                workers.jobs.push(job);
+            }
             Output::WriteSnapshot(frozen) => {
                 let free_min = replica.free_bytes_after_snapshot();
                 self.post(workers, SnapshotJob::Write { frozen, free_min });
@@ -426,9 +436,11 @@ impl Shell {
         let done = workers
             .applier
             .in_place(|it| it.perform(workers.jobs.drain(..count)))?;
-        if self.machines.is_some() && workers.jobs.is_empty() {
-            // An idle replica keeps no buffer.
-            workers.jobs = Vec::new();
+        if workers.jobs.is_empty() {
+            let buffer = std::mem::take(&mut workers.jobs);
+            if self.spare_jobs.len() < SPARE_BUFFERS_MAX {
+                self.spare_jobs.push(buffer);
+            }
         }
         Some(done.map_or_else(Completion::Failed, Completion::Applied))
     }

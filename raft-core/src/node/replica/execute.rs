@@ -1,7 +1,6 @@
 //! Executes the core's effects; one match arm for each.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Replica;
@@ -163,7 +162,7 @@ impl Replica {
     /// Logs each change of leadership in one line. The intermediate steps of an election are details.
     fn leadership_changed(&mut self, leadership: Leadership) {
         if leadership.role == RoleName::Leader {
-            self.published.leader_heard.store(0, Ordering::Relaxed);
+            self.publish_leader_heard(0);
             self.history_end
                 .get_or_insert(self.raft.term_and_commit().1);
             // While it caught up, an outdated address may have replaced its own, and no other member may be left to report it.

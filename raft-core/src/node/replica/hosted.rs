@@ -1,7 +1,6 @@
 //! The methods of a replica that only its host calls.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::published::DELEGATED;
 use super::{Queues, Replica};
@@ -31,7 +30,7 @@ impl Replica {
 
     /// Sets the time, and borrows the host's queues until [`Self::end_input`].
     #[inline]
-    pub(crate) fn begin_input(&mut self, now: Timestamp, queues: &mut Queues) {
+    pub(crate) fn begin_input(&mut self, now: Timestamp, queues: &mut Option<Box<Queues>>) {
         self.now = now;
         // An idle core has made no step for long, and its status would be old.
         self.raft.note_time(now);
@@ -39,18 +38,20 @@ impl Replica {
     }
 
     #[inline]
-    pub(crate) fn end_input(&mut self, queues: &mut Queues) {
+    pub(crate) fn end_input(&mut self, queues: &mut Option<Box<Queues>>) {
         std::mem::swap(&mut self.queues, queues);
         // Only a replica that has stopped leaves anything.
         if self.stop.is_some() {
-            *queues = Queues::default();
+            *queues = None;
         }
     }
 
     /// Whether an event or an output may be waiting.
     #[inline]
     pub(crate) fn has_work(&self) -> bool {
-        let queues = &self.queues;
+        let Some(queues) = &self.queues else {
+            return false;
+        };
         !(queues.events.is_empty() && queues.follow_ups.is_empty() && queues.outputs.is_empty())
     }
 
@@ -73,30 +74,31 @@ impl Replica {
                     self.publish(NodeEvent::PeerSilent(peer));
                 }
             }
-            (RoleName::Follower, Contact::Delegated) => {
-                (self.published.leader_heard).store(DELEGATED, Ordering::Relaxed);
-            }
+            (RoleName::Follower, Contact::Delegated) => self.publish_leader_heard(DELEGATED),
             _ => self.publish_end_of_delegation(),
         }
     }
 
     /// A link ends a while after `peer` was last `heard`. If that is the leader, this time does not count as contact.
-    pub(crate) fn publish_end_of_link(&self, peer: NodeId, heard: Timestamp) {
-        let published = &self.published.leader_heard;
-        if self.raft.leadership().leader == Some(peer)
-            && published.load(Ordering::Relaxed) == DELEGATED
-        {
-            published.store(heard.as_nanos().saturating_add(1), Ordering::Relaxed);
+    pub(crate) fn publish_end_of_link(&mut self, peer: NodeId, heard: Timestamp) {
+        if self.shows_delegation && self.raft.leadership().leader == Some(peer) {
+            self.publish_leader_heard(heard.as_nanos().saturating_add(1));
         }
     }
 
     /// While the link works, the leader counts as heard until the end of a delegation.
-    pub(super) fn publish_end_of_delegation(&self) {
-        let (heard, leader) = (&self.published.leader_heard, self.raft.leadership().leader);
-        if heard.load(Ordering::Relaxed) == DELEGATED
-            && !leader.is_some_and(|it| self.raft.is_delegated(it))
-        {
-            heard.store(self.now.as_nanos().saturating_add(1), Ordering::Relaxed);
+    pub(super) fn publish_end_of_delegation(&mut self) {
+        let leader = self.raft.leadership().leader;
+        if self.shows_delegation && !leader.is_some_and(|it| self.raft.is_delegated(it)) {
+            self.publish_leader_heard(self.now.as_nanos().saturating_add(1));
+        }
+    }
+
+    /// Tells the handles whether requests should avoid this replica.
+    pub(crate) fn publish_slow(&mut self, is_slow: bool) {
+        // A write would take the cache line from the readers.
+        if std::mem::replace(&mut self.shows_slow, is_slow) != is_slow {
+            self.published.set_slow(is_slow);
         }
     }
 }

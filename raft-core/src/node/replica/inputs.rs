@@ -238,18 +238,18 @@ impl Replica {
         }
 
         if progress.restored > 0 {
-            self.queues
+            self.queues()
                 .follow_ups
                 .push_back(FollowUp::Restored(progress.restored));
         }
         if progress.is_delayed {
-            self.queues.follow_ups.push_back(FollowUp::Delayed);
+            self.queues().follow_ups.push_back(FollowUp::Delayed);
         }
         for replaced in progress.replaced {
             if let Some(after) = replaced.jumps_after {
                 self.on_jump(after, replaced.meta.id());
             }
-            self.queues
+            self.queues()
                 .follow_ups
                 .push_back(FollowUp::Replaced(Box::new(replaced)));
         }
@@ -258,7 +258,7 @@ impl Replica {
             self.deliver_unstored(state);
         }
         for frozen in progress.frozen {
-            self.queues
+            self.queues()
                 .follow_ups
                 .push_back(FollowUp::Frozen(frozen.map(Box::new)));
         }

@@ -87,7 +87,7 @@ use crate::id::{FoundingId, LogIndex, NodeId};
 use crate::membership::Peer;
 use crate::message::Body;
 use crate::snapshot::SnapshotMeta;
-use crate::time::Timestamp;
+use crate::time::{Timestamp, earliest};
 
 /// The core of one member, with the callers and the work that wait for it.
 pub struct Replica {
@@ -96,7 +96,8 @@ pub struct Replica {
     seed: u64,
     raft: Raft,
     now: Timestamp,
-    queues: Queues,
+    /// A host lends them for each input.
+    queues: Option<Box<Queues>>,
     proposals: Proposals,
     reads: Option<Box<Reads>>,
     pending: PendingRequests,
@@ -118,6 +119,10 @@ pub struct Replica {
     pub(crate) published: Arc<Published>,
     /// The view that readers have. `None` before the first.
     view: Option<ReadView>,
+    /// Whether readers take the contact with the leader from the link.
+    shows_delegation: bool,
+    /// Whether readers count this replica as slow.
+    shows_slow: bool,
     group_clock: published::GroupClock,
     /// The last write of the core.
     last_write: Sequence,
@@ -195,7 +200,7 @@ impl Replica {
             identity,
             raft,
             now,
-            queues: Queues::default(),
+            queues: None,
             proposals: Proposals::default(),
             reads: None,
             pending,
@@ -210,6 +215,8 @@ impl Replica {
             applied: status.applied,
             published: Arc::new(Published::new()),
             view: None,
+            shows_delegation: false,
+            shows_slow: false,
             group_clock: published::GroupClock::new(now),
             last_write: Sequence::default(),
             installed: LogIndex::ZERO,
@@ -266,31 +273,24 @@ impl Replica {
 
     /// The time at which the replica wants to be [woken](Self::wake).
     pub fn deadline(&self) -> Option<Timestamp> {
-        let deadlines = [
+        earliest([
             self.raft.deadline(),
             self.callers_deadline(),
             self.addresses_deadline(),
             self.builds.as_ref().and_then(|tracker| tracker.resend.due),
-        ];
-        let first = deadlines.into_iter().flatten().min();
-        match &self.verifying {
-            Some(verifying) => first.into_iter().chain(verifying.deadline()).min(),
-            None => first,
-        }
+            self.verifying.as_ref().and_then(|it| it.deadline()),
+        ])
     }
 
     /// The time at which the next caller stops waiting.
     pub fn callers_deadline(&self) -> Option<Timestamp> {
-        let deadlines = [
+        let snapshotting = Some(&self.snapshotting).filter(|it| it.is_in_progress());
+        earliest([
             self.pending.deadline(),
             self.restoring.as_ref().and_then(|it| it.deadline()),
             self.status_waiters.iter().map(|it| it.deadline).min(),
-        ];
-        let first = deadlines.into_iter().flatten().min();
-        match self.snapshotting.is_in_progress() {
-            true => first.into_iter().chain(self.snapshotting.deadline()).min(),
-            false => first,
-        }
+            snapshotting.and_then(Snapshotting::deadline),
+        ])
     }
 
     /// Does the work that is due. May be called at any time.
@@ -299,22 +299,22 @@ impl Replica {
             self.push_event(Event::TimePassed);
         }
         if self.stated_addresses.deadline().is_some() {
-            self.queues.follow_ups.push_back(FollowUp::Addresses);
+            self.queues().follow_ups.push_back(FollowUp::Addresses);
         }
     }
 
     /// Queues an event for the core.
     pub fn push_event(&mut self, event: Event) {
-        self.queues.events.push_back(event);
+        self.queues().events.push_back(event);
     }
 
     /// The event for the next [step](Self::step). `None` when the last input is handled, or the replica must stop.
     pub fn next_event(&mut self) -> Option<Event> {
         while self.stop.is_none() {
-            if let Some(event) = self.queues.events.pop_front() {
+            if let Some(event) = self.queues().events.pop_front() {
                 return Some(event);
             }
-            let follow_up = self.queues.follow_ups.pop_front()?;
+            let follow_up = self.queues().follow_ups.pop_front()?;
             self.follow_up(follow_up);
         }
         None
@@ -346,14 +346,14 @@ impl Replica {
                     true => DELEGATED,
                     false => self.now.as_nanos().saturating_add(1),
                 };
-                self.published.leader_heard.store(heard, Ordering::Relaxed);
+                self.publish_leader_heard(heard);
             }
         }
     }
 
     /// The oldest work that the driver has not taken yet.
     pub fn next_output(&mut self) -> Option<Output> {
-        self.queues.outputs.pop_front()
+        self.queues().outputs.pop_front()
     }
 
     /// Begins work that has waited for the other inputs of the turn. Returns whether there was any.
@@ -421,8 +421,13 @@ impl Replica {
         }
     }
 
+    #[inline]
+    fn queues(&mut self) -> &mut Queues {
+        self.queues.get_or_insert_default()
+    }
+
     fn output(&mut self, output: Output) {
-        self.queues.outputs.push_back(output);
+        self.queues().outputs.push_back(output);
     }
 
     /// Sends an event to all listeners.
@@ -438,6 +443,12 @@ impl Replica {
         if self.view.replace(view) != Some(view) {
             self.published.set(&view);
         }
+    }
+
+    /// Sets [`Published::leader_heard`].
+    fn publish_leader_heard(&mut self, heard: u64) {
+        self.shows_delegation = heard == DELEGATED;
+        self.published.leader_heard.store(heard, Ordering::Relaxed);
     }
 
     /// Lets the handles estimate the group's time.

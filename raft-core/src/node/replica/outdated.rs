@@ -30,7 +30,7 @@ impl Replica {
     /// Answers the callers that wait for the state machine, once the core has seen the proposals of this turn.
     pub(super) fn abandon_proposals(&mut self) {
         self.flush();
-        self.queues.follow_ups.push_back(FollowUp::Outdated);
+        self.queues().follow_ups.push_back(FollowUp::Outdated);
     }
 
     /// The entry at which this replica waits for an upgrade, and the reason, for people.

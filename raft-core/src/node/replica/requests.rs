@@ -210,7 +210,7 @@ impl Replica {
     ) {
         self.pending.administration.transfer_asked(reply);
         self.push_event(Event::TransferRequested(to));
-        self.queues.follow_ups.push_back(FollowUp::TransferBegun);
+        self.queues().follow_ups.push_back(FollowUp::TransferBegun);
     }
 
     pub(super) fn transfer_ended(&mut self, outcome: Result<NodeId, TransferError>) {

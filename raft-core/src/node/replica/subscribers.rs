@@ -40,9 +40,8 @@ impl Replica {
                 // The log may still have uncommitted entries there. Fails if the subscriber has gone.
                 let _ = read.reply.send(Err(self.installed));
             } else {
-                self.queues
-                    .outputs
-                    .push_back(Output::ReadLog(read, applied));
+                let queues = self.queues.get_or_insert_default();
+                queues.outputs.push_back(Output::ReadLog(read, applied));
             }
         }
         has_served

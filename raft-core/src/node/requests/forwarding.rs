@@ -17,7 +17,7 @@ use crate::id::{LogId, LogIndex, Term};
 use crate::message::ForwardId;
 use crate::node::error::{Outcome, ProposeError, StopReason};
 use crate::node::results::{Applied, ProposeResult};
-use crate::time::Timestamp;
+use crate::time::{Timestamp, earliest};
 
 /// The responders, each with a number.
 #[derive(Debug)]
@@ -177,7 +177,7 @@ impl Forwarding {
     /// The time at which [`Forwarding::expire`] is to be called.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
         let caller = self.deadlines.first().map(|(deadline, _)| *deadline);
-        caller.into_iter().chain(self.lonely_deadline()).min()
+        earliest([caller, self.lonely_deadline()])
     }
 
     fn lonely_deadline(&self) -> Option<Timestamp> {

@@ -26,7 +26,7 @@ use super::workers::jobs::Progress;
 use crate::config::Config;
 use crate::consensus::Effect;
 use crate::id::LogIndex;
-use crate::time::{ClusterTime, Timestamp};
+use crate::time::{ClusterTime, Timestamp, earliest};
 
 /// The time for which a forwarded proposal or a change of membership waits for a leader, in election timeouts.
 const FORWARD_PATIENCE: u32 = 10;
@@ -153,12 +153,11 @@ impl PendingRequests {
 
     /// The time at which [`PendingRequests::expire`] is to be called.
     pub(crate) fn deadline(&self) -> Option<Timestamp> {
-        let deadlines = [
+        earliest([
             self.proposals.deadline(),
             self.forwarding.deadline(),
             self.administration.deadline(),
-        ];
-        deadlines.into_iter().flatten().min()
+        ])
     }
 
     /// Answers the callers that have waited for too long.

@@ -3,7 +3,7 @@
 //! Whatever happens to the node, every responder in here is answered (rule 6): by the state machine's
 //! response, by a refusal, by a loss of leadership, by its deadline, or by the stop.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crate::id::{LogId, LogIndex, Term};
 use crate::message::ReadId;
 use crate::node::error::{Outcome, ProposeError, ReadError, StopReason};
 use crate::node::results::{Applied, ProposeResult, ReadPoint, ReadResult};
-use crate::queue::free_if_empty;
+use crate::queue::ShortQueue;
 use crate::time::Timestamp;
 
 /// Answers one proposal. Does nothing if the caller has gone.
@@ -29,9 +29,9 @@ pub struct Responder {
 #[derive(Debug, Default)]
 pub(crate) struct PendingProposals {
     /// The proposals that are being stepped, in order.
-    proposed: VecDeque<Responder>,
+    proposed: ShortQueue<Responder>,
     /// Proposals in the log, by rising index. The responder is `None` if it was answered early.
-    accepted: VecDeque<(LogId, Option<Responder>)>,
+    accepted: ShortQueue<(LogId, Option<Responder>)>,
     /// The deadlines in `accepted`. An index belongs to one responder: an earlier one at the same index was
     /// answered when its leader lost the leadership.
     deadlines: BTreeSet<(Timestamp, LogIndex)>,
@@ -55,8 +55,8 @@ impl PendingProposals {
 
     /// Frees the memory of the queues in which no caller waits.
     pub(crate) fn shrink(&mut self) {
-        free_if_empty(&mut self.proposed);
-        free_if_empty(&mut self.accepted);
+        self.proposed.shrink();
+        self.accepted.shrink();
     }
 
     /// Called before a proposal is stepped. The step answers proposals in the same order.
@@ -81,16 +81,14 @@ impl PendingProposals {
 
     /// The next `count` of the stepped proposals are in no log.
     pub(crate) fn refused(&mut self, count: usize, reason: &Refusal) {
-        let count = count.min(self.proposed.len());
-        for responder in self.proposed.drain(..count) {
+        for responder in self.take_proposed(count) {
             responder.answer(Err(ProposeError::refused(reason)));
         }
     }
 
     /// Takes the next `count` of the stepped proposals, which are forwarded.
     pub(crate) fn take_proposed(&mut self, count: usize) -> impl Iterator<Item = Responder> {
-        let count = count.min(self.proposed.len());
-        self.proposed.drain(..count)
+        self.proposed.pop_each().take(count)
     }
 
     /// The state machine gets everything through `index`. It will answer, or the node stops.
@@ -120,8 +118,8 @@ impl PendingProposals {
     /// The leadership of `term` was lost. Entries that were not committed may still be.
     pub(crate) fn leadership_lost(&mut self, term: Term) {
         let applying = self.applying;
-        let mut kept = VecDeque::new();
-        for (id, responder) in std::mem::take(&mut self.accepted) {
+        let mut kept = ShortQueue::default();
+        for (id, responder) in std::mem::take(&mut self.accepted).pop_each() {
             if id.term > term || id.index <= applying {
                 kept.push_back((id, responder));
             } else if let Some(responder) = responder {
@@ -172,10 +170,9 @@ impl PendingProposals {
             && deadline <= now
         {
             self.deadlines.pop_first();
-            let found = self
-                .accepted
-                .binary_search_by_key(&index, |(id, _)| id.index);
-            let Some((id, responder)) = found.ok().and_then(|at| self.accepted.get_mut(at)) else {
+            let position = self.accepted.partition_point(|(id, _)| id.index < index);
+            let found = self.accepted.get_mut(position);
+            let Some((id, responder)) = found.filter(|(id, _)| id.index == index) else {
                 continue;
             };
             let appended = Some(*id);
@@ -187,7 +184,7 @@ impl PendingProposals {
 
     /// The state machine will answer none of the proposals in the log.
     pub(crate) fn abandon(&mut self) {
-        for (appended, responder) in self.accepted.drain(..) {
+        for (appended, responder) in self.accepted.pop_each() {
             if let Some(responder) = responder {
                 responder.answer(Err(ProposeError::ResponseLost { appended }));
             }
@@ -199,9 +196,9 @@ impl PendingProposals {
     pub(crate) fn fail_all(&mut self, reason: &StopReason) {
         let accepted = self
             .accepted
-            .drain(..)
+            .pop_each()
             .filter_map(|(_, responder)| responder);
-        for responder in self.proposed.drain(..).chain(accepted) {
+        for responder in self.proposed.pop_each().chain(accepted) {
             responder.answer(Err(ProposeError::Stopped {
                 reason: reason.clone(),
                 outcome: Outcome::Unknown,

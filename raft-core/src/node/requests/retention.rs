@@ -3,7 +3,6 @@
 //! The core decides what may be removed, and knows no subscriptions. A removal that one of them needs is deferred here. The
 //! stores then have more than the core believes, which is also the case after a crash just before a removal.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -38,7 +37,8 @@ pub(crate) enum Removal {
 pub(crate) struct Retention {
     holds: Vec<Weak<Hold>>,
     /// The last indexes of the stored snapshots, except older ones than that of the start. Zero stands for the empty state.
-    snapshots: BTreeSet<LogIndex>,
+    /// They are sorted. A set would take room for eleven in every replica.
+    snapshots: Vec<LogIndex>,
     /// The removals that wait, each with the value of `written` when it was due.
     deferred: Vec<(Removal, u64)>,
     /// The bytes that were stored while a removal waited.
@@ -84,7 +84,7 @@ impl Retention {
     pub(crate) fn new(snapshot: LogIndex) -> Self {
         Self {
             holds: Vec::new(),
-            snapshots: BTreeSet::from([snapshot]),
+            snapshots: vec![snapshot],
             deferred: Vec::new(),
             written: 0,
             disk_is_full: false,
@@ -112,7 +112,12 @@ impl Retention {
     }
 
     pub(crate) fn snapshot_stored(&mut self, last: LogIndex, bytes: u64) {
-        if self.snapshots.insert(last) && !self.deferred.is_empty() {
+        let Err(position) = self.snapshots.binary_search(&last) else {
+            return;
+        };
+
+        self.snapshots.insert(position, last);
+        if !self.deferred.is_empty() {
             self.written += bytes;
         }
     }
@@ -158,7 +163,7 @@ impl Retention {
     fn needs(&self, hold: &Hold, removal: Removal) -> bool {
         let mut after = LogIndex::new(hold.position.load(Ordering::Relaxed));
         if hold.needs_snapshot {
-            let snapshot = self.snapshots.range(..=after).next_back();
+            let snapshot = self.snapshots.iter().rfind(|last| **last <= after);
             after = snapshot.copied().unwrap_or_default();
         }
         !hold.is_overrun()
@@ -175,12 +180,14 @@ impl Retention {
         let Removal::Snapshots { count, through } = removal else {
             return LogIndex::ZERO;
         };
-        let kept = self.snapshots.range(..=through).rev().take(count);
+        let covered = self.snapshots.iter().filter(|last| **last <= through);
+        let kept = covered.rev().take(count);
         kept.min().copied().unwrap_or_default()
     }
 
     fn forget_snapshots(&mut self, removal: Removal) {
-        self.snapshots = self.snapshots.split_off(&self.oldest_kept(removal));
+        let oldest = self.oldest_kept(removal);
+        self.snapshots.retain(|last| *last >= oldest);
     }
 }
 

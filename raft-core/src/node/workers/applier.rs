@@ -492,6 +492,10 @@ impl Applier {
                 if entry.is_of_first_format() {
                     command = self.call(|machine| Ok(machine.upgrade_first_format(command)))?;
                 }
+                if self.batch.is_empty() {
+                    // The buffer stays, and most groups of a host apply one command at a time.
+                    self.batch.reserve_exact(1);
+                }
                 self.batch.push(Committed { id, time, command });
             }
             EntryKind::Membership(_) => {

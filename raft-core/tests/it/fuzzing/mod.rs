@@ -4,7 +4,7 @@ mod catalog;
 mod entry;
 mod harness;
 mod heartbeat;
-mod host;
+pub(crate) mod host;
 mod inputs;
 mod sessions;
 mod snapshot;

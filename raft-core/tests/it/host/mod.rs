@@ -19,3 +19,4 @@ mod repair;
 mod set_aside;
 mod start;
 mod threads;
+mod turns;

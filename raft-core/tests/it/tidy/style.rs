@@ -8,7 +8,9 @@ use super::source::{Line, Source};
 pub(crate) fn check(source: &Source) -> Vec<String> {
     let mut findings = Vec::new();
     let mut lines = source.lines.iter();
-    let is_paused = lines.any(|line| line.code.contains("start_paused = true"));
+    let is_paused = lines.any(|line| {
+        line.code.contains("start_paused = true") || line.code.contains(".start_paused(true)")
+    });
     for line in &source.lines {
         findings.extend(forbidden(&source.path, line, is_paused).map(|text| source.at(line, text)));
     }

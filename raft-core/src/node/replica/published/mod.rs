@@ -137,12 +137,8 @@ impl Published {
         self.view.is_withheld.store(is_withheld, Ordering::Release);
     }
 
-    #[inline]
-    pub(crate) fn set_slow(&self, is_slow: bool) {
-        // A write would take the cache line from the readers.
-        if self.view.is_slow.load(Ordering::Relaxed) != is_slow {
-            self.view.is_slow.store(is_slow, Ordering::Relaxed);
-        }
+    pub(super) fn set_slow(&self, is_slow: bool) {
+        self.view.is_slow.store(is_slow, Ordering::Relaxed);
     }
 
     /// Whether requests should be routed to this replica.
