@@ -75,6 +75,8 @@ impl Cluster {
         let identity = HostIdentity::new(CLUSTER, id);
         let mut settings = Settings::new(identity, config.clone(), self.hosting.limits.clone());
         settings.slice = self.hosting.slice;
+        // A run with a small slice also finishes its few replicas within a turn.
+        settings.finished_together = settings.finished_together.min(settings.slice + 1);
         settings.notices_max = self.hosting.notices_max;
         // A lone node is moved once it has started, and is told its address then.
         if self.servers_move && !self.is_lone(id) {

@@ -297,9 +297,11 @@ fn run_turn(
             Input::Inbound(inbound) => receive(groups, inbound)?,
             Input::Report(report) => groups.report(report),
         }
+        groups.finish_some();
     }
     call(groups);
     groups.wake();
+    groups.finish_some();
     groups.settle();
     groups.end_turn();
     Ok(())
