@@ -1,5 +1,11 @@
 //! The generated messages, and their way into the log.
-#![expect(unreachable_pub, unused_qualifications, reason = "generated code")]
+#![expect(
+    unreachable_pub,
+    unused_qualifications,
+    clippy::allow_attributes,
+    clippy::too_many_lines,
+    reason = "generated code"
+)]
 
 use prost::Message;
 use prost::bytes::Bytes;

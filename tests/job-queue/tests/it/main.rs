@@ -12,10 +12,18 @@
 
 mod cluster;
 
-#[doc(hidden)]
-#[expect(unused_qualifications, reason = "generated code")]
-pub mod proto {
+#[expect(
+    unreachable_pub,
+    unused_qualifications,
+    clippy::allow_attributes,
+    clippy::too_many_lines,
+    reason = "generated code"
+)]
+mod proto {
     tonic::include_proto!("current/queue");
+
+    /// No client uses this message.
+    const _: Snapshot = Snapshot { tasks: Vec::new() };
 }
 
 use raft_test_support::{succeeds, until};

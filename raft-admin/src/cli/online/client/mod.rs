@@ -840,8 +840,13 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
             problem
         }
         Ok(_) | Err(_) => {
+            let hint = if status == StatusCode::BAD_REQUEST && node.starts_with("http://") {
+                "A node with `https = true` needs https://"
+            } else {
+                "It usually ends with /raft"
+            };
             let text = format!(
-                "{node} answers with {status}: is that the address of the admin API? It usually ends with /raft"
+                "{node} answers with {status}: is that the address of the admin API? {hint}"
             );
             Problem::new(status, "refused", &text)
         }
