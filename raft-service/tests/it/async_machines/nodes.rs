@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raft_core::typed::block_on;
-use raft_core::{Node, StateMachine, StopReason};
+use raft_core::{Node, ReadMode, StateMachine, StopReason};
 use raft_test_support::{
     Cluster, assert_matches, assert_says, cluster_test, fails, found_if_new, leads, soon, succeeds,
 };
@@ -57,6 +57,33 @@ async fn a_command_runs_to_its_end_without_its_caller_while_the_event_loop_conti
         drop(held);
 
         assert_eq!(add(&node, 1).await, encoded(6));
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_command_that_awaits_for_a_hundred_election_timeouts_causes_no_election() {
+    for kind in KINDS {
+        let mut cluster = Cluster::unstarted(3);
+        let directory = tempdir().unwrap();
+        let total = Arc::<Total>::default();
+        for id in 1..=3 {
+            let path = directory.path().join(id.to_string());
+            std::fs::create_dir(&path).unwrap();
+            let machine = kind.open(&path, Arc::clone(&total)).await;
+            cluster.start_by(id, |it, _| it.builder(id, machine)).await;
+        }
+        cluster.bootstrapped().await;
+        let leader = cluster.node(cluster.leader().await);
+        succeeds(leader.read_barrier(ReadMode::Linearizable)).await;
+        let before = leader.leadership();
+
+        let held = total.value.lock().await;
+        tokio::join!(add(leader, 0), async {
+            total.command_began.notified().await;
+            tokio::time::sleep(100 * cluster.config.election_timeout).await;
+            assert_eq!(leader.leadership(), before);
+            drop(held);
+        });
     }
 }
 
