@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
 use axum::Router;
+use axum::http::StatusCode;
 use axum::middleware::map_response;
 use axum::routing::post;
 use bytes::Bytes;
@@ -218,6 +219,7 @@ async fn a_token_for_looking_changes_nothing() {
         let said = group.fails(command, "send a token").await;
         let blames_group = said.contains("UNAVAILABLE") || said.contains("leads");
         assert!(!blames_group, "{said}");
+        assert!(said.contains("see --token"), "{said}");
     }
     group.done("status --token look", "healthy").await;
     group
@@ -340,10 +342,12 @@ async fn a_wrong_url_is_not_blamed_on_the_group() {
     let group = three(&Access::Loopback).await;
     let url = &group.urls[0];
     let service = serve(Router::new().layer(map_response(Problem::complete))).await;
+    let needs_tls = serve(Router::new().fallback(async || StatusCode::BAD_REQUEST)).await;
     for (wrong, words) in [
         (url.replace("/raft", ""), "404"),
         (format!("{url}/page"), "404"),
         (service, "ends with /raft"),
+        (needs_tls, "needs https://"),
         (url.replace("http:", "https:"), "CA certificate"),
     ] {
         let said = group.fails(&format!("status --nodes {wrong}"), words).await;

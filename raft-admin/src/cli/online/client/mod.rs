@@ -834,8 +834,15 @@ async fn read_problem(node: &str, answer: Response) -> Problem {
     match text.and_then(|text| parse::<Problem>(node, &text)) {
         // A service answers a path that it does not have with no more than the status.
         Ok(body) if body.message != StatusCode::NOT_FOUND.to_string() => {
+            let hint = if status == StatusCode::UNAUTHORIZED {
+                " (see --token, or --cert and --key)"
+            } else {
+                ""
+            };
+            let text = format!("{}{hint}", body.message);
+
             // The status is not a part of the JSON.
-            let mut problem = Problem::new(status, &body.code, &body.message);
+            let mut problem = Problem::new(status, &body.code, &text);
             problem.leader = body.leader;
             problem
         }
