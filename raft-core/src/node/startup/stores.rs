@@ -316,12 +316,18 @@ fn tell_recovered(identity: Identity, base: Option<&SnapshotMeta>, recovery: &Re
         true => "; a leader must confirm whether the entries after `committed` are committed",
         false => "",
     };
+    let loads = if base.is_some() {
+        "continues from its snapshot, and "
+    } else {
+        ""
+    };
+
     tracing::info!(
         %identity,
         snapshot,
         %committed,
         log = %last,
-        "stores recovered: the node continues from its snapshot, and applies its log through `committed`{waits}"
+        "stores recovered: the node {loads}applies its log through `committed`{waits}"
     );
 }
 
