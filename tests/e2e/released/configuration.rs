@@ -31,8 +31,8 @@ fn every_released_key_is_read() {
         match line.split_once('.') {
             Some(("backup", rest)) => backup.push(rest),
             Some(("placement", rest)) => placement.push(rest),
-            // Only a whole service reads this key.
-            None if line.starts_with("accept_shape ") => {
+            // Only a whole service reads these keys.
+            None if line.starts_with("accept_") => {
                 ServiceConfig::parse::<NoSettings>(&format!("{SERVICE}\n{line}")).unwrap();
             }
             Some(_) | None => server.push(line),
