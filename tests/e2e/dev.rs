@@ -56,9 +56,9 @@ impl Dev {
 
 #[test]
 fn a_node_answers_the_curl_of_the_readme_and_keeps_its_data_only_if_asked() {
-    let mut readme = include_str!("../../README.md").lines();
+    let mut readme = include_str!("../../README.md").split('`');
     let curl = readme
-        .find(|line| line.starts_with("curl -X POST"))
+        .find(|code| code.starts_with("curl -X POST"))
         .unwrap();
 
     for (arguments, value, files) in [(&[][..], "0\n", 0), (&["--data", "it's"], "42\n", 1)] {
