@@ -32,7 +32,7 @@ fn every_released_key_is_read() {
             Some(("backup", rest)) => backup.push(rest),
             Some(("placement", rest)) => placement.push(rest),
             // Only a whole service reads these keys.
-            None if line.starts_with("accept_") => {
+            Some(_) | None if line.starts_with("accept_") => {
                 ServiceConfig::parse::<NoSettings>(&format!("{SERVICE}\n{line}")).unwrap();
             }
             Some(_) | None => server.push(line),
