@@ -7,9 +7,11 @@
 //! | `remedies` | what the operator does afterwards, from the public status alone |
 //! | `console` | the public status, and the calls with their answers |
 //! | `witness` | the checks, which know everything and change nothing |
+//! | `offers` | the witness's record of offered snapshots |
 
 mod blunders;
 mod console;
+mod offers;
 mod remedies;
 mod witness;
 

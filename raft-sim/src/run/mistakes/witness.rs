@@ -13,6 +13,7 @@ use raft_core::id::{ChainLink, GroupId, Incarnation, LogId, LogIndex, NodeId};
 use raft_core::membership::Membership;
 use raft_core::time::Timestamp;
 
+use super::offers::Offers;
 use crate::check::{CheckResult, broken};
 use crate::node::SimNode;
 use crate::operator::groups::ends_destroy_call;
@@ -42,6 +43,7 @@ struct GroupFacts {
     replicas: BTreeMap<NodeId, ReplicaFacts>,
     /// Every membership in any history.
     memberships: BTreeMap<(LogId, u32), Arc<Membership>>,
+    offers: Offers,
     /// Whether any host, even a former member, was asked to destroy the group.
     was_asked_to_destroy: bool,
     /// The process that has bootstrapped the group, and the time.
@@ -168,6 +170,10 @@ impl Fault for Witness {
         match occasion {
             Occasion::Starting(_) if may_bootstrap_again(cluster) => fork(cluster),
             Occasion::Appending(id, entries) => facts.note_entries(cluster, id, entries),
+            Occasion::SendingSnapshot(_, to, _, (meta, _)) => {
+                let voters = meta.header.membership.voters();
+                facts.offers.note(to, meta.id().index, voters);
+            }
             Occasion::Published(id, HostEvent::Created(_)) => {
                 facts.bootstrap = Some((id, facts.replica(cluster, id).start, cluster.now));
             }
@@ -236,16 +242,27 @@ impl GroupFacts {
         let removes_it = |((at, _), membership): (&(LogId, u32), &Arc<Membership>)| {
             at.index >= replica.membership_at.index && !membership.contains(id)
         };
+        let is_left_out = self
+            .memberships
+            .iter()
+            .filter(|((at, _), _)| at.index >= replica.membership_at.index)
+            .any(|(_, own)| {
+                self.offers
+                    .leave_out(id, replica.committed.id.index, own.voters())
+            });
+
         // A former member's word counts for a replica that does not know of the removal.
         let is_current = !is_forked(cluster)
             && cluster.group.membership().incarnation(id) == Some(replica.incarnation);
         let is_destroyed = cluster.group.is_doomed() || (self.was_asked_to_destroy && !is_current);
         let is_repaired =
             replica.is_corrupt && (replica.was_dispensable || has_running_quorum(cluster));
+
         if replica.may_be_deleted
             || is_destroyed
             || is_repaired
             || self.memberships.iter().any(removes_it)
+            || (is_left_out && is_set_aside(cluster, id, replica.committed))
         {
             return Ok(());
         }
@@ -263,20 +280,13 @@ impl GroupFacts {
         replica: &ReplicaFacts,
     ) -> CheckResult {
         let entry = replica.committed;
-        let copies = cluster
-            .host(id)
-            .map(|it| it.list_copies(0))
-            .unwrap_or_default();
-        let is_set_aside = copies
-            .iter()
-            .any(|it| it.group == cluster.group.id && it.last.index >= entry.id.index);
 
         // The other copies may be lost after the host has got its evidence.
         let had_others = replica.sole_copy_for <= DELAY_MAX || replica.knows_its_removal;
         let is_given_up =
             replica.may_be_erased || self.memberships.values().any(|it| it.is_being_destroyed());
 
-        if is_set_aside
+        if is_set_aside(cluster, id, entry)
             || had_others
             || is_given_up
             || replica.is_corrupt
@@ -362,6 +372,15 @@ fn may_bootstrap_again(cluster: &Cluster) -> bool {
     group.checks.has_begun()
         && group.initial.voters().len() > 1
         && !group.nodes.values().any(remembers)
+}
+
+/// Whether the host has a copy of its replica that reaches `entry`.
+fn is_set_aside(cluster: &Cluster, id: NodeId, entry: ChainLink) -> bool {
+    cluster
+        .host(id)
+        .into_iter()
+        .flat_map(|it| it.list_copies(0))
+        .any(|it| it.group == cluster.group.id && it.last.index >= entry.id.index)
 }
 
 fn is_held_elsewhere(cluster: &Cluster, id: NodeId, entry: ChainLink) -> bool {
