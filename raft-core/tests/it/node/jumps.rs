@@ -84,7 +84,9 @@ async fn a_gap_that_is_too_large_to_fill_is_rejected_with_the_member_that_cannot
     let last = async || succeeds(cluster.node(leader).status()).await.raft.last;
     let before = last().await;
 
-    let result = succeeds(restore_from(&cluster, leader, FAR)).await;
+    // Just beyond the limit: padding keeps the paused clock still, so no timeout would end that of a huge gap.
+    let index = before.index.plus((1 << 20) + 100);
+    let result = succeeds(restore_from(&cluster, leader, index)).await;
     assert_matches!(
         result,
         Err(RestoreError::Rejected(BackupRejection::TooFarAhead { member, .. })) if member == id(earlier)

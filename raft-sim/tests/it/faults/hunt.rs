@@ -1,14 +1,22 @@
 //! Runs the tests of the copy with each fault. The tests that the fault names must fail.
 
+use std::fs;
+use std::io::Read;
 use std::num::NonZero;
 use std::ops::Range;
-use std::process::Command;
-use std::sync::Mutex;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, mpsc};
 use std::thread;
+use std::time::Duration;
+
+use tempfile::NamedTempFile;
 
 use super::copy::Copy;
 use super::fault::{Fault, Finder};
+
+/// A test that runs for this long hangs, and has not found its fault. The longest take a few minutes.
+const TEST_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The result of a test.
 struct Ended {
@@ -38,6 +46,7 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
             match try_one(copy, name, finder) {
                 Ok(reason) => println!("{name}: {reason}"),
                 Err(problem) => {
+                    println!("{name}: NOT FOUND: {problem}");
                     let mut survivors = survivors.lock().expect("no worker has panicked");
                     survivors.push(format!("{name}: {problem}"));
                 }
@@ -54,7 +63,7 @@ pub(crate) fn hunt(copy: &Copy, faults: &[&Fault]) -> Vec<String> {
 
 /// Tries one fault. Returns what the test noticed, or why the fault does not count as found.
 fn try_one(copy: &Copy, name: &str, finder: &Finder) -> Result<String, String> {
-    let ended = run(copy, finder, Some(name));
+    let ended = run(copy, finder, Some(name))?;
     if ended.has_passed {
         return Err(format!("{finder:?} does not notice it"));
     }
@@ -64,7 +73,7 @@ fn try_one(copy: &Copy, name: &str, finder: &Finder) -> Result<String, String> {
         seed.parse::<u64>().ok()
     });
     if let Some(seed) = seed
-        && !ended_alone(copy, finder, seed).has_passed
+        && !ended_alone(copy, finder, seed)?.has_passed
     {
         return Err(format!("seed {seed} fails without any fault"));
     }
@@ -76,7 +85,7 @@ fn pass_without_a_fault(copy: &Copy) {
     let model = Finder::Model("a_single_node_is_searched_to_the_end".to_owned());
     let story = Finder::Story(String::new());
     for finder in [Finder::Seeds(3), Finder::RandomStories, model, story] {
-        let ended = run(copy, &finder, None);
+        let ended = run(copy, &finder, None).expect("it ends without a fault");
         let output = ended.output;
         assert!(
             ended.has_passed,
@@ -85,7 +94,7 @@ fn pass_without_a_fault(copy: &Copy) {
     }
 }
 
-fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
+fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Result<Ended, String> {
     let mut command = match finder {
         Finder::Seeds(count) | Finder::HostSeeds(count) | Finder::DurableHostSeeds(count) => {
             seeds(copy, finder, 0..*count)
@@ -139,12 +148,12 @@ fn run(copy: &Copy, finder: &Finder, fault: Option<&str>) -> Ended {
     if let Some(fault) = fault {
         command.env("PLANTED_FAULT", fault);
     }
-    ended(&mut command)
+    ended(&mut command, TEST_TIMEOUT)
 }
 
 /// The run of a seed without a fault.
-fn ended_alone(copy: &Copy, finder: &Finder, seed: u64) -> Ended {
-    ended(&mut seeds(copy, finder, seed..seed + 1))
+fn ended_alone(copy: &Copy, finder: &Finder, seed: u64) -> Result<Ended, String> {
+    ended(&mut seeds(copy, finder, seed..seed + 1), TEST_TIMEOUT)
 }
 
 fn seeds(copy: &Copy, finder: &Finder, seeds: Range<u64>) -> Command {
@@ -159,18 +168,39 @@ fn seeds(copy: &Copy, finder: &Finder, seeds: Range<u64>) -> Command {
     command
 }
 
-fn ended(command: &mut Command) -> Ended {
-    let output = command.output().expect("a test can be started");
-    let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
-    text += &String::from_utf8_lossy(&output.stderr);
+/// Runs a test program. Fails if it does not end in time.
+fn ended(command: &mut Command, timeout: Duration) -> Result<Ended, String> {
+    let errors = NamedTempFile::new().expect("a temporary file can be made");
+    command.stdout(Stdio::piped());
+    command.stderr(errors.reopen().expect("it exists"));
+    let mut child = command.spawn().expect("a test can be started");
+
+    let mut pipe = child.stdout.take().expect("it is a pipe");
+    let (report, reported) = mpsc::channel();
+    let reader = thread::Builder::new().spawn(move || {
+        let mut output = Vec::new();
+        pipe.read_to_end(&mut output).expect("a pipe can be read");
+        report.send(output)
+    });
+    reader.expect("a thread can be started");
+
+    let output = reported.recv_timeout(timeout);
+    if output.is_err() {
+        child.kill().expect("a child can be killed");
+    }
+    let status = child.wait().expect("a child can be awaited");
+    let mut output = output.map_err(|_| format!("{command:?} has not ended in {timeout:?}"))?;
+
+    output.extend(fs::read(errors.path()).expect("it exists"));
+    let text = String::from_utf8_lossy(&output).into_owned();
     assert!(
         !text.contains("running 0 tests"),
         "{command:?} runs no test"
     );
-    Ended {
-        has_passed: output.status.success(),
+    Ok(Ended {
+        has_passed: status.success(),
         output: text,
-    }
+    })
 }
 
 /// The message of the failed test in one line.
@@ -183,4 +213,15 @@ fn reason(output: &str) -> &str {
             .nth(1)
     };
     violation.or_else(panicked).unwrap_or("it does not say why")
+}
+
+#[cfg(unix)]
+#[test]
+fn a_test_that_hangs_is_killed_and_has_found_nothing() {
+    let mut waits_for_input = Command::new("cat");
+    waits_for_input.stdin(Stdio::piped());
+
+    let problem = ended(&mut waits_for_input, Duration::ZERO).err();
+
+    assert_eq!(problem.as_deref(), Some("\"cat\" has not ended in 0ns"));
 }
