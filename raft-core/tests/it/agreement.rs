@@ -23,7 +23,7 @@ const TERM: Term = Term::new(30);
 type Run = (u64, usize);
 
 /// A core with these entries on its disk.
-fn core(id: NodeId, runs: &[Run]) -> Raft {
+pub(crate) fn core(id: NodeId, runs: &[Run]) -> Raft {
     let config = Config::default();
     let members = (1..=3).map(|id| (id, format!("{id}")));
     let membership = Membership::of_voters(members).expect("three voters");
@@ -63,7 +63,7 @@ fn step(raft: &mut Raft, event: Event) -> Vec<Message> {
     step_at(raft, Timestamp::ZERO, event)
 }
 
-fn step_at(raft: &mut Raft, now: Timestamp, event: Event) -> Vec<Message> {
+pub(crate) fn step_at(raft: &mut Raft, now: Timestamp, event: Event) -> Vec<Message> {
     let mut sent = Vec::new();
     let mut events = vec![event];
     while let Some(event) = events.pop() {

@@ -4,6 +4,7 @@
 
 mod agreement;
 mod async_runtime;
+mod election_timer;
 #[path = "../../src/memory/fixtures.rs"]
 mod fixtures;
 mod fuzzing;

@@ -120,7 +120,8 @@ async fn a_replica_that_knows_of_its_removal_asks_again_as_soon_as_a_link_is_bac
         },
     };
     assert!(inbox.try_deliver_envelope(RecoveryEpoch::default(), rejection));
-    sleep(20 * TIMEOUT).await;
+    // The test must end within ten election timeouts, after which the replica would ask anyway.
+    sleep(5 * TIMEOUT).await;
     assert_eq!(hosts.state(4, 1).await, Some(GroupState::Leaderless));
 
     hosts.network.heal();
