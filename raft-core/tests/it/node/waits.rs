@@ -25,8 +25,6 @@ struct Stalling {
 struct Stalled {
     call: JoinHandle<Result<Restored, RestoreError>>,
     release: mpsc::Sender<()>,
-    /// Notified when the reader is dropped.
-    ended: Arc<Notify>,
 }
 
 impl Read for Stalling {
@@ -38,12 +36,6 @@ impl Read for Stalling {
             self.released.recv().unwrap_err();
         }
         Ok(count)
-    }
-}
-
-impl Drop for Stalling {
-    fn drop(&mut self) {
-        self.reached.notify_one();
     }
 }
 
@@ -72,17 +64,18 @@ impl Stalled {
         let call =
             tokio::spawn(async move { node.restore_backup_within(backup, data, deadline).await });
         soon(reached.notified()).await;
-        Self {
-            call,
-            release,
-            ended: reached,
-        }
+        Self { call, release }
     }
 }
 
 async fn restore_own_state(node: &Node) {
     let (backup, data) = succeeds(node.create_backup()).await;
     succeeds(node.restore_backup(backup, data)).await;
+}
+
+/// Waits until the restore has ended in any way. A look at the state before that would miss a switch that is still to come.
+async fn restore_ends(node: &Node) {
+    succeeds(node.wait_for(|it| it.restore.is_none())).await;
 }
 
 #[cluster_test(start_paused = true)]
@@ -99,8 +92,9 @@ async fn a_restore_whose_caller_has_left_erases_no_later_write() {
     stalled.call.abort();
     fails(stalled.call).await;
     cluster.write(leader, 3..4).await;
+
     drop(stalled.release);
-    soon(stalled.ended.notified()).await;
+    restore_ends(cluster.node(leader)).await;
     cluster.write(leader, 4..5).await;
     cluster.all_hold(&lines(0..5)).await;
 }
@@ -120,6 +114,7 @@ async fn an_end_that_waits_for_a_transfer_is_dropped_with_its_caller() {
     stalled.call.abort();
     fails(stalled.call).await;
     succeeds(transfer).await.unwrap_err();
+    restore_ends(node).await;
     cluster.write(leader, 4..5).await;
     cluster.all_hold(&lines(0..5)).await;
 }
