@@ -11,6 +11,9 @@ use serde_json::Value;
 use super::edit::{fault_before, with_faults};
 use super::fault::Fault;
 
+/// The file of the [`switch`], which only the copy has. Deleting it would make cargo compile the whole copy again.
+const SWITCH_FILE: &str = "raft-core/src/planted.rs";
+
 /// The test programs of the copy, by package and name.
 #[derive(Clone, Debug)]
 pub(crate) struct Copy {
@@ -58,10 +61,7 @@ impl Copy {
         for name in crates().into_iter().chain(read_by_tests) {
             mirror(&workspace().join(&name), &sources.join(&name), &planted);
         }
-        write(
-            &sources.join("raft-core/src/planted.rs"),
-            switch(faults).as_bytes(),
-        );
+        write(&sources.join(SWITCH_FILE), switch(faults).as_bytes());
         sources
     }
 
@@ -126,6 +126,10 @@ fn mirror(from: &Path, to: &Path, changed: &dyn Fn(&Path, String) -> String) {
     let wanted = names(from);
     for gone in names(to).difference(&wanted) {
         let gone = to.join(gone);
+        if gone.ends_with(SWITCH_FILE) {
+            continue;
+        }
+
         let removed = match gone.is_dir() {
             true => fs::remove_dir_all(&gone),
             false => fs::remove_file(&gone),
