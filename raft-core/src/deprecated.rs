@@ -7,7 +7,8 @@ use crate::node::{Node, NodeEvent, RestoreError};
 use crate::recover::Found;
 use crate::store::StableKey;
 use crate::transport::Inbox;
-use crate::typed::{TypedCommands, TypedNode};
+use crate::typed::TypedNode;
+use crate::typed::node::RunsAs;
 
 #[doc(hidden)]
 #[deprecated(note = "use `FormerIncarnations`")]
@@ -187,10 +188,13 @@ impl Found {
     }
 }
 
-impl<S: TypedCommands> TypedNode<S> {
+impl<S> TypedNode<S> {
     #[doc(hidden)]
     #[deprecated(note = "use `TypedNode::builder`")]
-    pub fn new(node: Node) -> Self {
+    pub fn new<A>(node: Node) -> Self
+    where
+        S: RunsAs<A>,
+    {
         Self::of(node)
     }
 }
@@ -266,5 +270,13 @@ mod tests {
 
     fn _wrap<M: typed::Machine>(node: Node) -> TypedNode<typed::Typed<M>> {
         TypedNode::new(node)
+    }
+
+    async fn _propose_without_adapter<M: typed::Machine>(
+        node: Node,
+        command: M::Command,
+    ) -> Result<M::Response, typed::TypedError> {
+        let node: TypedNode<M> = TypedNode::new(node);
+        Ok(node.propose(&command).await?.1)
     }
 }
