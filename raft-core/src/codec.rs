@@ -73,6 +73,19 @@ pub enum CodecError {
     MisreadCommand,
 }
 
+impl CodecError {
+    /// Whether the value's own `Serialize` has rejected it, as for an unknown value of a protobuf enum.
+    #[doc(hidden)]
+    pub fn is_invalid_value(&self) -> bool {
+        let Self::Unencodable { source, .. } = self else {
+            return false;
+        };
+        matches!(&**source, bincode::error::EncodeError::OtherString(text) if !text.starts_with(TOO_LARGE))
+    }
+}
+
+/// Begins the message for a value above a limit.
+const TOO_LARGE: &str = "it takes";
 const SKIPPED: &str =
     "move each variant that has serde's `skip` or `skip_deserializing` to the end of its enum";
 const UNSUPPORTED: &str = "its type needs a self-describing format, which the codec is not. Wrap each part that has a \
@@ -168,7 +181,7 @@ fn check_size(what: &'static str, bytes: usize, bytes_max: usize) -> Result<(), 
 
 #[cold]
 fn too_large(what: &'static str, bytes: usize, bytes_max: usize) -> CodecError {
-    let text = format!("it takes {bytes} bytes, and the limit is {bytes_max}");
+    let text = format!("{TOO_LARGE} {bytes} bytes, and the limit is {bytes_max}");
     unencodable(what, bincode::error::EncodeError::OtherString(text))
 }
 
@@ -209,7 +222,7 @@ pub fn encode_command<T: Serialize + DeserializeOwned>(
     let bytes = encode_within("command", command, LARGE_BYTES_MAX)?;
     if bytes.len() > CONTROL_BYTES_MAX && !may_be_large {
         let text = format!(
-            "it takes {} bytes, and the limit is 1 MiB: split it, or set LARGE_COMMANDS_SINCE in the \
+            "{TOO_LARGE} {} bytes, and the limit is 1 MiB: split it, or set LARGE_COMMANDS_SINCE in the \
              state machine",
             bytes.len()
         );

@@ -13,6 +13,7 @@ pub use crate::machine_error::not_understood;
 pub use crate::node::program::{Admission, HookSlot, LastVersions, ProgramHooks};
 pub use crate::shape::{
     Comparison, Gaps, Mismatch, NamedPart, RealSamples, TypeReader, TypeShape, VariantId, Variants,
+    filter_panic_hook, try_made_up,
 };
 pub use crate::typed::node::decode_response;
 

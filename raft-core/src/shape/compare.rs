@@ -5,9 +5,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::compare_names::NameComparer;
-use super::flatten::Flat;
+use super::flatten::{Flat, Value};
 use super::form::{Form, TypeShape, Variant, VariantId, Variants};
 use super::mismatch::{Comparison, Edit, Mismatch};
+use super::sample::MAY_SAMPLE;
 
 struct Comparer<'a> {
     stored: &'a TypeShape,
@@ -57,14 +58,10 @@ impl<'a> Comparer<'a> {
 
             for (old, new) in old.values.iter().zip(&new.values).take(comparable) {
                 let path = format!("{path}{}", old.path);
-                if let (Some(old), Some(new)) = (old.content, new.content) {
-                    self.compare_names(path, old, new);
-                    continue;
-                }
-
-                self.compare_value(path, old.form, new.form);
-                if let Some(content) = new.content {
-                    self.assume_used(content);
+                match (old.content, new.content) {
+                    (Some(old), Some(new)) => self.compare_names(path, old, new),
+                    (None, None) => self.compare_value(path, old.form, new.form),
+                    (Some(_), None) | (None, Some(_)) => self.compare_with_wrapper(path, old, new),
                 }
             }
             for value in new.values.iter().skip(comparable) {
@@ -145,6 +142,31 @@ impl<'a> Comparer<'a> {
                 self.assume_used(new);
             }
         }
+    }
+
+    /// Exactly one of the values is a `ByName`.
+    fn compare_with_wrapper(&mut self, path: String, old: &Value<'a>, new: &Value<'a>) {
+        let is_added = new.content.is_some();
+        let plain = if is_added { old.form } else { new.form };
+        let edit = Edit::Wrapper { is_added };
+
+        match plain {
+            // A wrapper has these forms in a shape without names. Which one depends on the panic strategy.
+            Form::CheckedBytes => self.result.doubtful.push(Mismatch { path, edit }),
+            Form::Bytes if !MAY_SAMPLE => self.result.doubtful.push(Mismatch { path, edit }),
+            Form::Bytes => self.report(path, edit),
+            _ => {
+                let describe = |shape: &TypeShape, value: &Value<'_>| match value.content {
+                    Some(content) => format!("ByName<{}>", shape.describe(content)),
+                    None => shape.describe(value.form),
+                };
+
+                let from = describe(self.stored, old);
+                let to = describe(self.program, new);
+                self.report(path, Edit::Changed { from, to });
+            }
+        }
+        self.assume_used(new.content.unwrap_or(new.form));
     }
 
     fn compare_names(&mut self, path: String, old: &'a Form, new: &'a Form) {

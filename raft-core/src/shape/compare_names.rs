@@ -90,8 +90,15 @@ impl<'a> NameComparer<'a, '_> {
                 self.result.matched.insert(id);
                 contents.push(Pair { path, old, new });
             } else {
+                let spellings = member
+                    .names
+                    .iter()
+                    .filter(|name| pair.new.member(name).is_none())
+                    .cloned()
+                    .collect();
                 let edit = Edit::MissingName {
                     name: member.name.to_owned(),
+                    spellings,
                     is_optional_field: self.stored.optional_field(member.id).is_some(),
                 };
                 self.report(path, edit);

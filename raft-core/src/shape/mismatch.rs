@@ -14,6 +14,9 @@ pub struct Comparison {
     pub used: Variants,
     /// The same without those that only an opaque part of the stored shape may contain.
     pub matched: Variants,
+    /// Further mismatches, unless one of the shapes was read without its names, as by release 0.1.5. Such a shape has bytes in
+    /// the place of each `ByName`.
+    pub doubtful: Vec<Mismatch>,
 }
 
 /// A difference between two shapes. Its text names the path, both forms and the safe edit.
@@ -42,7 +45,13 @@ pub(super) enum Edit {
     },
     MissingName {
         name: String,
+        /// That name, and those of its aliases that are missing too.
+        spellings: Vec<String>,
         is_optional_field: bool,
+    },
+    /// One side has a `ByName`, and the other one has different bytes.
+    Wrapper {
+        is_added: bool,
     },
     RequiredField,
     Undecodable,
@@ -77,8 +86,21 @@ impl Mismatch {
             Edit::MissingName {
                 name,
                 is_optional_field: true,
+                ..
             } => Some(name),
             _ => None,
+        }
+    }
+
+    /// All names of that field that the program lacks. Empty for any other mismatch.
+    pub fn missing_spellings(&self) -> &[String] {
+        match &self.edit {
+            Edit::MissingName {
+                spellings,
+                is_optional_field: true,
+                ..
+            } => spellings,
+            _ => &[],
         }
     }
 }
@@ -101,6 +123,14 @@ impl fmt::Display for Mismatch {
                 f,
                 "{path} is missing now. It may have been used, so start the program that has it. In a new one, keep it, or \
                  give its successor #[serde(rename = {name:?})]"
+            ),
+            Edit::Wrapper { is_added: true } => write!(
+                f,
+                "{path} was plain bytes, and is in `ByName` now. Keep the former type, or restore a backup into a new cluster"
+            ),
+            Edit::Wrapper { is_added: false } => write!(
+                f,
+                "{path} was in `ByName`, and is plain bytes now. Keep the former type, or restore a backup into a new cluster"
             ),
             Edit::RequiredField => write!(
                 f,

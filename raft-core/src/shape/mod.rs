@@ -11,6 +11,7 @@
 //! | `scan` | finds the variants in an encoded value |
 //! | `gaps` | finds the real values that `trace` needs to get past a validated type |
 //! | `shifted` | finds the variants that are not read as they are written |
+//! | `panics` | hides the panics at made-up values from the program's hook |
 //!
 //! A part that cannot be read is opaque, and agrees with everything: a false alarm would keep a correct program from starting.
 
@@ -21,6 +22,7 @@ mod form;
 mod gaps;
 mod mismatch;
 mod named;
+mod panics;
 mod probe;
 mod sample;
 mod scan;
@@ -33,5 +35,6 @@ pub use form::{TypeShape, VariantId, Variants};
 pub use gaps::Gaps;
 pub use mismatch::{Comparison, Mismatch};
 pub use named::NamedPart;
+pub use panics::{filter_panic_hook, try_made_up};
 pub use sample::RealSamples;
 pub use trace::TypeReader;

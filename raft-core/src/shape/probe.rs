@@ -128,6 +128,15 @@ impl TypeKey {
         let visitor = type_name::<V>();
         Self { name, visitor }
     }
+
+    /// Whether the crate `pbjson-build` has generated the type's `Deserialize`, for a message or an enum of protobuf.
+    pub(super) fn is_of_pbjson(self) -> bool {
+        self.visitor.ends_with("::deserialize::GeneratedVisitor")
+    }
+}
+
+fn last_segment(path: &str) -> &str {
+    path.rsplit_once("::").map_or(path, |(_, last)| last)
 }
 
 macro_rules! plain {
@@ -164,7 +173,16 @@ impl<'de> Deserializer<'de> for &mut Probe<'_, 'de> {
         deserialize_unit => Form::Tuple(Vec::new()),
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+    /// An enum of protobuf takes a name or a number. It tells its names only in the error for an unknown one.
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        let key = TypeKey::of::<V>(last_segment(type_name::<V::Value>()));
+
+        if self.samples.is_by_name
+            && key.is_of_pbjson()
+            && let Err(Stop::UnknownVariant(names)) = visitor.visit_str("")
+        {
+            return Err(self.note(Seen::Enum(key, names)));
+        }
         Err(self.note(Seen::Any))
     }
 

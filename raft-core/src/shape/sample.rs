@@ -32,6 +32,8 @@ pub(super) enum Stop {
     /// The reason does not matter.
     Done,
     MissingField(&'static str),
+    /// The type has only these variants.
+    UnknownVariant(Names),
 }
 
 /// The candidates that have been tried.
@@ -421,5 +423,9 @@ impl serde::de::Error for Stop {
 
     fn missing_field(field: &'static str) -> Self {
         Self::MissingField(field)
+    }
+
+    fn unknown_variant(_: &str, expected: Names) -> Self {
+        Self::UnknownVariant(expected)
     }
 }

@@ -4,12 +4,12 @@
 //! show that, so a made-up command with each variant is encoded.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::form::{Definition, Form, TypeShape, VariantId, Variants};
+use super::panics::{filter_panic_hook, try_made_up};
 use super::sample::{MAY_SAMPLE, RealSamples, Route, Samples};
 use crate::codec;
 
@@ -30,6 +30,7 @@ pub(super) fn shifted_variants(shape: &TypeShape, trial: Trial, real: &RealSampl
         return Variants::new();
     }
 
+    filter_panic_hook();
     routes(shape)
         .into_iter()
         .filter_map(|(variant, route)| {
@@ -44,7 +45,7 @@ pub(super) fn shifted_variants(shape: &TypeShape, trial: Trial, real: &RealSampl
 fn failing_command(trial: Trial, mut samples: Samples<'_>) -> Option<Vec<u8>> {
     loop {
         samples.begin_run();
-        let encoded = catch_unwind(AssertUnwindSafe(|| trial(&mut samples))).ok()?;
+        let encoded = try_made_up(|| trial(&mut samples))?;
 
         if !samples.has_new_candidate {
             return encoded.filter(|_| samples.has_ended_route());

@@ -1,13 +1,13 @@
 //! Reads the shape of a type from its `Deserialize`, with one [probe](super::probe) for each question.
 
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::form::{DEPTH_MAX, Definition, Field, Form, TypeShape, Variant, VariantId, Variants};
 use super::gaps::Gaps;
+use super::panics::{filter_panic_hook, try_made_up};
 use super::probe::{Content, Probe, Seen, Step, TypeKey};
 use super::sample::{MAY_SAMPLE, Names, RealSamples, Samples};
 use super::shifted::{Trial, shifted_variants, trial};
@@ -127,6 +127,7 @@ impl TypeReader {
         };
         tracer.samples.enters_wrappers = detail != Detail::Positions;
 
+        filter_panic_hook();
         let root = tracer.form(0);
         TypeShape {
             root,
@@ -265,7 +266,10 @@ impl Tracer<'_> {
                 .insert(VariantId { of_type, index });
         }
 
-        let members = self.members(names).unwrap_or_default();
+        let members = self
+            .members(names)
+            .or_else(|| self.spellings(names))
+            .unwrap_or_default();
         names
             .iter()
             .map(|name| {
@@ -366,14 +370,7 @@ impl Tracer<'_> {
     /// The names of each field or variant, by index. Serde lists aliases among the names, so a name's place in `names` is not
     /// its index. `None` if the type does not tell which names belong to which index.
     fn members(&mut self, names: Names) -> Option<Vec<Vec<String>>> {
-        let mut by_identity = BTreeMap::<u64, Vec<String>>::new();
-        for name in names {
-            let identity = self.identify(Step::IdentifyName(name))?;
-            by_identity
-                .entry(identity)
-                .or_default()
-                .push((*name).to_owned());
-        }
+        let mut by_identity = self.identities(names)?;
 
         // Identifiers that are not enums all have the same identity.
         if by_identity.len() == 1 && names.len() > 1 {
@@ -387,6 +384,29 @@ impl Tracer<'_> {
             .take(by_identity.len())
             .map(|index| by_identity.remove(&self.identify(Step::IdentifyIndex(index))?))
             .collect()
+    }
+
+    /// The names of each field of a protobuf message, which has two spellings and no index. `None` for any other struct.
+    fn spellings(&mut self, names: Names) -> Option<Vec<Vec<String>>> {
+        match self.probe()? {
+            Seen::Struct(key, _) if key.is_of_pbjson() => {
+                Some(self.identities(names)?.into_values().collect())
+            }
+            _ => None,
+        }
+    }
+
+    fn identities(&mut self, names: Names) -> Option<BTreeMap<u64, Vec<String>>> {
+        let mut by_identity = BTreeMap::<u64, Vec<String>>::new();
+
+        for name in names {
+            let identity = self.identify(Step::IdentifyName(name))?;
+            by_identity
+                .entry(identity)
+                .or_default()
+                .push((*name).to_owned());
+        }
+        Some(by_identity)
     }
 
     fn identify(&mut self, question: Step) -> Option<u64> {
@@ -416,9 +436,7 @@ impl Tracer<'_> {
             };
 
             // A type that unwraps the probe's error has shown its form before.
-            drop(catch_unwind(AssertUnwindSafe(|| {
-                (self.deserialize)(&mut probe);
-            })));
+            try_made_up(|| (self.deserialize)(&mut probe));
 
             if probe.seen.is_some() || !probe.samples.has_new_candidate {
                 return probe.seen;
