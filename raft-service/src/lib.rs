@@ -54,6 +54,7 @@
 //! | keep the state in a database | [`Group::on_disk`], or the crate `raft-sqlite` |
 //! | write the snapshots of a state in memory yourself | [`Group::of_machine`] |
 //! | await in the state machine | [`Group::of_async_machine`], [`Group::on_disk_async`] |
+//! | give such a machine the checked snapshots of `Replicated` | [`StateCodec`] |
 //! | have a group for each tenant or shard | [`Groups`] and [`Service::many_groups`] |
 //! | run a task only on the leader | [`Group::while_leader`] |
 //! | follow the applied commands | [`Group::subscribe`] |
@@ -125,7 +126,7 @@ pub use group::{
 pub use host_app::HostApp;
 pub use replica::{NamedRequests, Replica};
 pub use replicas::Replicas;
-pub use replicated::{InMemory, Replicated};
+pub use replicated::{InMemory, Replicated, StateCodec};
 pub use server::Embedded;
 pub use service::Service;
 pub use shape::Shape;

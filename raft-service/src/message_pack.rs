@@ -3,6 +3,9 @@
 use rmp::Marker;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+/// An encoded key, and its value.
+pub(crate) type Entry<'a> = (&'a [u8], &'a [u8]);
+
 /// A whole scalar, or the head of a collection with its length.
 #[derive(Clone, Copy)]
 enum Token {
@@ -23,7 +26,7 @@ impl Token {
 }
 
 /// The encoded keys and values of a map or a struct. Any other value has none.
-pub(crate) fn entries(mut map: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+pub(crate) fn entries(mut map: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     let length = match take_token(&mut map) {
         Some(Token::Map(length)) => length,
         _ => 0,
@@ -128,6 +131,10 @@ pub(crate) fn text(value: &[u8]) -> Option<&str> {
 
 pub(crate) fn marker(value: &[u8]) -> Marker {
     value.first().copied().map_or(Marker::Null, Marker::from_u8)
+}
+
+pub(crate) fn is_null(value: &[u8]) -> bool {
+    marker(value) == Marker::Null
 }
 
 /// Whether the value is null or an empty collection. `false` and 0 are not.

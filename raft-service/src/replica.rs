@@ -412,11 +412,12 @@ pub(crate) fn encode<T: serde::Serialize + serde::de::DeserializeOwned>(
     command: &T,
     may_be_large: bool,
 ) -> Result<Bytes, Problem> {
-    let rejected = |error| {
+    let rejected = |error: CodecError| {
         let status = match error {
             CodecError::UnsupportedCommand { .. } | CodecError::MisreadCommand => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
+            _ if error.is_invalid_value() => StatusCode::BAD_REQUEST,
             _ => StatusCode::PAYLOAD_TOO_LARGE,
         };
         Problem::new(status, "refused", &error)

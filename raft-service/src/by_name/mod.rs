@@ -23,15 +23,15 @@ use std::io::Read;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
 
-use raft_core::internal::program::BY_NAME;
+use raft_core::internal::program::{BY_NAME, try_made_up};
 use raft_core::internal::states::is_decoding_response;
 use serde::de::{self, DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 
 use self::format::{FORMAT, Stored};
 use self::lost_fields::is_lost;
-use crate::message_pack::is_empty;
-use crate::replicated::{Loss, Occurrence, dropped_fields};
+use crate::message_pack::{is_empty, is_null};
+use crate::replicated::{Decoder, Loss, Occurrence, dropped_fields};
 
 /// Stores a part of a command or a response with the names of its fields and variants.
 ///
@@ -67,6 +67,9 @@ use crate::replicated::{Loss, Occurrence, dropped_fields};
 ///
 /// Serde does not tell the names in a `Value`, in a struct with `flatten`, or in an enum with `tag` or `untagged`. There, a member that
 /// lacks a field waits for an upgrade, unless that field is `None` or empty. In a response, unknown fields are ignored.
+///
+/// A protobuf message works too, with the `Serialize` and `Deserialize` that `pbjson-build` generates. Its fields, the variants of its
+/// oneofs and the values of its enums are all checked by name. `docs/build/embedding.md` in the repository has the build script.
 ///
 /// In JSON and other formats for people, the wrapper is invisible. A value may have 128 levels, and `Some(None)` is read as `None`.
 /// A [`Replicated`](crate::Replicated) state has names already, so keep the `T` there, without the wrapper.
@@ -181,7 +184,11 @@ fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, Stri
 
     if !is_decoding_response() {
         let rewritten = encode(&value, Vec::new())?;
-        require_all_fields(stored.body, &rewritten, &|from| decode::<T>(from).is_ok())?;
+        let decoder = Decoder {
+            loads: &|from| decode::<T>(from).is_ok(),
+            rewrites: None,
+        };
+        require_all_fields(stored.body, &rewritten, decoder, omits_defaults::<T>)?;
     }
     if stored.appendix.is_empty() {
         return Ok(value);
@@ -194,12 +201,23 @@ fn decode_whole<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, Stri
     Ok(decode(&mut patched.as_slice()).unwrap_or(value))
 }
 
+/// Whether `T` is a struct that writes no field with its default, as a protobuf message does.
+fn omits_defaults<T: Serialize + DeserializeOwned>() -> bool {
+    const ONE_UNKNOWN_FIELD: &[u8] = b"\x81\xa1\x00\xc0";
+    const NO_FIELD: &[u8] = b"\x80";
+
+    let rewrite = || encode(&decode::<T>(&mut &*ONE_UNKNOWN_FIELD)?, Vec::new());
+    try_made_up(rewrite).is_some_and(|rewritten| rewritten.is_ok_and(|it| it == NO_FIELD))
+}
+
 fn require_all_fields(
     stored: &[u8],
     rewritten: &[u8],
-    loads: &dyn Fn(&mut dyn Read) -> bool,
+    decoder: Decoder<'_>,
+    omits_defaults: fn() -> bool,
 ) -> Result<(), String> {
-    let dropped = dropped_fields(stored, rewritten, loads, &loss_in_command);
+    let judge = |field: &Occurrence<'_>| loss_in_command(field, omits_defaults);
+    let dropped = dropped_fields(stored, rewritten, decoder, &judge);
 
     match dropped.iter().find(|it| !it.is_allowed) {
         Some(field) => Err(format!(
@@ -210,9 +228,10 @@ fn require_all_fields(
     }
 }
 
-/// Unlike in a state, a zero counts: the proposer's default may be a different value.
-fn loss_in_command(field: &Occurrence<'_>) -> Loss {
-    if is_empty(field.value) {
+/// Unlike in a state, a zero counts: the proposer's default may be a different value. An empty value counts too if no default
+/// is written: it may be a variant without content.
+fn loss_in_command(field: &Occurrence<'_>, omits_defaults: fn() -> bool) -> Loss {
+    if is_null(field.value) || (is_empty(field.value) && !omits_defaults()) {
         Loss::Harmless
     } else if is_lost(field.name) {
         Loss::Allowed

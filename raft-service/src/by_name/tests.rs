@@ -256,6 +256,21 @@ fn the_appendix_is_pinned_and_outweighs_a_changed_default() {
 }
 
 #[test]
+fn an_empty_value_counts_in_a_type_that_writes_no_default() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Older {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        submit: Option<u8>,
+    }
+
+    let command = ByName::new(serde_json::json!({"clear": {}}));
+    let encoded = codec::encode("command", &command).unwrap();
+
+    let error = codec::decode::<ByName<Older>>("command", &encoded).unwrap_err();
+    assert!(error.to_string().contains("`clear`"), "{error}");
+}
+
+#[test]
 fn the_names_in_a_shape_are_pinned() {
     let pinned = json!({
         "root": {"type": 0},

@@ -87,7 +87,7 @@ impl Link {
         self.opener.program.clone()
     }
 
-    /// `None` unless the state is `Replicated`.
+    /// `None` unless the state is `Replicated`, or has a `StateCodec`.
     pub(crate) fn state_type(&self) -> Option<StateType> {
         let (state_type, _) = self.opener.replicated.as_ref()?;
         Some(*state_type)
@@ -121,7 +121,7 @@ impl Link {
         self.opener.lost_fields.clone()
     }
 
-    /// `None` unless the state is `Replicated`.
+    /// As [`Link::state_type`].
     pub(crate) fn loading(&self) -> Option<Arc<Loading>> {
         let (_, loading) = self.opener.replicated.as_ref()?;
         Some(Arc::clone(loading))

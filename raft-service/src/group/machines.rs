@@ -20,7 +20,7 @@ use raft_core::{
 use tokio::runtime::Handle;
 
 use crate::by_name::LostFields;
-use crate::replicated::{InMemory, Loading, Replicated, StateType, state_type_of};
+use crate::replicated::{InMemory, Loading, Replicated, StateCodec, StateType, state_type_of};
 use crate::shape::{Program, Sampler, Shape, watch};
 
 /// The replica whose machine is being opened. See [`Group::on_disk`](crate::Group::on_disk) and
@@ -52,7 +52,7 @@ pub(super) struct Opener {
     pub(super) program: Program,
     pub(super) sampler: Arc<Sampler>,
     pub(super) lost_fields: LostFields,
-    /// Set if the state is `Replicated`.
+    /// Set if the state is `Replicated`, or has a `StateCodec`.
     pub(super) replicated: Option<(StateType, Arc<Loading>)>,
 }
 
@@ -80,6 +80,9 @@ enum KeptView {
 
 /// The folder in the data directory that has a folder for each group.
 pub(super) const STATES: &str = "states";
+/// Without the check, every replica would reject a restored backup that has a dropped field.
+const NO_RESTORE_CHECK: &str =
+    "the state machine has a StateCodec and no `restore_check`: return that of the codec";
 
 impl Opening<'_> {
     /// The group. A service with one group has the id 0, and no label.
@@ -162,6 +165,7 @@ impl Opener {
     }
 
     pub(super) fn of_machine<M: TypedStateMachine, R: Send + Sync + 'static>(
+        retired_fields: &'static [&'static str],
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
         let open: Arc<Open> = Arc::new(move |opening| {
@@ -169,7 +173,7 @@ impl Opener {
             let machine = Sessions::new(TypedAdapter(machine));
             Ok((Box::new(machine), Arc::new(reader)))
         });
-        let shape = Shape::of_program::<M::Command, M::Response>(&[]);
+        let shape = Shape::of_program::<M::Command, M::Response>(retired_fields);
 
         Self::custom(open, shape, M::COMMAND_VERSION)
     }
@@ -190,6 +194,7 @@ impl Opener {
     }
 
     pub(super) fn of_async_machine<M: AsyncStateMachine, R: Send + Sync + 'static>(
+        retired_fields: &'static [&'static str],
         open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
         let open: Arc<Open> = Arc::new(move |opening| {
@@ -199,7 +204,7 @@ impl Opener {
                 Ok::<Opened, _>((Box::new(machine), Arc::new(reader)))
             })
         });
-        let shape = Shape::of_program::<M::Command, M::Response>(&[]);
+        let shape = Shape::of_program::<M::Command, M::Response>(retired_fields);
 
         Self {
             is_async: true,
@@ -223,6 +228,54 @@ impl Opener {
             is_on_disk: true,
             is_async: true,
             ..Self::custom(open, shape, M::COMMAND_VERSION)
+        }
+    }
+
+    pub(super) fn of_checked_machine<T: 'static, M: TypedStateMachine, R: Send + Sync + 'static>(
+        codec: StateCodec<T>,
+        open: impl Fn(Opening<'_>, StateCodec<T>) -> Result<(M, R), DurableError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        let state_type = codec.state_type;
+        let replicated = Some((state_type, Arc::clone(&codec.loading)));
+
+        let opener = Self::of_machine(state_type.retired_fields, move |opening| {
+            let (machine, reader) = open(opening, codec.for_group(opening.group.id))?;
+            machine.restore_check().ok_or(NO_RESTORE_CHECK)?;
+            Ok((machine, reader))
+        });
+
+        Self {
+            replicated,
+            ..opener
+        }
+    }
+
+    pub(super) fn of_checked_async_machine<
+        T: 'static,
+        M: AsyncStateMachine,
+        R: Send + Sync + 'static,
+    >(
+        codec: StateCodec<T>,
+        open: impl AsyncFn(Opening<'_>, StateCodec<T>) -> Result<(M, R), DurableError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        let state_type = codec.state_type;
+        let replicated = Some((state_type, Arc::clone(&codec.loading)));
+
+        let opener = Self::of_async_machine(state_type.retired_fields, async move |opening| {
+            let (machine, reader) = open(opening, codec.for_group(opening.group.id)).await?;
+            machine.restore_check().ok_or(NO_RESTORE_CHECK)?;
+            Ok((machine, reader))
+        });
+
+        Self {
+            replicated,
+            ..opener
         }
     }
 

@@ -24,7 +24,7 @@ use super::one::Group;
 use super::state::{Machine, OnDisk, TypedState};
 use super::target::Target;
 use crate::replicas::Replicas;
-use crate::replicated::Replicated;
+use crate::replicated::{Replicated, StateCodec};
 
 /// Finds and creates the [`Group`]s of a cluster of hosts by their names. The cluster places and moves their replicas.
 ///
@@ -57,7 +57,18 @@ impl<M: TypedStateMachine, R: Send + Sync + 'static> Groups<Machine<M, R>> {
     pub fn of_machine(
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
-        Self::opened_by(Opener::of_machine(open))
+        Self::opened_by(Opener::of_machine(&[], open))
+    }
+
+    /// The same with a [`StateCodec`]. See [`Group::of_checked_machine`].
+    pub fn of_checked_machine<T: 'static>(
+        codec: StateCodec<T>,
+        open: impl Fn(Opening<'_>, StateCodec<T>) -> Result<(M, R), DurableError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_checked_machine(codec, open))
     }
 }
 
@@ -75,7 +86,18 @@ impl<M: AsyncStateMachine, R: Send + Sync + 'static> Groups<Machine<Async<M>, R>
     pub fn of_async_machine(
         open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
-        Self::opened_by(Opener::of_async_machine(open))
+        Self::opened_by(Opener::of_async_machine(&[], open))
+    }
+
+    /// The same with a [`StateCodec`]. See [`Group::of_checked_async_machine`].
+    pub fn of_checked_async_machine<T: 'static>(
+        codec: StateCodec<T>,
+        open: impl AsyncFn(Opening<'_>, StateCodec<T>) -> Result<(M, R), DurableError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_checked_async_machine(codec, open))
     }
 }
 

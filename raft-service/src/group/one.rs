@@ -25,7 +25,7 @@ use super::state::{Machine, OnDisk, TypedState};
 use super::subscription::Subscription;
 use super::target::Target;
 use crate::replica::{Replica, decode, encode};
-use crate::replicated::{InMemory, Replicated};
+use crate::replicated::{InMemory, Replicated, StateCodec};
 use crate::request::{Name, note_failure};
 use crate::submission::{Submission, of_both};
 
@@ -41,7 +41,7 @@ use crate::submission::{Submission, of_both};
 ///
 /// | status | meaning |
 /// |---|---|
-/// | 400 | The idempotency key is empty. |
+/// | 400 | The idempotency key is empty, or the command's `Serialize` has rejected a value. |
 /// | 404 | The group does not exist. |
 /// | 410 | An earlier call with this idempotency key was applied, and its response was too large to be kept. |
 /// | 413 | The command is too large. |
@@ -139,7 +139,19 @@ impl<M: TypedStateMachine, R: Send + Sync + 'static> Group<Machine<M, R>> {
     pub fn of_machine(
         open: impl Fn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
-        Self::opened_by(Opener::of_machine(open))
+        Self::opened_by(Opener::of_machine(&[], open))
+    }
+
+    /// As [`Group::of_machine`], for a machine that leaves its snapshots and its digest to a [`StateCodec`]. `open` gets the codec of
+    /// the replica. The replica does not start unless the machine has a `restore_check`.
+    pub fn of_checked_machine<T: 'static>(
+        codec: StateCodec<T>,
+        open: impl Fn(Opening<'_>, StateCodec<T>) -> Result<(M, R), DurableError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_checked_machine(codec, open))
     }
 }
 
@@ -162,7 +174,18 @@ impl<M: AsyncStateMachine, R: Send + Sync + 'static> Group<Machine<Async<M>, R>>
     pub fn of_async_machine(
         open: impl AsyncFn(Opening<'_>) -> Result<(M, R), DurableError> + Send + Sync + 'static,
     ) -> Self {
-        Self::opened_by(Opener::of_async_machine(open))
+        Self::opened_by(Opener::of_async_machine(&[], open))
+    }
+
+    /// As [`Group::of_checked_machine`], for an [`AsyncStateMachine`]. [`StateCodec`] has an example.
+    pub fn of_checked_async_machine<T: 'static>(
+        codec: StateCodec<T>,
+        open: impl AsyncFn(Opening<'_>, StateCodec<T>) -> Result<(M, R), DurableError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self::opened_by(Opener::of_checked_async_machine(codec, open))
     }
 }
 

@@ -3,27 +3,26 @@
 //! Serde skips an unknown field silently. So the decoded value is encoded again, and compared with the stored one. Only names count:
 //! the program may change a value that it has read, and the elements of a sequence are compared as a whole, in any order.
 //!
-//! A name that is not written again may still have been read, through an alias or a conversion. To tell, the bytes are decoded with
-//! a further entry of that name, whose value no type accepts. That succeeds only if the program skips the name. Unlike a wrapper
-//! around the deserializer, this also sees into tagged enums and flattened structs, which serde buffers.
+//! A name that is not written again may still have been read, through an alias or a conversion. [Trials](super::trials) tell.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::BTreeSet;
 
-use rmp::Marker;
-use rmp::decode::read_map_len;
+use super::keys::Nested;
+use super::level::{FIELDS_MAX, Level};
+use super::options::Options;
+use super::trials::{Decoder, Pair, QUESTIONS_MAX, Trials, UNKNOWN_NAME};
+use super::unwritten::unwritten_fields;
+use crate::message_pack::{Entry, add_maps, entries, is_null, is_reordering, is_zero, text};
 
-use super::keys::{ChangedKeys, Nested, hash_of_keys};
-use crate::message_pack::{add_maps, entries, is_reordering, is_zero, offset_in, text};
-
-/// A stored field that the program skips, and whose loss is not harmless.
+/// A stored field that the program drops, and whose loss is not harmless.
 #[derive(Debug)]
 pub(crate) struct DroppedField {
     /// The keys that lead to its first occurrence, such as `orders.*.note`. Unless it is allowed, each key of a real map is `*`.
     pub(super) path: String,
     pub(crate) name: String,
     pub(crate) is_allowed: bool,
+    /// Whether the program reads the field, and only does not write it.
+    pub(super) is_read: bool,
 }
 
 /// One occurrence of a field that is not written again.
@@ -34,7 +33,7 @@ pub(crate) struct Occurrence<'a> {
     pub(crate) value: &'a [u8],
     /// The encoded defaults of the fields that only the program has at this path.
     pub(super) unstored: &'a [&'a [u8]],
-    /// Whether the value is zero, and the program has filled no field of that struct with anything else.
+    /// Whether the value is zero, is not known to be in an `Option`, and the program has filled no field of that struct with anything else.
     pub(super) is_blank: bool,
 }
 
@@ -49,21 +48,14 @@ pub(crate) enum Loss {
 struct Search<'a> {
     stored: &'a [u8],
     rewritten: &'a [u8],
-    loads: &'a dyn Fn(&mut dyn Read) -> bool,
+    is_state: bool,
     judge: &'a dyn Fn(&Occurrence<'_>) -> Loss,
     path: Vec<&'a str>,
-    /// Whether the program skips a key in a kind of struct.
-    trials: BTreeMap<(Kind, &'a [u8]), bool>,
+    trials: Trials<'a>,
+    /// For zeros and for fields that are read. They have their own limit, so that many harmless changes hide no skipped value.
+    further_trials: Trials<'a>,
     found: Vec<DroppedField>,
-    has_reached_limit: bool,
-}
-
-/// A stored map, and the rewritten one at the same position. That is a different element if the order has changed, so only a trial
-/// shows that a field is dropped.
-#[derive(Clone, Copy)]
-struct Pair<'a> {
-    map: &'a [u8],
-    counterpart: &'a [u8],
+    is_too_deep: bool,
 }
 
 /// A field that the program may have skipped.
@@ -73,29 +65,17 @@ struct Suspect<'a> {
     is_allowed: bool,
 }
 
-/// Hashes of the keys that a map has before and after. They stand for its type, which the bytes do not name.
-type Kind = [u64; 2];
-
-/// An encoded key, and its value.
-type Entry<'a> = (&'a [u8], &'a [u8]);
-
 /// A smaller map is compared faster than it is hashed.
 const HASHED_BYTES_MIN: usize = 64 << 10;
-/// An extension of MessagePack. Serde can skip it and buffer it, but makes no number, text, collection or variant of it.
-const UNACCEPTABLE: &[u8] = b"\xd4\x00\x00";
-/// A key that no struct has.
-const UNKNOWN_KEY: &[u8] = b"\xa1\x00";
 /// Each level reads its part of the bytes again.
 const DEPTH_MAX: usize = 128;
-/// Each trial decodes the bytes again.
-const TRIALS_MAX: usize = 64;
 
-/// Compares the `stored` bytes with those that the program has `rewritten` after decoding them. `loads` tells whether it decodes
-/// some bytes. An allowed loss is listed once for each name, and a forbidden one for each path.
+/// Compares the `stored` bytes with those that the program has `rewritten` after decoding them. An allowed loss is listed once
+/// for each name, and a forbidden one for each path.
 pub(crate) fn dropped_fields(
     stored: &[u8],
     rewritten: &[u8],
-    loads: &dyn Fn(&mut dyn Read) -> bool,
+    decoder: Decoder<'_>,
     judge: &dyn Fn(&Occurrence<'_>) -> Loss,
 ) -> Vec<DroppedField> {
     if stored == rewritten {
@@ -110,19 +90,22 @@ pub(crate) fn dropped_fields(
     let mut search = Search {
         stored,
         rewritten,
-        loads,
+        is_state: decoder.rewrites.is_some(),
         judge,
         path: Vec::new(),
-        trials: BTreeMap::new(),
+        trials: Trials::new(stored, rewritten, decoder),
+        further_trials: Trials::new(stored, rewritten, decoder),
         found: Vec::new(),
-        has_reached_limit: false,
+        is_too_deep: false,
     };
     search.compare(old, new);
 
-    if search.has_reached_limit {
+    let has_reached_limit =
+        search.trials.has_reached_limit || search.further_trials.has_reached_limit;
+    if search.is_too_deep || has_reached_limit {
         tracing::warn!(
-            "the search for dropped fields is incomplete: the value has more than {DEPTH_MAX} levels, or more than {TRIALS_MAX} of \
-             its fields have changed"
+            "the search for dropped fields is incomplete: the value has more than {DEPTH_MAX} levels, or its changed fields \
+             need more than {QUESTIONS_MAX} trials"
         );
     }
     search.found
@@ -159,17 +142,12 @@ impl<'a> Search<'a> {
             }
         }
 
-        let changed = ChangedKeys::between(&stored, &rewritten);
-        let mut dropped = BTreeSet::new();
-        if changed.is_any_rarer() {
-            for (position, map) in stored.iter().copied().enumerate() {
-                let counterpart = rewritten.get(position).copied().unwrap_or_default();
-                dropped.extend(self.dropped_keys(Pair { map, counterpart }, &changed));
-            }
-        }
+        let level = Level::new(stored, rewritten);
+        let dropped = self.dropped_keys(&level);
 
-        let old = Nested::new(self.stored, &stored);
-        let new = Nested::new(self.rewritten, &rewritten);
+        let changed = &level.changed;
+        let old = Nested::new(self.stored, &level.stored);
+        let new = Nested::new(self.rewritten, &level.rewritten);
 
         // The values of keys that have changed, as by an alias, can only be compared all together.
         let mut old_rest = Vec::new();
@@ -203,7 +181,7 @@ impl<'a> Search<'a> {
             return;
         }
         if self.path.len() == DEPTH_MAX {
-            self.has_reached_limit = true;
+            self.is_too_deep = true;
             return;
         }
 
@@ -212,37 +190,86 @@ impl<'a> Search<'a> {
         self.path.pop();
     }
 
+    /// Records and returns the keys that the program drops at one level.
+    fn dropped_keys(&mut self, level: &Level<'a>) -> BTreeSet<&'a [u8]> {
+        let mut dropped = BTreeSet::new();
+        if !level.changed.is_any_rarer() {
+            return dropped;
+        }
+
+        let mut options = Options::default();
+        for (position, map) in level.stored.iter().copied().enumerate() {
+            let counterpart = level.rewritten.get(position).copied().unwrap_or_default();
+            dropped.extend(self.skipped_keys(Pair { map, counterpart }, level, &mut options));
+        }
+        if !self.is_state {
+            return dropped;
+        }
+
+        for (map, entry) in unwritten_fields(&mut self.further_trials, level, &dropped) {
+            dropped.insert(entry.0);
+
+            // Even if it is blank now, the field would lose each later value.
+            let suspect = self.suspect(entry, &[], false);
+            if let Some(suspect) = suspect.filter(|it| !self.has_found(it)) {
+                let field = self.field_of(map, &suspect);
+                self.found.push(DroppedField {
+                    is_read: true,
+                    ..field
+                });
+            }
+        }
+        dropped
+    }
+
     /// Records and returns the keys that the program skips in one map.
-    fn dropped_keys(&mut self, pair: Pair<'a>, changed: &ChangedKeys<'a>) -> Vec<&'a [u8]> {
+    fn skipped_keys(
+        &mut self,
+        pair: Pair<'a>,
+        level: &Level<'a>,
+        options: &mut Options<'a>,
+    ) -> Vec<&'a [u8]> {
         let (known, mut new): (Vec<_>, Vec<_>) = self
-            .suspects(pair, changed)
+            .suspects(pair, level, options)
             .into_iter()
             .partition(|suspect| self.has_found(suspect));
 
         // A real map reads every key. One trial shows that, however many of its keys the program has normalized.
-        if new.len() > 1 && !self.skips(pair, UNKNOWN_KEY) {
+        if new.len() > 1 && !self.trials.skips(pair, UNKNOWN_NAME) {
             return Vec::new();
         }
-        new.retain(|suspect| self.skips(pair, suspect.key));
+        new.retain(|suspect| self.trials.skips(pair, suspect.key));
 
         for suspect in &new {
-            let mut path = if suspect.is_allowed {
-                self.path.clone()
-            } else {
-                self.pattern_of(pair.map)
-            };
-            path.push(suspect.name);
-
-            self.found.push(DroppedField {
-                path: path.join("."),
-                name: suspect.name.to_owned(),
-                is_allowed: suspect.is_allowed,
-            });
+            let field = self.field_of(pair.map, suspect);
+            self.found.push(field);
         }
         known.iter().chain(&new).map(|it| it.key).collect()
     }
 
-    fn suspects(&mut self, pair: Pair<'a>, changed: &ChangedKeys<'a>) -> Vec<Suspect<'a>> {
+    fn field_of(&mut self, map: &'a [u8], suspect: &Suspect<'a>) -> DroppedField {
+        let mut path = if suspect.is_allowed {
+            self.path.clone()
+        } else {
+            self.pattern_of(map)
+        };
+        path.push(suspect.name);
+
+        DroppedField {
+            path: path.join("."),
+            name: suspect.name.to_owned(),
+            is_allowed: suspect.is_allowed,
+            is_read: false,
+        }
+    }
+
+    fn suspects(
+        &mut self,
+        pair: Pair<'a>,
+        level: &Level<'a>,
+        options: &mut Options<'a>,
+    ) -> Vec<Suspect<'a>> {
+        let changed = &level.changed;
         let missing = entries_only_in(pair.map, pair.counterpart, &|key| changed.is_rarer(key));
         if missing.is_empty() {
             return Vec::new();
@@ -258,27 +285,44 @@ impl<'a> Search<'a> {
             .collect();
         let has_zero = missing.iter().any(|(_, value)| is_zero(value));
         let keeps_zeros = has_zero && !self.has_filled(pair, &missing, &added);
+        let looks_for_options = self.is_state && missing.len() <= FIELDS_MAX;
 
         missing
             .into_iter()
             .filter_map(|(key, value)| {
-                let name = text(key)?;
-                let loss = (self.judge)(&Occurrence {
-                    parents: &self.path,
-                    name,
-                    value,
-                    unstored: &unstored,
-                    is_blank: keeps_zeros && is_zero(value),
-                });
+                let is_blank = keeps_zeros && is_zero(value);
+                let is_some = is_blank
+                    && looks_for_options
+                    && !is_null(value)
+                    && options.is_some(&mut self.further_trials, level, pair.map, (key, value));
 
-                let is_allowed = loss == Loss::Allowed;
-                (loss != Loss::Harmless).then_some(Suspect {
-                    key,
-                    name,
-                    is_allowed,
-                })
+                self.suspect((key, value), &unstored, is_blank && !is_some)
             })
             .collect()
+    }
+
+    /// `None` if the loss of this entry is harmless.
+    fn suspect(
+        &self,
+        (key, value): Entry<'a>,
+        unstored: &[&[u8]],
+        is_blank: bool,
+    ) -> Option<Suspect<'a>> {
+        let name = text(key)?;
+        let loss = (self.judge)(&Occurrence {
+            parents: &self.path,
+            name,
+            value,
+            unstored,
+            is_blank,
+        });
+
+        let is_allowed = loss == Loss::Allowed;
+        (loss != Loss::Harmless).then_some(Suspect {
+            key,
+            name,
+            is_allowed,
+        })
     }
 
     /// Whether an `added` field has a value that is not zero, and that it has not got from a `missing` one through an alias.
@@ -293,11 +337,11 @@ impl<'a> Search<'a> {
         }
 
         // The first trial spares one for each key of a real map.
-        self.skips(pair, UNKNOWN_KEY)
+        self.trials.skips(pair, UNKNOWN_NAME)
             && values
                 > sources
                     .iter()
-                    .filter(|(key, _)| !self.skips(pair, key))
+                    .filter(|(key, _)| !self.trials.skips(pair, key))
                     .count()
     }
 
@@ -322,11 +366,8 @@ impl<'a> Search<'a> {
                 .find(has_target)
                 .expect("the search came this way");
 
-            let pair = Pair {
-                map,
-                counterpart: map,
-            };
-            if *step != "*" && (step.contains('.') || !self.skips(pair, UNKNOWN_KEY)) {
+            let pair = Pair::alone(map);
+            if *step != "*" && (step.contains('.') || !self.trials.skips(pair, UNKNOWN_NAME)) {
                 *step = "*";
             }
             value = entries(map)
@@ -335,33 +376,6 @@ impl<'a> Search<'a> {
                 .expect("the map has it");
         }
         pattern
-    }
-
-    /// Whether the stored bytes still decode if the map begins with an unacceptable value for `key`.
-    fn skips(&mut self, pair: Pair<'_>, key: &'a [u8]) -> bool {
-        let kind = [pair.map, pair.counterpart].map(|map| hash_of_keys(&[map]));
-        if let Some(is_skipped) = self.trials.get(&(kind, key)) {
-            return *is_skipped;
-        }
-        if self.trials.len() == TRIALS_MAX {
-            self.has_reached_limit = true;
-            return false;
-        }
-
-        let offset = offset_in(self.stored, pair.map);
-        let (before, mut after) = self.stored.split_at(offset);
-        let length = read_map_len(&mut after).expect("it was read as a map");
-
-        let mut inserted = vec![Marker::Map32.to_u8()];
-        inserted.extend(length.saturating_add(1).to_be_bytes());
-        inserted.extend(key);
-        inserted.extend(UNACCEPTABLE);
-
-        let mut changed = before.chain(inserted.as_slice()).chain(after);
-        let loaded = catch_unwind(AssertUnwindSafe(|| (self.loads)(&mut changed)));
-        let is_skipped = loaded.unwrap_or(false);
-        self.trials.insert((kind, key), is_skipped);
-        is_skipped
     }
 }
 
@@ -390,6 +404,8 @@ fn add_entries<'a>(nested: &Nested<'a>, key: &'a [u8], maps: &mut Vec<&'a [u8]>)
 #[cfg(test)]
 mod tests {
     use std::cmp::Reverse;
+    use std::collections::BTreeMap;
+    use std::io::Read;
 
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Serialize};
@@ -404,13 +420,18 @@ mod tests {
         name: Lowercase,
         #[serde(alias = "steps", skip_serializing_if = "Vec::is_empty")]
         parts: Vec<Job>,
-        #[serde(skip_serializing)]
-        _ignored: String,
     }
 
     #[derive(Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
     #[serde(from = "String")]
     struct Lowercase(String);
+
+    #[derive(Default, PartialEq, Serialize, Deserialize)]
+    enum Role {
+        Admin,
+        #[default]
+        Guest,
+    }
 
     impl From<String> for Lowercase {
         fn from(text: String) -> Self {
@@ -424,6 +445,14 @@ mod tests {
         let rewritten = rmp_serde::to_vec_named(&state).unwrap();
 
         let loads = |from: &mut dyn Read| rmp_serde::from_read::<_, S>(from).is_ok();
+        let rewrites = |from: &mut dyn Read| {
+            rmp_serde::to_vec_named(&rmp_serde::from_read::<_, S>(from).ok()?).ok()
+        };
+        let decoder = Decoder {
+            loads: &loads,
+            rewrites: Some(&rewrites),
+        };
+
         let judge = |field: &Occurrence<'_>| {
             if field.is_blank {
                 Loss::Harmless
@@ -431,7 +460,7 @@ mod tests {
                 Loss::Forbidden
             }
         };
-        let found = dropped_fields(&stored, &rewritten, &loads, &judge);
+        let found = dropped_fields(&stored, &rewritten, decoder, &judge);
         found.into_iter().map(|field| field.path).collect()
     }
 
@@ -487,7 +516,11 @@ mod tests {
         let peak_bytes = |record: Value| {
             let reversed = (0..RECORDS).map(|id| (Reverse(id), &record));
             let rewritten = rmp_serde::to_vec(&BTreeMap::from_iter(reversed)).unwrap();
-            let search = || dropped_fields(&stored, &rewritten, &|_| true, &|_| Loss::Forbidden);
+            let decoder = Decoder {
+                loads: &|_| true,
+                rewrites: Some(&|_| None),
+            };
+            let search = || dropped_fields(&stored, &rewritten, decoder, &|_| Loss::Forbidden);
             allocation_counter::measure(|| drop(search())).bytes_max
         };
 
@@ -496,9 +529,138 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_is_read_is_not_dropped_whatever_becomes_of_it() {
-        let stored = json!([{"title": "B", "_ignored": "a"}, {"name": "A", "steps": [{}]}]);
+    fn a_field_under_an_alias_is_not_dropped_whatever_becomes_of_it() {
+        let stored = json!([{"title": "B"}, {"name": "A", "steps": [{}]}]);
         assert_eq!(dropped::<BTreeSet<Job>>(&stored), [""; 0]);
+    }
+
+    #[test]
+    fn a_field_that_is_read_and_never_written_is_dropped() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(deny_unknown_fields, bound = "T: Default + DeserializeOwned")]
+        struct Account<T> {
+            #[serde(default, skip_serializing)]
+            _secret: T,
+        }
+
+        fn is_found<T: Default + DeserializeOwned>(values: &[Value]) -> bool {
+            let accounts = values.iter().map(|it| json!({"_secret": it})).collect();
+            dropped::<Vec<Account<T>>>(&accounts) == ["_secret"]
+        }
+
+        assert!(is_found::<Option<String>>(&[Value::Null, json!("hash")]));
+        assert!(is_found::<Option<String>>(&[Value::Null]));
+        assert!(is_found::<bool>(&[json!(true)]));
+        assert!(is_found::<Role>(&[json!("Admin")]));
+        assert!(is_found::<Vec<Role>>(&[json!(["Admin"]), json!([])]));
+        assert!(is_found::<BTreeMap<String, Job>>(&[
+            json!({"ada": {"name": "hash"}})
+        ]));
+    }
+
+    #[test]
+    fn a_field_that_is_left_out_at_its_default_is_not_dropped() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(bound = "T: Default + PartialEq + Serialize + DeserializeOwned")]
+        struct Account<T> {
+            #[serde(default, skip_serializing_if = "is_default")]
+            value: T,
+        }
+
+        #[derive(PartialEq, Serialize, Deserialize)]
+        #[serde(transparent)]
+        struct Enabled(bool);
+
+        impl Default for Enabled {
+            fn default() -> Self {
+                Self(true)
+            }
+        }
+
+        fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+            *value == T::default()
+        }
+
+        fn is_kept<T: Default + PartialEq + Serialize + DeserializeOwned>() -> bool {
+            dropped::<Account<T>>(&json!({"value": T::default()})).is_empty()
+        }
+
+        assert!(is_kept::<Option<String>>());
+        assert!(is_kept::<Option<Job>>());
+        assert!(is_kept::<Vec<u8>>());
+        assert!(is_kept::<f32>());
+        assert!(is_kept::<Enabled>());
+        assert!(is_kept::<Role>());
+        assert!(is_kept::<Job>());
+    }
+
+    #[test]
+    fn a_field_that_is_converted_to_a_different_one_is_not_dropped() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(from = "Former")]
+        struct Account {
+            is_active: bool,
+            cents: String,
+        }
+
+        #[derive(Deserialize)]
+        struct Former {
+            status: String,
+            price: f64,
+        }
+
+        impl From<Former> for Account {
+            fn from(former: Former) -> Self {
+                Self {
+                    is_active: former.status == "active",
+                    cents: format!("{:.0}", former.price * 100.0),
+                }
+            }
+        }
+
+        let account = |status| json!({"status": status, "price": 2.5});
+        let stored = json!([account("blocked"), account("active")]);
+        assert_eq!(dropped::<Vec<Account>>(&stored), [""; 0]);
+    }
+
+    #[test]
+    fn a_zero_is_dropped_if_a_new_option_takes_it() {
+        #[derive(Serialize, Deserialize)]
+        struct Account<T> {
+            new: Option<T>,
+        }
+
+        #[derive(Serialize, Deserialize)]
+        struct Aliased {
+            #[serde(alias = "old")]
+            new: Option<bool>,
+        }
+
+        assert_eq!(dropped::<Account<bool>>(&json!({"old": false})), ["old"]);
+        assert_eq!(dropped::<Account<Vec<u8>>>(&json!({"old": []})), ["old"]);
+
+        assert_eq!(dropped::<Account<String>>(&json!({"old": false})), [""; 0]);
+        assert_eq!(dropped::<Account<bool>>(&json!({"old": null})), [""; 0]);
+        assert_eq!(dropped::<Aliased>(&json!({"old": false})), [""; 0]);
+    }
+
+    #[test]
+    fn a_zero_is_dropped_if_a_different_record_of_its_type_has_no_value() {
+        #[derive(Serialize, Deserialize)]
+        #[serde(tag = "a")]
+        enum Event {
+            Paid {},
+            Sent {},
+        }
+
+        for unset in [json!({"name": "b", "old": null}), json!({"name": "b"})] {
+            let stored = json!([{"name": "a", "old": false}, unset]);
+            assert_eq!(dropped::<Vec<Job>>(&stored), ["old"]);
+        }
+
+        let events = |other| json!([{"a": "Paid", "old": false}, {"a": other}]);
+        assert_eq!(dropped::<Vec<Event>>(&events("Paid")), ["old"]);
+        assert_eq!(dropped::<Vec<Event>>(&events("Sent")), [""; 0]);
     }
 
     #[test]
@@ -508,7 +670,7 @@ mod tests {
             ["*.tries"]
         );
 
-        let stored = (0..2 * TRIALS_MAX).map(|it| (format!("Job {it}"), json!({"tries": 3})));
+        let stored = (0..2 * QUESTIONS_MAX).map(|it| (format!("Job {it}"), json!({"tries": 3})));
         let stored = Value::from_iter(stored);
         assert_eq!(dropped::<BTreeMap<Lowercase, Job>>(&stored), ["*.tries"]);
     }

@@ -111,10 +111,16 @@ pub(super) fn is_written_by(stored: &[u8], build: BuildId) -> bool {
     stored.ends_with(&encoded(build))
 }
 
-/// Reads a state in either encoding, and leaves its trailer in `from`.
+/// Reads a state in any encoding, and leaves its trailer in `from`.
 pub(super) fn decode(state_type: StateType, paths: Paths, from: &mut Input<'_>) -> Decoded {
     if from.fill_buf()?.first() != Some(&MARK) {
-        return (state_type.decode)(Encoding::Json, paths, from);
+        let Some(read_former) = state_type.read_former else {
+            return (state_type.decode)(Encoding::Json, paths, from);
+        };
+
+        let mut stored = Vec::new();
+        from.read_to_end(&mut stored)?;
+        return read_former(&stored);
     }
 
     let mut header = [0; 2];

@@ -105,6 +105,14 @@ pub(super) fn hash_of_keys(maps: &[&[u8]]) -> u64 {
     keys_of(maps).map(xxh3_64).fold(0, u64::wrapping_add)
 }
 
+/// The same for one map, as if it lacked `key`.
+pub(super) fn hash_of_other_keys(map: &[u8], key: &[u8]) -> u64 {
+    keys_of(&[map])
+        .filter(|it| *it != key)
+        .map(xxh3_64)
+        .fold(0, u64::wrapping_add)
+}
+
 fn keys_of<'a>(maps: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
     maps.iter().copied().flat_map(entries).map(|(key, _)| key)
 }

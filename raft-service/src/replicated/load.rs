@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use raft_core::StateMachineError;
 use raft_core::id::GroupId;
-use raft_core::internal::program::not_understood;
+use raft_core::internal::program::{filter_panic_hook, not_understood};
 use raft_core::internal::states::skip_sessions;
 
 use super::draining::Draining;
@@ -14,6 +14,7 @@ use super::format::{HEADER, Writer, decode, encode, is_written_by, trailer};
 use super::loading::Loading;
 use super::permission::Permission;
 use super::state_type::{Decoded, Encoding, Paths, State, StateType, input};
+use super::trials::Decoder;
 use crate::message_pack::{is_empty, take_value};
 
 impl StateType {
@@ -56,7 +57,7 @@ impl StateType {
         stored: &[u8],
     ) -> Result<Option<Box<dyn State>>, StateMachineError> {
         let (state, writer) = self.load_unchecked(stored)?;
-        let permission = Permission::new(&writer, self.retired_fields, loading.accepted());
+        let permission = Permission::new(&writer, self, loading.accepted());
 
         let has_dropped_blank = Cell::new(false);
         let (dropped, state) = self.dropped(stored, state, &|field| {
@@ -171,13 +172,24 @@ impl StateType {
         }
 
         let state = Cell::new(Some(state));
-        let loads = |from: &mut dyn Read| {
+        let load = |from: &mut dyn Read| {
             drop(state.take());
-            (self.decode)(Encoding::MessagePack, Paths::Untracked, &mut input(from)).is_ok()
+            filter_panic_hook();
+            (self.decode)(Encoding::MessagePack, Paths::Untracked, &mut input(from)).ok()
+        };
+        let rewrite = |from: &mut dyn Read| {
+            let mut rewritten = Vec::with_capacity(stored.len());
+            encode(&*load(from)?, Encoding::MessagePack, &mut rewritten).ok()?;
+            rewritten.drain(..HEADER.len());
+            Some(rewritten)
+        };
+        let decoder = Decoder {
+            loads: &|from| load(from).is_some(),
+            rewrites: Some(&rewrite),
         };
 
         let rewritten = rewritten.strip_prefix(HEADER).unwrap_or_default();
-        let dropped = dropped_fields(body, rewritten, &loads, judge);
+        let dropped = dropped_fields(body, rewritten, decoder, judge);
         (dropped, state.take())
     }
 }
@@ -338,6 +350,25 @@ mod tests {
             Program::new::<Mobile>("new", &[]).load(&stored).unwrap();
             assert!(Program::new::<Hotline>("new", &[]).load(&stored).is_err());
         }
+    }
+
+    #[test]
+    fn a_field_that_is_no_longer_written_must_be_retired() {
+        #[derive(Serialize, Deserialize)]
+        struct Hidden {
+            #[serde(rename = "phone", skip_serializing)]
+            _phone: Option<u16>,
+        }
+
+        let stored = Program::new::<Phone>("old", &[]).write(&PHONE);
+        let error = Program::new::<Hidden>("new", &[])
+            .load(&stored)
+            .unwrap_err();
+        assert!(error.contains("skip_serializing"), "{error}");
+
+        let retiring = Program::new::<Hidden>("new", &["phone"]);
+        retiring.load(&stored).unwrap();
+        assert_eq!(retiring.0.dropped_by_restore(&stored).unwrap(), ["phone"]);
     }
 
     #[test]

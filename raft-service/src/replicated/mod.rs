@@ -2,11 +2,13 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `state_codec` | the snapshots and digests of one replica, also for a machine of the application |
 //! | `state_type` | hides the state's type from the others |
 //! | `format` | the bytes of a state |
 //! | `snapshot` | writes them, with `draining` |
 //! | `load` | reads them, and converts backups |
-//! | `dropped_fields` | finds the values that a program drops, with `keys` |
+//! | `dropped_fields` | finds the values that a program drops, with `keys`, `level` and `trials` |
+//! | `options`, `unwritten` | find the two losses that look harmless |
 //! | `permission` | decides whether it may |
 //! | `loading` | the build and the settings of the running program |
 //! | `digest` | hashes a state, with `order` |
@@ -16,17 +18,25 @@ mod draining;
 mod dropped_fields;
 mod format;
 mod keys;
+mod level;
 mod load;
 mod loading;
+mod options;
 mod order;
 mod permission;
 mod snapshot;
+mod state_codec;
 mod state_type;
+mod trials;
+mod unwritten;
 
 pub(crate) use dropped_fields::{Loss, Occurrence, dropped_fields};
 pub(crate) use loading::Loading;
+#[cfg(test)]
 pub(crate) use snapshot::encoded_view;
+pub use state_codec::StateCodec;
 pub(crate) use state_type::StateType;
+pub(crate) use trials::Decoder;
 
 use std::any::{Any, type_name};
 use std::io::Read;
@@ -34,14 +44,11 @@ use std::ops::Deref;
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use raft_core::id::GroupId;
-use raft_core::internal::states::with_conversion;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{EntryMeta, SnapshotView, StateMachineError, TypedStateMachine};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::digest::{digest_of, digest_version};
-use self::snapshot::streamed_view;
 use self::state_type::Encoding;
 
 /// A state that every node keeps in memory, and changes by the same commands in the same order.
@@ -54,8 +61,8 @@ use self::state_type::Encoding;
 /// keeps its log, and the health verdict names the field. Commands wait while a snapshot is encoded, and while the state is
 /// hashed for a [verification](raft_core::Node::verify), unless the state offers a [frozen copy](Replicated::frozen_copy).
 ///
-/// To write the snapshots yourself, use [`Group::of_machine`](crate::Group::of_machine). For a state in a database, use
-/// [`Group::on_disk`](crate::Group::on_disk).
+/// For a machine of your own with the same snapshots, use a [`StateCodec`]. To write them yourself, use
+/// [`Group::of_machine`](crate::Group::of_machine). For a state in a database, use [`Group::on_disk`](crate::Group::on_disk).
 ///
 /// # A snapshot that does not load
 ///
@@ -145,20 +152,27 @@ pub trait Replicated: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// # Dropped values
     ///
     /// Serde skips a stored field that the program lacks. So a replica encodes each state that a different build has written again, and
-    /// compares. Order, aliases, wider numbers, added fields, and values that `from`, `try_from` or `#[serde(other)]` converts make
+    /// compares. A field that the program reads and never writes, as with `#[serde(skip_serializing)]`, counts as one that it lacks, even
+    /// if its values are null. Order, aliases, wider numbers, added fields, and values that `from`, `try_from` or `#[serde(other)]` converts make
     /// no difference. The rule is the same in an upgrade and a rollback, and for a local snapshot and a received one:
     ///
     /// | a stored field that the program lacks | result |
     /// |---|---|
-    /// | is always null, empty, zero or `false` | The state loads, unless the program fills a missing field of that struct with any other default. |
+    /// | is always null, empty, zero or `false` | The state loads, unless the program fills a missing field of that struct with any other default, or the zero is in an `Option`. |
     /// | is retired, or the configuration key `accept_loss` names it | The state loads, with a warning in the log. |
     /// | is in a backup | The backup loads. Without `--yes`, `raftctl restore` lists the fields. |
     /// | is in a state of release 0.1.4 | The state loads, unless the struct has a new field of a similar type. |
     /// | is in an older state, or in JSON | The state loads. |
     /// | in any other case | The state is rejected. A running member waits for an upgrade. |
     ///
-    /// The comparison needs the memory for two encoded states beside the loaded one, and 32 bytes for each record whose type has changed.
-    /// It loads the state again for each changed field. It covers 64 changed fields and 128 levels, and logs a warning beyond that. It
+    /// Only stored data counts, so two losses go unnoticed:
+    ///
+    /// - `Some(false)` has the bytes of `false`. It is recognised if a different record has `None`, or if the program writes a new `Option`
+    ///   that takes the value. Otherwise it is dropped like a plain zero.
+    /// - A field that is in no snapshot yet may get `skip_serializing`, like `skip`. It is then not a part of the state.
+    ///
+    /// The comparison needs the memory for up to three encoded states beside the loaded one, and 48 bytes for each record whose type has
+    /// changed. It loads the state again for each removed or renamed field. It covers 64 such trials and 128 levels, and logs a warning beyond that. It
     /// tries a name once for all structs that have the same set of fields. The build that wrote a snapshot skips it, and frees the
     /// encoded state while it decodes it.
     const RETIRED_FIELDS: &'static [&'static str] = &[];
@@ -319,6 +333,15 @@ impl<S> InMemory<S> {
     }
 }
 
+impl<S: Replicated> InMemory<S> {
+    fn codec(&self) -> StateCodec<S> {
+        StateCodec::of(state_type_of::<S>(), Arc::clone(&self.loading))
+            .digest_version(S::DIGEST_VERSION)
+            .digest_ignores_order(S::DIGEST_IGNORES_ORDER)
+            .for_group(self.group)
+    }
+}
+
 impl<S: Replicated> TypedStateMachine for InMemory<S> {
     type Command = S::Command;
     type Response = S::Response;
@@ -334,41 +357,32 @@ impl<S: Replicated> TypedStateMachine for InMemory<S> {
     }
 
     fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        self.loading.note_snapshot(self.group);
-
-        let loading = Arc::clone(&self.loading);
-        let state_type = state_type_of::<S>();
-        if let Some(frozen) = self.read().frozen_copy() {
-            return Ok(streamed_view(Box::new(frozen), state_type, loading));
+        let state = self.read();
+        if let Some(frozen) = state.frozen_copy() {
+            return Ok(self.codec().snapshot_of_copy(frozen));
         }
 
         let machine = self.share();
-        let encoder = Box::new(move || state_type.encoded(&*machine.read()));
-        encoded_view(encoder, state_type, loading)
+        let encode_again = Box::new(move || state_type_of::<S>().encoded(&*machine.read()).ok());
+        self.codec().snapshot_with(&state, encode_again)
     }
 
     fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
         let state = self.read();
-        let view = if let Some(frozen) = state.frozen_copy() {
-            DigestView::new(move |hasher| hasher.add(&[&digest_bytes(&frozen)?]))
-        } else {
-            let digest = digest_bytes(&*state)?;
-            DigestView::new(move |hasher| hasher.add(&[&digest]))
-        };
 
-        let version = digest_version(S::DIGEST_VERSION, S::DIGEST_IGNORES_ORDER);
-        Ok(Some(view.version(version)))
+        match state.frozen_copy() {
+            Some(frozen) => Ok(Some(self.codec().digest_view_of_copy(frozen))),
+            None => self.codec().digest_view(&state),
+        }
     }
 
     fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        let state: Box<dyn Any> =
-            state_type_of::<S>().load(&self.loading, Some(self.group), from)?;
-        *self.write() = *state.downcast::<S>().expect("it was decoded as this type");
+        *self.write() = self.codec().restore(from)?;
         Ok(())
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        Some(restore_check(state_type_of::<S>(), &self.loading))
+        self.codec().restore_check()
     }
 
     fn backup_kind(&self) -> String {
@@ -383,22 +397,6 @@ pub(crate) fn state_type_of<S: Replicated>() -> StateType {
         Encoding::MessagePack
     };
     StateType::of::<S>(encoding, S::RETIRED_FIELDS)
-}
-
-fn restore_check(state_type: StateType, loading: &Arc<Loading>) -> RestoreCheck {
-    let for_check = Arc::clone(loading);
-    let check = RestoreCheck::new(move |_, from| state_type.load(&for_check, None, from).map(drop));
-
-    let loading = Arc::clone(loading);
-    with_conversion(check, move |backup| {
-        state_type.convert_backup(&loading, backup)
-    })
-}
-
-fn digest_bytes<S: Replicated>(state: &S) -> Result<[u8; 16], StateMachineError> {
-    digest_of(state, S::DIGEST_IGNORES_ORDER)
-        .map(u128::to_le_bytes)
-        .map_err(StateMachineError::new)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use rmp::Marker;
 
 use super::dropped_fields::{DroppedField, Loss, Occurrence, ends_path, is_path};
 use super::format::Writer;
+use super::state_type::StateType;
 use crate::message_pack::{is_empty, marker};
 
 /// The losses that one program may cause in one stored state.
@@ -14,6 +15,8 @@ pub(super) struct Permission<'a> {
     writer: &'a Writer,
     /// The entries of `RETIRED_FIELDS` that the writer did not have. It had no field left for which its own were meant.
     retired: Vec<&'a str>,
+    /// The name under which the program sets them.
+    list: &'static str,
     /// The key `accept_loss`. `None` if the program reads no configuration.
     accepted: Option<Vec<String>>,
     /// Ends the entries of that key that count for this state, so that a forgotten one permits no loss of a later release's data.
@@ -23,16 +26,18 @@ pub(super) struct Permission<'a> {
 impl<'a> Permission<'a> {
     pub(super) fn new(
         writer: &'a Writer,
-        retired: &[&'a str],
+        state_type: StateType,
         accepted: Option<Vec<String>>,
     ) -> Self {
         Self {
             writer,
-            retired: retired
+            retired: state_type
+                .retired_fields
                 .iter()
                 .copied()
                 .filter(|it| !writer.has_retired(it))
                 .collect(),
+            list: state_type.list_of_retired,
             accepted,
             suffix: format!("@{}", writer.id()),
         }
@@ -67,19 +72,26 @@ impl<'a> Permission<'a> {
     /// The message for a program that drops these fields. `None` if it may.
     pub(super) fn rejection(&self, dropped: &[DroppedField]) -> Option<String> {
         let forbidden = dropped.iter().filter(|it| !it.is_allowed);
-        let DroppedField { path, name, .. } = forbidden.clone().next()?;
+        let field = forbidden.clone().next()?;
+        let DroppedField { path, name, .. } = field;
 
+        let remedy = if field.is_read {
+            "This one never writes the field: remove its #[serde(skip_serializing)], and hide it from clients with a different type"
+                .to_owned()
+        } else {
+            format!("To rename the field, give it #[serde(rename = {name:?})]")
+        };
         let mut message = format!(
-            "this program would lose the data in `{}` of the stored state. Start the program that wrote it. To rename the field, \
-             give it #[serde(rename = {name:?})]. ",
+            "this program would lose the data in `{}` of the stored state. Start the program that wrote it. {remedy}. ",
             path.escape_debug()
         );
         message += &if self.writer.has_retired(path) {
             format!(
-                "The entry {path:?} of Replicated::RETIRED_FIELDS does not count, because the writer had it already"
+                "The entry {path:?} of {} does not count, because the writer had it already",
+                self.list
             )
         } else {
-            format!("To delete its data, add {path:?} to Replicated::RETIRED_FIELDS")
+            format!("To delete its data, add {path:?} to {}", self.list)
         };
 
         if let Some(mut entries) = self.accepted.clone() {

@@ -17,8 +17,8 @@ use super::format::{decode, encode, trailer};
 use super::loading::Loading;
 use super::state_type::{Paths, State, StateType, input};
 
-/// Encodes a state, as it is at the time of the call.
-pub(crate) type Encoder = Box<dyn Fn() -> Result<Vec<u8>, StateMachineError> + Send>;
+/// Encodes a state, as it is at the time of the call. `None` if that is not possible.
+pub(crate) type Encoder = Box<dyn FnOnce() -> Option<Vec<u8>> + Send>;
 
 impl StateType {
     pub(crate) fn encoded(self, state: &dyn State) -> Result<Vec<u8>, StateMachineError> {
@@ -28,28 +28,27 @@ impl StateType {
     }
 }
 
-/// Encodes the state now. The thread that writes the view loads the bytes, and frees them meanwhile. So it must encode the
-/// state again to find the path of an error.
+/// The thread that writes the view loads the `bytes`, and frees them meanwhile. So it must encode the state again to find the
+/// path of an error.
 pub(crate) fn encoded_view(
-    encoder: Encoder,
+    bytes: Vec<u8>,
+    encode_again: Encoder,
     state_type: StateType,
     loading: Arc<Loading>,
-) -> Result<SnapshotView, StateMachineError> {
-    let bytes = encoder()?;
-
-    Ok(SnapshotView::new(move |out| {
+) -> SnapshotView {
+    SnapshotView::new(move |out| {
         out.write_all(&bytes)?;
 
         let check = |paths, bytes| check_loads(state_type, paths, &mut Draining::new(bytes));
         let paths = loading.paths();
         check(paths, bytes).map_err(|error| {
             with_path(error, paths, &loading, || {
-                check(Paths::Tracked, encoder().ok()?).err()
+                check(Paths::Tracked, encode_again()?).err()
             })
         })?;
 
         Ok(out.write_all(&trailer(state_type, &loading)?)?)
-    }))
+    })
 }
 
 /// Leaves all work to the thread that writes the view.
@@ -173,8 +172,8 @@ mod tests {
     {
         let state_type = StateType::of::<S>(encoding, &[]);
         let bytes = state_type.encoded(&state).unwrap();
-        let encoder = Box::new(move || Ok(bytes.clone()));
-        let encoded = encoded_view(encoder, state_type, loading()).unwrap();
+        let again = bytes.clone();
+        let encoded = encoded_view(bytes, Box::new(|| Some(again)), state_type, loading());
         let streamed = streamed_view(Box::new(state), state_type, loading());
 
         [encoded, streamed].map(|view| {

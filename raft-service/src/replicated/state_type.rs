@@ -24,11 +24,15 @@ pub(super) enum Paths {
 }
 
 /// The facts about a type of state.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct StateType {
     pub(crate) name: &'static str,
     pub(super) encoding: Encoding,
     pub(crate) retired_fields: &'static [&'static str],
+    /// The item by which the program sets them, for messages.
+    pub(super) list_of_retired: &'static str,
+    /// Reads a state without a header, in place of JSON.
+    pub(super) read_former: Option<&'static ReadFormer>,
     /// The bytes after a MessagePack value stay in the input.
     pub(super) decode: fn(Encoding, Paths, &mut Input<'_>) -> Decoded,
 }
@@ -39,6 +43,8 @@ pub(crate) trait State: Any + Send {
 }
 
 pub(crate) type Decoded = Result<Box<dyn State>, StateMachineError>;
+
+type ReadFormer = dyn Fn(&[u8]) -> Decoded + Send + Sync;
 
 /// Serde reads and writes a few bytes at a time, which must not cost a dynamic call.
 pub(super) type Input<'a> = BufReader<&'a mut dyn Read>;
@@ -59,6 +65,8 @@ impl StateType {
             name: type_name::<S>(),
             encoding,
             retired_fields,
+            list_of_retired: "Replicated::RETIRED_FIELDS",
+            read_former: None,
             decode: decode::<S>,
         }
     }

@@ -43,7 +43,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// `AddV1`, and append an `Add` with different fields.
 ///
 /// It must not move a variant or a field, add or remove a field, or remove a variant that may have been used. Nor may it change a
-/// type, such as `u32` to `u64`, `u64` to `i64`, `T` to `Option<T>` or `String` to `Uuid`. Such a program applies nothing, and leaves
+/// type, such as `u32` to `u64`, `u64` to `i64`, `T` to `Option<T>`, `String` to `Uuid` or bytes to `ByName`. Such a program applies nothing, and leaves
 /// the record as it is. Its message names the path, both forms and the safe edit.
 ///
 /// A command must also decode as itself. Serde's `tag` and `untagged` prevent that, and so does a variant with `skip` or
@@ -103,6 +103,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// Set `accept_shape` in the configuration to the ID in the message. The ID names one change from one shape to a different one, so a
 /// forgotten key permits no later change. Use it only if no log holds an affected command, and no node proposes one during the
 /// rollout. The exception is an optional field in `ByName`: a `Group` or `Groups` then applies its commands without that field.
+/// A variant of a protobuf oneof is such a field, and its commands would do nothing. So stop each node in order first, which takes a snapshot.
 /// The command `dev` reads no configuration: delete its data directory instead.
 ///
 /// A backup holds no commands, so you can make any change to them by restoring a backup into a new cluster. A backup does hold the
@@ -318,6 +319,7 @@ impl Shape {
             .mismatches
             .retain(|it| !it.is_missing_variant() && !it.is_required_field());
         commands.mismatches.append(&mut responses.mismatches);
+        commands.doubtful.append(&mut responses.doubtful);
         commands
     }
 
@@ -404,9 +406,12 @@ impl Program {
             .filter(move |entry| entry.rsplit('.').next() == Some(name))
     }
 
-    /// Whether this program retires a field with this name by an entry that the `earlier` one lacks.
-    pub(super) fn retires(&self, name: &str, earlier: &Self) -> bool {
-        self.retirements_of(name)
+    /// Whether this program retires the `missing` field, under any of its names, by an entry that the `earlier` one lacks.
+    pub(super) fn retires(&self, missing: &Mismatch, earlier: &Self) -> bool {
+        missing
+            .missing_spellings()
+            .iter()
+            .flat_map(|name| self.retirements_of(name))
             .any(|entry| !earlier.retired_fields.contains(entry))
     }
 

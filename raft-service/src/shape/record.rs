@@ -59,6 +59,7 @@ impl Record {
     ) -> Result<Self, Conflict> {
         let stored = &self.own.program;
         let mut compared = program.shape.compare(&stored.shape, &self.own.used);
+        report_doubtful(&mut compared, &program, stored);
         report_shifted(&mut compared, &program, stored);
 
         let lost = accept(compared.mismatches, &program, stored, accepted)?;
@@ -91,6 +92,7 @@ impl Record {
             // It counts all its variants as used, only because it knows no better.
             compared.mismatches.retain(|it| !it.is_missing_variant());
         }
+        report_doubtful(&mut compared, &own.program, &peer.program);
         if own.is_assumed {
             report_shifted(&mut compared, &own.program, &peer.program);
         }
@@ -155,17 +157,24 @@ impl Profile {
             .shape
             .compare_commands(shape, &shape.0.command.variants());
 
-        for name in compared
-            .mismatches
-            .iter()
-            .filter_map(Mismatch::missing_optional_field)
-        {
-            if next.retires(name, &self.program) {
+        for mismatch in &compared.mismatches {
+            let Some(name) = mismatch.missing_optional_field() else {
+                continue;
+            };
+
+            if next.retires(mismatch, &self.program) {
                 self.lost_fields.insert(name.to_owned());
             } else {
                 self.lost_fields.remove(name);
             }
         }
+    }
+}
+
+/// Reports bytes in the place of a `ByName`, if both shapes would show one. Only a shape with its names is tried for skipped variants.
+fn report_doubtful(compared: &mut Comparison, program: &Program, stored: &Program) {
+    if program.is_unshifted && stored.is_unshifted {
+        compared.mismatches.append(&mut compared.doubtful);
     }
 }
 
@@ -190,16 +199,11 @@ fn accept(
         .filter_map(Mismatch::missing_optional_field)
         .map(str::to_owned)
         .collect();
-    let is_retired = |mismatch: &Mismatch| {
-        mismatch
-            .missing_optional_field()
-            .is_some_and(|name| program.retires(name, stored))
-    };
 
     // The override covers the whole change, so the message must name a mismatch that it does not make safe.
     let worst = mismatches
         .into_iter()
-        .filter(|it| !is_retired(it))
+        .filter(|it| !program.retires(it, stored))
         .min_by_key(|it| it.missing_optional_field().is_some());
 
     if let Some(mismatch) = worst {
@@ -231,7 +235,9 @@ impl fmt::Display for Conflict {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use serde::de::DeserializeOwned;
+    use uuid::Uuid;
 
     use super::*;
     use crate::ByName;
@@ -323,6 +329,24 @@ mod tests {
             .unwrap();
         record.merge(&peer, None).unwrap();
         assert_eq!(record.own.used.len(), 1);
+    }
+
+    #[test]
+    fn no_other_bytes_take_the_place_of_a_value_with_names() {
+        fn tried<T: Serialize + DeserializeOwned>() -> Program {
+            Program::new(Shape::of_program::<T, ()>(&[]), Some(0))
+        }
+
+        let named = tried::<ByName<First>>();
+        for other in [tried::<Bytes>(), tried::<Vec<u8>>(), tried::<Uuid>()] {
+            for (old, new) in [(&other, &named), (&named, &other)] {
+                let stored = Record::assume(old.clone());
+                let mut empty = Record::assume(new.clone());
+
+                assert!(empty.merge(&stored.own, None).is_err());
+                assert!(stored.replace(new.clone(), None).is_err());
+            }
+        }
     }
 
     #[test]

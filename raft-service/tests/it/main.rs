@@ -10,6 +10,7 @@ mod async_machines;
 mod dev;
 mod edits;
 mod held_back;
+mod state_codec;
 mod suites;
 mod test_cluster;
 mod unusual_states;

@@ -11,8 +11,9 @@ use raft_core::internal::cluster::BuildId;
 use raft_core::internal::program::ProgramHooks as _;
 
 use super::program::{Command, State, Write, run};
-use super::release::Release;
+use super::release::{Release, TABLES};
 use crate::by_name::LostFields;
+use crate::message_pack::{entries, text};
 use crate::replicated::{Loading, StateType, encoded_view, state_type_of};
 use crate::shape::gate::Gate;
 use crate::shape::program::{Program, Shape};
@@ -122,6 +123,16 @@ impl Cluster {
         let mut members = self.members(group);
         members.retain(|id| self.nodes[*id].replicas[&group].state.is_some());
         members
+    }
+
+    /// Whether each node has a snapshot with each field that the `next` release hides.
+    pub(super) fn has_stored_hidden_fields(&self, next: &Release) -> bool {
+        TABLES.iter().zip(&next.stored).all(|(table, fields)| {
+            fields
+                .iter()
+                .filter(|field| field.is_hidden)
+                .all(|field| self.nodes.iter().all(|it| it.has_stored(table, field.name)))
+        })
     }
 
     /// Fails with the first rejection. A host outlasts that of a replica, as any node does that of an entry.
@@ -304,8 +315,7 @@ impl Node {
         let replica = self.replicas.get_mut(&group).unwrap();
 
         let encoded = state_type.encoded(replica.state.as_ref().unwrap()).unwrap();
-        let view =
-            encoded_view(Box::new(move || Ok(encoded.clone())), state_type, loading).unwrap();
+        let view = encoded_view(encoded, Box::new(|| None), state_type, loading);
         let mut bytes = Vec::new();
         view.write(&mut bytes).unwrap();
 
@@ -316,6 +326,17 @@ impl Node {
                 applied: replica.applied,
             })
             .clone()
+    }
+
+    fn has_stored(&self, table: &str, field: &str) -> bool {
+        self.replicas
+            .values()
+            .filter_map(|replica| replica.snapshot.as_ref())
+            .flat_map(|snapshot| entries(&snapshot.bytes[2..]))
+            .filter(|(name, _)| text(name) == Some(table))
+            .flat_map(|(_, rows)| entries(rows))
+            .flat_map(|(_, row)| entries(row))
+            .any(|(name, _)| text(name) == Some(field))
     }
 
     /// An outdated snapshot is always due.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::cluster::{Cluster, Executable, Proposed, Snapshot};
 use super::program::{Values, Write};
-use super::release::{Dice, Edit, Meaning, Release, SAFE_EDITS, TABLES, UNSAFE_EDITS};
+use super::release::{Dice, Edit, Meaning, NULL, Release, SAFE_EDITS, TABLES, UNSAFE_EDITS};
 
 pub(super) struct Year {
     dice: Dice,
@@ -85,7 +85,11 @@ impl Year {
         let edit = self
             .dice
             .pick(if is_safe { SAFE_EDITS } else { UNSAFE_EDITS });
-        let next = self.build(self.current().release, edit);
+        let mut next = self.build(self.current().release, edit);
+        if !self.cluster.has_stored_hidden_fields(next.release) {
+            // A field that is hidden before it was ever stored is not a part of the state, like one with `#[serde(skip)]`.
+            next = self.build(self.current().release, Edit::Rebuild);
+        }
         self.forfeited.extend(&next.release.given_up);
 
         let is_reversible = edit != Edit::AddField { default: Some(1) };
@@ -336,11 +340,15 @@ impl Year {
         let values: Values = release.sent[table]
             .iter()
             .map(|field| {
+                let choices: &[_] = if field.is_option() {
+                    &[0, 0, NULL]
+                } else {
+                    &[0, 0, 1, 7]
+                };
+
                 let default = field.default.filter(|_| is_plain);
-                (
-                    field.meaning,
-                    default.unwrap_or_else(|| self.dice.pick(&[0, 0, 1, 7])),
-                )
+                let value = default.unwrap_or_else(|| self.dice.pick(choices));
+                (field.meaning, value)
             })
             .collect();
 

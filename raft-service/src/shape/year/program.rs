@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use serde::de::{self, EnumAccess, IgnoredAny, MapAccess, SeqAccess, VariantAccess as _, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::release::{Item, Meaning, Release, VERBS_MAX};
+use super::release::{Item, Meaning, NULL, Release, VERBS_MAX};
 use crate::{ByName, EntryMeta, Replicated};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -176,11 +176,12 @@ impl<const TABLE: usize, const IS_SENT: bool> Row<TABLE, IS_SENT> {
 
 impl<const TABLE: usize, const IS_SENT: bool> Serialize for Row<TABLE, IS_SENT> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_map(
-            Self::fields()
-                .iter()
-                .map(|it| (it.name, self.0[&it.meaning])),
-        )
+        let entries: Vec<_> = Self::fields()
+            .iter()
+            .filter(|it| !it.is_hidden)
+            .map(|it| (it.name, Some(self.0[&it.meaning]).filter(|it| *it != NULL)))
+            .collect();
+        to.collect_map(entries)
     }
 }
 
@@ -206,11 +207,17 @@ impl<'de, const TABLE: usize, const IS_SENT: bool> Visitor<'de> for Row<TABLE, I
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut from: A) -> Result<Self, A::Error> {
         while let Some(name) = from.next_key::<String>()? {
-            if let Some(field) = Self::fields().iter().find(|it| it.name == name) {
-                self.0.insert(field.meaning, from.next_value()?);
-            } else {
+            let Some(field) = Self::fields().iter().find(|it| it.name == name) else {
                 from.next_value::<IgnoredAny>()?;
-            }
+                continue;
+            };
+
+            let value = if field.is_option() {
+                from.next_value::<Option<u64>>()?.unwrap_or(NULL)
+            } else {
+                from.next_value()?
+            };
+            self.0.insert(field.meaning, value);
         }
 
         for field in Self::fields() {

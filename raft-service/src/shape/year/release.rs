@@ -32,6 +32,8 @@ pub(super) struct Item {
     pub(super) name: &'static str,
     /// `None` for a required field, and for a variant.
     pub(super) default: Option<u64>,
+    /// Whether the field has `#[serde(skip_serializing)]`.
+    pub(super) is_hidden: bool,
 }
 
 /// Identifies an item through its renames. It is the build that has added it.
@@ -50,6 +52,7 @@ pub(super) enum Edit {
     RemoveField,
     RenameStored,
     RenameSent,
+    HideStored,
     RemoveKind,
     RenameKind,
     RemoveVerb,
@@ -63,11 +66,16 @@ pub(super) struct Dice(pub(super) u64);
 
 pub(super) const TABLES: [&str; 2] = ["bookings", "guests"];
 pub(super) const VERBS_MAX: usize = 4;
+/// Stands for `None`. A field with this default is an `Option`.
+pub(super) const NULL: u64 = u64::MAX;
 
 pub(super) const SAFE_EDITS: &[Edit] = &[
     Edit::Rebuild,
     Edit::AddField { default: Some(0) },
     Edit::AddField { default: Some(1) },
+    Edit::AddField {
+        default: Some(NULL),
+    },
     Edit::ChangeDefault,
     Edit::ReorderFields,
     Edit::AddKind,
@@ -82,6 +90,7 @@ pub(super) const UNSAFE_EDITS: &[Edit] = &[
     Edit::RemoveField,
     Edit::RenameStored,
     Edit::RenameSent,
+    Edit::HideStored,
     Edit::RemoveKind,
     Edit::RenameKind,
     Edit::RemoveVerb,
@@ -97,20 +106,22 @@ impl Release {
             meaning,
             name,
             default,
+            is_hidden: false,
         };
-        let fields = [1, 3].map(|first| {
+        let fields = [1, 4].map(|first| {
             vec![
                 item(first, "note", Some(0)),
                 item(first + 1, "enabled", Some(1)),
+                item(first + 2, "mails", Some(NULL)),
             ]
         });
 
         Self {
-            build: 10,
+            build: 20,
             stored: fields.clone(),
             sent: fields,
-            kinds: vec![item(5, "Small", None), item(6, "Large", None)],
-            verbs: vec![item(7, "Open", None), item(8, "Archive", None)],
+            kinds: vec![item(7, "Small", None), item(8, "Large", None)],
+            verbs: vec![item(9, "Open", None), item(10, "Archive", None)],
             skipped: None,
             is_tagged: false,
             retired: Vec::new(),
@@ -130,6 +141,7 @@ impl Release {
             meaning: build,
             name,
             default: None,
+            is_hidden: false,
         };
 
         match edit {
@@ -163,7 +175,10 @@ impl Release {
         match edit {
             Edit::RenameStored => stored.name = name,
             Edit::RenameSent => sent.name = name,
-            Edit::ChangeDefault => sent.default = sent.default.map(|it| 1 - it),
+            Edit::HideStored if stored.default.is_some() => stored.is_hidden = true,
+            Edit::ChangeDefault if !sent.is_option() => {
+                sent.default = sent.default.map(|it| 1 - it);
+            }
             Edit::Retire { is_bare } => {
                 let entry = if is_bare && !self.retired.contains(&stored.name) {
                     stored.name
@@ -184,10 +199,24 @@ impl Release {
     }
 }
 
+impl Item {
+    pub(super) fn is_option(&self) -> bool {
+        self.default == Some(NULL)
+    }
+}
+
 impl fmt::Debug for Item {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.meaning, self.name)?;
-        self.default.map_or(Ok(()), |it| write!(f, "={it}"))
+        if self.is_hidden {
+            f.write_str("(hidden)")?;
+        }
+
+        match self.default {
+            Some(NULL) => f.write_str("=null"),
+            Some(default) => write!(f, "={default}"),
+            None => Ok(()),
+        }
     }
 }
 

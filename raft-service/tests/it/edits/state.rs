@@ -29,6 +29,8 @@ pub(super) fn edits() -> Vec<Edit> {
         remove_field(),
         rename_field(),
         rename_false_field(),
+        rename_false_option(),
+        hide_field(),
         rename_after_retirement(),
         rename_skipped_option(),
         rename_field_of_variant(),
@@ -265,6 +267,40 @@ fn rename_false_field() -> Edit {
     Edit::between::<With<Extended<Enabled>>, With<Extended<Active>>>(
         "rename a field that is always `false`, and defaults to `true`",
         Outcome::Rejected(["details.enabled", KEEP_THE_NAME]),
+    )
+}
+
+fn rename_false_option() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Enabled {
+        enabled: Option<bool>,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Active {
+        active: Option<bool>,
+    }
+
+    Edit::between::<With<Extended<Enabled>>, With<Extended<Active>>>(
+        "rename an `Option` whose values are all `Some(false)`",
+        Outcome::Rejected(["details.enabled", KEEP_THE_NAME]),
+    )
+}
+
+fn hide_field() -> Edit {
+    #[derive(Serialize, Deserialize)]
+    struct Details {
+        quantity: u32,
+        #[serde(rename = "note", skip_serializing)]
+        _note: Option<String>,
+        coupon: String,
+        holds: HashSet<Uuid>,
+        payment: Payment,
+    }
+
+    Edit::new::<With<Details>>(
+        "add `skip_serializing` to a stored field",
+        Outcome::Rejected(["details.note", "skip_serializing"]),
     )
 }
 
