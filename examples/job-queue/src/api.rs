@@ -1,18 +1,20 @@
 //! The gRPC service, and the leader's task.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{BoxStream, try_unfold};
 use raft_core::Async;
 use raft_service::{Group, IdempotencyKey, LogIndex, Machine, Problem};
+use tokio::sync::RwLock;
 use tonic::{Request, Response, Result, Status};
 
 use crate::proto::command::Action;
 use crate::proto::queue_server::Queue;
-use crate::proto::{Command, Event, Expire, Job, Lease, Position, Proto, Task, TaskId};
-use crate::state::State;
+use crate::proto::{Command, Event, Expire, Job, Lease, Position, Task, TaskId};
+use crate::state::{State, Tasks};
 
-type Jobs = Group<Machine<Async<State>, State>>;
+type Jobs = Group<Machine<Async<State>, Arc<RwLock<Tasks>>>>;
 
 pub(crate) struct Api(pub(crate) Jobs);
 
@@ -40,13 +42,13 @@ impl Queue for Api {
         let subscription = self.0.subscribe(from, HELD_BYTES_MAX).await?;
 
         let events = try_unfold(subscription, async |mut subscription| {
-            let (at, Proto(command)) = subscription
+            let (at, command) = subscription
                 .next()
                 .await
                 .map_err(|error| Status::aborted(error.to_string()))?;
             let event = Event {
                 index: at.id.index.get(),
-                command: Some(command),
+                command: Some(command.into_inner()),
             };
             Ok(Some((event, subscription)))
         });
@@ -59,8 +61,8 @@ impl Api {
         let key = IdempotencyKey::from(&request);
         let action = Some(request.into_inner());
 
-        match self.0.execute_keyed(key, Proto(Command { action })).await? {
-            Some(Proto(task)) => Ok(Response::new(task)),
+        match self.0.execute_keyed(key, Command { action }.into()).await? {
+            Some(task) => Ok(Response::new(task.into_inner())),
             None => Err(Status::not_found("there is no such task")),
         }
     }
@@ -77,13 +79,13 @@ pub(crate) async fn expire_leases(leader: Jobs) {
 }
 
 async fn expire_once(leader: &Jobs) -> Result<(), Problem> {
-    let State(tasks) = leader.read(State::clone).await?;
+    let tasks = leader.read(Arc::clone).await?;
 
     // The guard must end before the command, whose `apply` takes the lock.
     let has_leases = !tasks.read().await.leased.is_empty();
     if has_leases {
         let action = Some(Action::Expire(Expire {}));
-        leader.execute(Proto(Command { action })).await?;
+        leader.execute(Command { action }.into()).await?;
     }
     Ok(())
 }

@@ -6,9 +6,10 @@ mod state;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::Parser;
-use raft_service::{Failure, Group, OrFail, Raftctl, Service, stop_signal};
+use raft_service::{Failure, Group, OrFail, Raftctl, Service, StateCodec, stop_signal};
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
@@ -44,9 +45,10 @@ fn main() -> ExitCode {
 async fn serve(config: PathBuf) -> Result<(), Failure> {
     let signal = stop_signal().or_fail(|| "cannot handle signals".into())?;
 
-    let jobs = Group::of_async_machine(async |_| {
-        let state = State::default();
-        Ok((state.clone(), state))
+    let jobs = Group::of_checked_async_machine(StateCodec::new(), async |_, codec| {
+        let tasks = Arc::default();
+        let reader = Arc::clone(&tasks);
+        Ok((State { tasks, codec }, reader))
     });
     tokio::spawn(jobs.while_leader(expire_leases));
 

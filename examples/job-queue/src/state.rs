@@ -6,18 +6,21 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use prost::Message as _;
 use raft_core::state_machine::{DigestView, RestoreCheck};
 use raft_core::{AsyncStateMachine, EntryMeta, SnapshotView, StateMachineError};
+use raft_service::{ByName, StateCodec};
+use serde::{Deserialize, Serialize};
 use tokio::sync::RwLock;
 
 use crate::proto::command::Action;
-use crate::proto::{Command, Proto, Snapshot, Task};
+use crate::proto::{Command, Task};
 
-#[derive(Clone, Default)]
-pub(crate) struct State(pub(crate) Arc<RwLock<Tasks>>);
+pub(crate) struct State {
+    pub(crate) tasks: Arc<RwLock<Tasks>>,
+    pub(crate) codec: StateCodec<Tasks>,
+}
 
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Tasks {
     /// In the order in which they are taken.
     waiting: BTreeMap<(Reverse<u32>, u64), Task>,
@@ -25,39 +28,29 @@ pub(crate) struct Tasks {
 }
 
 impl AsyncStateMachine for State {
-    type Command = Proto<Command>;
-    type Response = Option<Proto<Task>>;
+    type Command = ByName<Command>;
+    type Response = Option<ByName<Task>>;
 
-    const COMMAND_VERSION: u16 = 1;
-
-    /// An older member would skip a new field and diverge, so a command that sets one waits for the end of the upgrade.
-    fn version_of(Proto(command): &Self::Command) -> u16 {
-        match &command.action {
-            Some(Action::Submit(job)) if job.priority != 0 => 1,
-            _ => 0,
-        }
-    }
-
-    async fn apply(&mut self, at: EntryMeta, Proto(command): Self::Command) -> Self::Response {
-        self.0.write().await.apply(at, command.action?).map(Proto)
+    async fn apply(&mut self, at: EntryMeta, command: Self::Command) -> Self::Response {
+        let action = command.into_inner().action?;
+        self.tasks.write().await.apply(at, action).map(ByName::new)
     }
 
     async fn snapshot(&mut self) -> Result<SnapshotView, StateMachineError> {
-        Ok(SnapshotView::of_bytes(self.0.read().await.encode()))
+        self.codec.snapshot(&*self.tasks.read().await)
     }
 
     async fn restore(&mut self, from: &mut dyn Read) -> Result<(), StateMachineError> {
-        *self.0.write().await = Tasks::decode(from)?;
+        *self.tasks.write().await = self.codec.restore(from)?;
         Ok(())
     }
 
     async fn digest_view(&mut self) -> Result<Option<DigestView>, StateMachineError> {
-        let encoded = self.0.read().await.encode();
-        Ok(Some(DigestView::new(move |hasher| hasher.add(&[&encoded]))))
+        self.codec.digest_view(&*self.tasks.read().await)
     }
 
     fn restore_check(&self) -> Option<RestoreCheck> {
-        Some(RestoreCheck::new(|_, from| Tasks::decode(from).map(drop)))
+        self.codec.restore_check()
     }
 }
 
@@ -99,23 +92,5 @@ impl Tasks {
             let priority = task.job.as_ref().map_or(0, |job| job.priority);
             self.waiting.insert((Reverse(priority), task.id), task);
         }
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        let all = self.waiting.values().chain(self.leased.values());
-        let tasks = all.cloned().collect();
-        Snapshot { tasks }.encode_to_vec()
-    }
-
-    fn decode(from: &mut dyn Read) -> Result<Self, StateMachineError> {
-        let mut bytes = Vec::new();
-        from.read_to_end(&mut bytes)?;
-        let snapshot = Snapshot::decode(bytes.as_slice()).map_err(StateMachineError::new)?;
-
-        let mut tasks = Self::default();
-        for task in snapshot.tasks {
-            tasks.insert(task);
-        }
-        Ok(tasks)
     }
 }

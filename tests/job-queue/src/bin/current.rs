@@ -1,3 +1,3 @@
-//! The example as it is.
+//! The example, whose jobs have some further fields.
 
 include!(concat!(env!("OUT_DIR"), "/current/src/main.rs"));

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::process::{Child, Command};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft_test_support::until;
@@ -14,12 +15,13 @@ use tonic::{Request, Response, Status};
 use crate::proto::queue_client::QueueClient;
 
 pub(crate) const CURRENT: &str = env!("CARGO_BIN_EXE_job-queue-current");
-pub(crate) const PREVIOUS: &str = env!("CARGO_BIN_EXE_job-queue-previous");
+pub(crate) const MOVED: &str = env!("CARGO_BIN_EXE_job-queue-moved");
+pub(crate) const NEXT: &str = env!("CARGO_BIN_EXE_job-queue-next");
 
 pub(crate) struct Cluster {
     running: BTreeMap<u64, Child>,
     addresses: BTreeMap<u64, String>,
-    pub(crate) folder: TempDir,
+    folder: TempDir,
 }
 
 impl Cluster {
@@ -61,14 +63,31 @@ impl Cluster {
         for (peer, address) in &self.addresses {
             config += &format!("peers.{peer}.http = '{address}'\n");
         }
-        fs::write(self.folder.path().join(format!("{id}.toml")), config).unwrap();
+        fs::write(self.file(&format!("{id}.toml")), config).unwrap();
+    }
+
+    /// Puts a line at the top of each node's configuration.
+    pub(crate) fn add_line(&self, line: &str) {
+        for id in self.addresses.keys() {
+            let path = self.file(&format!("{id}.toml"));
+            let config = fs::read_to_string(&path).unwrap();
+            fs::write(path, format!("{line}\n{config}")).unwrap();
+        }
+    }
+
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
     }
 
     pub(crate) fn start_node(&mut self, id: u64, program: &str) {
+        self.spawn(id, program, "log");
+    }
+
+    fn spawn(&mut self, id: u64, program: &str, log: &str) {
         let log = File::options()
             .create(true)
             .append(true)
-            .open(self.folder.path().join("log"))
+            .open(self.file(log))
             .unwrap();
         let mut command = Command::new(program);
         command
@@ -85,14 +104,34 @@ impl Cluster {
         process.wait().unwrap();
     }
 
-    pub(crate) async fn upgrade(&mut self, id: u64) {
-        let process = self.running.get_mut(&id).unwrap();
-        kill_process(Pid::from_child(process), Signal::TERM).unwrap();
-        let status = until(async || process.try_wait().unwrap(), Option::is_some).await;
-        assert!(status.unwrap().success());
-
-        self.start_node(id, CURRENT);
+    /// Stops the node in order if it runs, and waits until it serves with this program.
+    pub(crate) async fn deploy(&mut self, id: u64, program: &str) {
+        self.stop(id).await;
+        self.start_node(id, program);
         self.admin(&format!("wait --node {id} --within 1m")).await;
+    }
+
+    /// Stops the node, and returns the log of a program that must not run on its data.
+    pub(crate) async fn rejection(&mut self, id: u64, program: &str) -> String {
+        self.stop(id).await;
+        fs::write(self.file("rejection"), "").unwrap();
+
+        self.spawn(id, program, "rejection");
+        assert!(!self.exit_of(id).await.success());
+        fs::read_to_string(self.file("rejection")).unwrap()
+    }
+
+    pub(crate) async fn stop(&mut self, id: u64) {
+        if let Some(process) = self.running.get(&id) {
+            kill_process(Pid::from_child(process), Signal::TERM).unwrap();
+            assert!(self.exit_of(id).await.success());
+        }
+    }
+
+    async fn exit_of(&mut self, id: u64) -> ExitStatus {
+        let process = self.running.get_mut(&id).unwrap();
+        until(async || process.try_wait().unwrap(), Option::is_some).await;
+        self.running.remove(&id).unwrap().wait().unwrap()
     }
 
     /// Repeats an admin command until it succeeds, because a leader may change. Returns its output.
@@ -156,7 +195,7 @@ impl Drop for Cluster {
         if std::thread::panicking() {
             println!(
                 "{}",
-                fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
+                fs::read_to_string(self.file("log")).unwrap_or_default()
             );
         }
     }

@@ -11,6 +11,7 @@
 )]
 
 mod cluster;
+mod releases;
 
 #[expect(
     unreachable_pub,
@@ -20,15 +21,12 @@ mod cluster;
     reason = "generated code"
 )]
 mod proto {
-    tonic::include_proto!("current/queue");
-
-    /// No client uses this message.
-    const _: Snapshot = Snapshot { tasks: Vec::new() };
+    tonic::include_proto!("client/queue");
 }
 
 use raft_test_support::{succeeds, until};
 
-use crate::cluster::{CURRENT, Cluster, PREVIOUS};
+use crate::cluster::{CURRENT, Cluster};
 use crate::proto::command::Action;
 use crate::proto::queue_client::QueueClient;
 use crate::proto::{Job, Lease, Position, TaskId};
@@ -37,6 +35,7 @@ fn job(payload: &str, priority: u32) -> Job {
     Job {
         payload: payload.into(),
         priority,
+        ..Job::default()
     }
 }
 
@@ -57,8 +56,8 @@ async fn drain(cluster: &Cluster, node: u64) -> Vec<Job> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_queue_loses_its_leader_and_is_upgraded_in_turn_with_a_new_field() {
-    let mut cluster = Cluster::start(PREVIOUS).await;
+async fn the_queue_and_its_watcher_outlast_the_leader() {
+    let mut cluster = Cluster::start(CURRENT).await;
     let leader = cluster.leader().await;
     let follower = leader % 3 + 1;
     let first = cluster
@@ -81,22 +80,14 @@ async fn the_queue_loses_its_leader_and_is_upgraded_in_turn_with_a_new_field() {
             Some(Action::Submit(job(payload, 0)))
         );
     }
-    drop(events);
-    cluster.start_node(leader, PREVIOUS);
-    cluster.admin("wait --within 1m").await;
 
-    cluster.upgrade(1).await;
-    cluster.call(1, QueueClient::submit, job("c", 0)).await;
-    let too_early = async || cluster.client(1).submit(job("early", 9)).await.unwrap_err();
-    until(too_early, |status| status.message().contains("version")).await;
-
-    cluster.upgrade(2).await;
-    cluster.upgrade(3).await;
-    cluster.call(2, QueueClient::submit, job("urgent", 9)).await;
-    cluster.admin("verify").await;
+    cluster.deploy(leader, CURRENT).await;
+    cluster
+        .call(leader, QueueClient::submit, job("urgent", 9))
+        .await;
     assert_eq!(
-        drain(&cluster, 3).await,
-        [job("urgent", 9), job("a", 0), job("b", 0), job("c", 0)]
+        drain(&cluster, leader).await,
+        [job("urgent", 9), job("a", 0), job("b", 0)]
     );
 }
 
@@ -119,7 +110,7 @@ async fn the_queue_expires_leases_restores_a_backup_and_repairs_a_corrupt_store(
 
     cluster.admin("wait --within 1m").await;
     cluster.kill(2);
-    let database = cluster.folder.path().join("data-2/raft.redb");
+    let database = cluster.file("data-2/raft.redb");
     assert!(database.exists());
     std::fs::write(database, [0xff; 8_192]).unwrap();
     cluster.start_node(2, CURRENT);
