@@ -3,7 +3,7 @@
 use raft_admin::backup::BackupConfig;
 use raft_admin::cluster::PlacementConfig;
 use raft_admin::server::AccessConfig;
-use raft_backends::{StoreKind, TransportKind, from_toml};
+use raft_backends::{StoreKind, TransportKind, TransportName, from_toml};
 use raft_core::config::Config;
 use raft_examples::config::ServerConfig;
 use raft_service::ServiceConfig;
@@ -82,4 +82,5 @@ fn every_released_word_names_a_backend() {
             "the transport {word} is missing"
         );
     }
+    assert_eq!(TransportName::GRPC.as_str(), "grpc");
 }

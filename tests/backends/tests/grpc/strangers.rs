@@ -63,6 +63,20 @@ async fn a_call_that_names_no_node_is_unauthenticated() {
     assert_eq!(response.headers()["grpc-status"], "16");
 }
 
+/// Nodes of two releases share these, and proxies name the path.
+#[tokio::test]
+async fn a_call_has_the_released_path_headers_and_first_message() {
+    assert_eq!(RaftService::PATH, "/raft.Transport/Lane");
+
+    let two = End::start(2);
+    let (_sending, mut response) = call(two.transport.listen_address(), "1").await;
+    assert_eq!(response.headers()["content-type"], "application/grpc");
+    assert!(response.headers().contains_key("raft-instance"));
+
+    let first = soon(response.body_mut().data()).await.unwrap().unwrap();
+    assert_eq!(first, [0; 5].as_slice());
+}
+
 #[tokio::test]
 async fn a_call_without_tls_inside_is_not_heard() {
     let two = End::start(2);
