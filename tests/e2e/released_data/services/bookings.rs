@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 
 use axum::Router;
 use raft_service::{ByName, EntryMeta, Group, IdempotencyKey, Replicated, Service};
-use raft_test_support::PATIENCE;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Nodes;
+use super::{Nodes, catch_up};
 use crate::common::mentions;
 use crate::released_data::SIXTH;
 
@@ -22,7 +21,7 @@ async fn the_values_and_the_responses_of_the_snapshot_and_of_the_log_are_kept() 
 
     // The second start reads what the first one has written.
     for build in ["third", "fourth"] {
-        let groups = start_all::<Hotel>(&mut nodes, build).await;
+        let groups = nodes.start_all::<Hotel>(NAME, build).await;
         for number in [1, 2] {
             assert_eq!(book(&groups[2], number).await, receipt(number));
         }
@@ -33,7 +32,7 @@ async fn the_values_and_the_responses_of_the_snapshot_and_of_the_log_are_kept() 
             assert_eq!(hotel.prices, [("room-1".to_owned(), 90)].into());
         }
     }
-    stop_all(&mut nodes).await;
+    nodes.stop_all().await;
 }
 
 #[test]
@@ -90,52 +89,26 @@ async fn the_revision_of_the_snapshot_rejects_a_dropped_field() {
 #[ignore = "writes the fixtures of a release; see tests/fixtures/README.md"]
 async fn fixtures_are_written() {
     let mut nodes = Nodes::empty(3);
-    let groups = start_all::<FirstHotel>(&mut nodes, "first").await;
+    let groups = nodes.start_all::<FirstHotel>(NAME, "first").await;
     let price = Change::SetPrice(Room("room-1".to_owned()), 90);
     groups[0].execute(price).await.unwrap();
     catch_up(&groups).await;
 
-    let groups = start_all::<Hotel>(&mut nodes, "second").await;
+    let groups = nodes.start_all::<Hotel>(NAME, "second").await;
     book(&groups[0], 1).await;
     catch_up(&groups).await;
 
-    let groups = start_all::<Hotel>(&mut nodes, "second").await;
+    let groups = nodes.start_all::<Hotel>(NAME, "second").await;
     book(&groups[0], 2).await;
     catch_up(&groups).await;
 
     // A stop would take a snapshot, and leave no command to replay.
     nodes.publish(NAME, &["1", "2", "3"]);
-    stop_all(&mut nodes).await;
+    nodes.stop_all().await;
 }
 
 fn service<S: Replicated + Default>() -> Service {
     Service::one_group(NAME, Group::in_memory(S::default), Router::new())
-}
-
-/// Stops the nodes that run first.
-async fn start_all<S: Replicated + Default>(nodes: &mut Nodes, build: &str) -> Vec<Group<S>> {
-    stop_all(nodes).await;
-
-    let mut groups = Vec::new();
-    for id in 1..=3 {
-        let group = Group::in_memory(S::default);
-        let service = Service::one_group(NAME, group.clone(), Router::new());
-        nodes.start(id, service.build_id(build)).await.unwrap();
-        groups.push(group.with_timeout(PATIENCE));
-    }
-    groups
-}
-
-async fn stop_all(nodes: &mut Nodes) {
-    for id in 1..=3 {
-        nodes.stop(id).await;
-    }
-}
-
-async fn catch_up<S: Replicated>(groups: &[Group<S>]) {
-    for group in groups {
-        group.read(|_| ()).await.unwrap();
-    }
 }
 
 /// Makes the booking with this number, or repeats that request.

@@ -2,6 +2,9 @@
 
 mod bookings;
 mod flags;
+mod orders;
+#[cfg(feature = "sqlite")]
+mod shop;
 #[cfg(all(feature = "sqlite", unix))]
 mod sqlite_cache;
 #[cfg(feature = "sqlite")]
@@ -12,9 +15,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use axum::Router;
 use raft_backends::StoreKind;
 use raft_core::memory::Network;
-use raft_service::{Embedded, Failure, Service};
+use raft_service::{Embedded, Failure, Group, Replicated, Service};
+use raft_test_support::PATIENCE;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -24,6 +29,7 @@ use crate::common::succeeds;
 use crate::processes::Processes;
 
 const FIFTH: &str = "0635bc6";
+const SEVENTH: &str = "ed2f9f3";
 
 /// Nodes or hosts on the WAL. Unlike those of a `TestCluster`, they start on existing data, and keep their build ids.
 struct Nodes {
@@ -121,6 +127,30 @@ impl Nodes {
         }
     }
 
+    /// Starts three lone nodes of the service `name`. Stops those that run first.
+    async fn start_all<S: Replicated + Default>(
+        &mut self,
+        name: &'static str,
+        build: &str,
+    ) -> Vec<Group<S>> {
+        self.stop_all().await;
+
+        let mut groups = Vec::new();
+        for id in 1..=3 {
+            let group = Group::in_memory(S::default);
+            let service = Service::one_group(name, group.clone(), Router::new());
+            self.start(id, service.build_id(build)).await.unwrap();
+            groups.push(group.with_timeout(PATIENCE));
+        }
+        groups
+    }
+
+    async fn stop_all(&mut self) {
+        for id in 1..=3 {
+            self.stop(id).await;
+        }
+    }
+
     /// Copies these files and folders to the new folder `name` in that of the variable `FIXTURES`.
     fn publish(&self, name: &str, files: &[&str]) {
         let out = std::env::var("FIXTURES").expect("FIXTURES names the directory to write");
@@ -134,5 +164,11 @@ impl Nodes {
             .current_dir(self.path(""))
             .output();
         succeeds(&copied.unwrap());
+    }
+}
+
+async fn catch_up<S: Replicated>(groups: &[Group<S>]) {
+    for group in groups {
+        group.read(|_| ()).await.unwrap();
     }
 }

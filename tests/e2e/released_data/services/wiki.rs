@@ -197,7 +197,7 @@ async fn directory(nodes: &Nodes) -> Value {
     json!({ "groups": groups, "restores": restores })
 }
 
-async fn raftctl(nodes: &Nodes, line: &str) -> Output {
+pub(super) async fn raftctl(nodes: &Nodes, line: &str) -> Output {
     let mut command = Command::new(Path::new(KV).with_file_name("raftctl"));
     command
         .env("RAFT_NODES", nodes.site.url(1) + "/raft")
