@@ -55,6 +55,8 @@ pub(crate) struct Reporters {
     pub(crate) failure: Box<dyn Fn(Option<String>) + Send + Sync>,
     /// A migration that it has applied with a different text.
     pub(crate) edit: Box<dyn Fn(Option<String>) + Send + Sync>,
+    /// That it has all migrations.
+    pub(crate) success: Box<dyn Fn() + Send + Sync>,
 }
 
 /// The result of one read of the database.
@@ -229,6 +231,10 @@ impl Proposer {
         let former = state.obstacle.as_ref().map(|obstacle| &obstacle.reason);
         if let Some(conflict) = survey.conflict.as_ref().filter(|_| reason != former) {
             tracing::error!(database = ?self.reader, "{conflict}");
+        }
+
+        if let Some(reporters) = state.reporters.as_ref().filter(|_| reason.is_none()) {
+            (reporters.success)();
         }
 
         state.report_failure(reason);

@@ -70,6 +70,7 @@ fn in_service<C: Command>(
     database.proposer.set_reporters(Some(Reporters {
         failure: engine.migration_reporter(group),
         edit: engine.edit_reporter(group),
+        success: engine.success_reporter(),
     }));
 
     let reader = database.reader();

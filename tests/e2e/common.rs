@@ -55,6 +55,17 @@ pub(crate) fn raftctl_program() -> PathBuf {
     program
 }
 
+/// Runs `raftctl` against the service at `url`, which may run on this thread.
+pub(crate) async fn raftctl_at(url: &str, line: &str) -> Output {
+    let mut command = Command::new(raftctl_program());
+    command
+        .env("RAFT_NODES", format!("{url}/raft"))
+        .args(line.split(' '));
+
+    let output = tokio::task::spawn_blocking(move || command.output());
+    output.await.unwrap().unwrap()
+}
+
 /// Prepares a server that stops when its standard input is closed. Its log goes to a pipe.
 pub(crate) fn serve(config: &Path) -> Command {
     let mut command = Command::new(KV);

@@ -98,7 +98,7 @@ impl Endpoint {
             cluster_name: options.cluster_name.clone(),
             version: options.version.clone(),
             engine: options.engine.clone(),
-            migration_failures: options.migration_failures.clone(),
+            migration_failures: options.migration_failures.clone().unwrap_or_default(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
             transport: options.transport.clone(),
             links_down: watch::Sender::default(),

@@ -153,6 +153,7 @@ impl HostShared {
         report.version = self.version.clone();
         report.engine = self.engine.clone();
         report.migration_failures = self.migration_failures.report();
+        report.migrates_no_database = self.migration_failures.fails_for_all();
         report.edited_migrations = self.migration_failures.report_edits();
         report.address = self.host.local_address().map(str::to_owned);
         report.certificate = self.certificate();

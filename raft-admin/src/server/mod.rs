@@ -69,6 +69,8 @@ pub use raft_cluster::api::{
 pub use raft_cluster::health::ClusterReport;
 pub use routes::OPENAPI;
 
+use std::sync::atomic::Ordering;
+
 use axum::Router;
 use raft_core::host::Host;
 use raft_core::node::Node;
@@ -107,6 +109,11 @@ fn start(node: Node, options: AdminOptions) -> Router {
     let group = node.identity().group;
     let admin = Admin::new(Replicas::Lone(node.clone()), &options);
     tasks::start(&admin, &options);
+    if admin.awaits_migrations.load(Ordering::Acquire) {
+        admin.spawn("migrations", &admin, move |admin| {
+            tasks::migrate::run(admin, group)
+        });
+    }
     if let Some(address) = options.joins_at {
         admin.spawn("join", &admin, move |admin| {
             tasks::join::run(admin, group, address.clone())

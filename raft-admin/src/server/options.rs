@@ -25,7 +25,7 @@ pub struct AdminOptions {
     pub(super) cluster_name: Option<String>,
     pub(super) version: String,
     pub(super) engine: Option<String>,
-    pub(super) migration_failures: MigrationFailures,
+    pub(super) migration_failures: Option<MigrationFailures>,
     pub(super) url: Option<String>,
     pub(super) others: Vec<String>,
     pub(super) credentials: Option<Arc<Credentials>>,
@@ -53,7 +53,7 @@ impl AdminOptions {
             cluster_name: None,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             engine: None,
-            migration_failures: MigrationFailures::default(),
+            migration_failures: None,
             url: None,
             others: Vec::new(),
             credentials: None,
@@ -94,11 +94,12 @@ impl AdminOptions {
         self
     }
 
-    /// The failures that the health shows. Only `raft-service` of the same version may call this.
+    /// The failures that the health shows. With them, a lone node runs its migrations before it is ready. Only `raft-service` of
+    /// the same version may call this.
     #[doc(hidden)]
     #[must_use]
     pub fn migration_failures(mut self, failures: MigrationFailures) -> Self {
-        self.migration_failures = failures;
+        self.migration_failures = Some(failures);
         self
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
@@ -13,6 +14,7 @@ use raft_core::node::{Node, Status, StopReason};
 use super::state::{Admin, BackupMeter, Surveys};
 use super::urls::Location;
 use crate::api::{About, Clock, Extended, NodeReport, NodeView, Problem, now};
+use crate::health::Unmigrated;
 
 /// The admin API as it applies to one replica, for a request or a job.
 #[derive(Clone)]
@@ -62,6 +64,17 @@ impl Api {
     /// The state of the process, if its events, history and backups are those of this replica alone.
     pub(super) fn lone(&self) -> Option<&Admin> {
         self.replicas.is_lone().then_some(&self.admin)
+    }
+
+    /// The reason why the database of a lone node serves no client. Always `None` on a host, which one tenant must not hold up.
+    pub(super) fn unmigrated(&self) -> Option<Unmigrated> {
+        // Before the failure, which an attempt reports before it ends the wait.
+        let is_pending = self.lone()?.awaits_migrations.load(Ordering::Acquire);
+
+        match self.migration_failures.of(self.node.identity().group) {
+            Some(_) => Some(Unmigrated::Failed),
+            None => is_pending.then_some(Unmigrated::Pending),
+        }
     }
 
     /// The URL of this group's API on a node, if it is known.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use raft_cluster::internal::health::Backups;
 use raft_core::id::GroupId;
+use raft_core::internal::stamps::stamper_of;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -33,6 +35,8 @@ pub(crate) struct Admin {
     pub(super) surveys: Option<Arc<Surveys>>,
     /// Whether this is a lone node that asks to be added to its group.
     pub(super) joins: bool,
+    /// Whether this is a lone node that has yet to find out whether its migrations succeed.
+    pub(super) awaits_migrations: AtomicBool,
 }
 
 /// The last answers of the other nodes of one group.
@@ -102,6 +106,11 @@ impl Admin {
             _ => None,
         };
 
+        let has_migrations = match &replicas {
+            Replicas::Lone(node) => stamper_of(node).is_some_and(|it| !it.is_prepared()),
+            Replicas::Hosted(_) => false,
+        };
+
         Arc::new(Self {
             replicas,
             endpoint,
@@ -112,6 +121,9 @@ impl Admin {
             recoveries: Arc::new(Recoveries::new(is_lone.then(|| options.fence.clone()))),
             surveys: is_lone.then(Arc::default),
             joins: is_lone && options.joins_at.is_some(),
+            awaits_migrations: AtomicBool::new(
+                has_migrations && options.migration_failures.is_some(),
+            ),
         })
     }
 

@@ -32,8 +32,11 @@ pub(super) async fn own_view(api: &Api) -> NodeView {
         .map(|reason| unloadable_snapshot(id, reason, &events));
     let unknown = status
         .and_then(|status| status.unknown_entry)
-        .map(|reason| unknown_entry(id, reason, &events));
-    for lasting in [api.tls_rejection(), unloadable, unknown]
+        .map(|reason| lasting_fact(id, UNKNOWN_ENTRY, reason, &events));
+    let unmigrated = api
+        .unmigrated()
+        .map(|it| lasting_fact(id, it.event_kind(), format!("this node {it}"), &events));
+    for lasting in [api.tls_rejection(), unloadable, unknown, unmigrated]
         .into_iter()
         .flatten()
     {
@@ -64,12 +67,12 @@ fn unloadable_snapshot(node: u64, reason: String, recent: &[EventReport]) -> Eve
 }
 
 /// Takes the time of the oldest event, for the same reason.
-fn unknown_entry(node: u64, reason: String, recent: &[EventReport]) -> EventReport {
+fn lasting_fact(node: u64, kind: &str, text: String, recent: &[EventReport]) -> EventReport {
     EventReport {
         at: recent.first().map_or_else(now, |event| event.at),
         node,
-        kind: UNKNOWN_ENTRY.into(),
-        text: reason,
+        kind: kind.into(),
+        text,
     }
 }
 

@@ -31,6 +31,9 @@ pub struct HostReport {
     /// The databases whose migration has failed, for at most 8 reasons.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub migration_failures: Vec<MigrationFailure>,
+    /// Whether the migrations have failed for several databases, and have succeeded for none since the host started.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub migrates_no_database: bool,
     /// The databases that have applied a different text of a migration than the host's program has, for at most 8 migrations.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub edited_migrations: Vec<MigrationFailure>,

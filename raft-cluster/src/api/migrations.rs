@@ -1,6 +1,7 @@
 //! The databases that lack a migration because it has failed, or have one that was edited since.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::id::GroupId;
@@ -27,6 +28,7 @@ pub struct MigrationFailure {
 pub struct MigrationFailures {
     reasons: Reasons,
     edits: Reasons,
+    has_succeeded: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -46,6 +48,16 @@ impl MigrationFailures {
     /// The groups by reason, for at most 8 reasons.
     pub fn report(&self) -> Vec<MigrationFailure> {
         self.reasons.report()
+    }
+
+    /// Notes that some database has all migrations of this program.
+    pub fn note_success(&self) {
+        self.has_succeeded.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the migrations have failed for every database that has tried them. One database says nothing about the program.
+    pub fn fails_for_all(&self) -> bool {
+        !self.has_succeeded.load(Ordering::Relaxed) && self.reasons.lock().len() > 1
     }
 
     /// Names the migration that a group has applied with a different text than this program's. `None` if it has none.

@@ -95,7 +95,12 @@ fn trouble_of(
     verdict: &Verdict<'_>,
     group_flag: &str,
 ) -> Option<String> {
-    let (id, address, fault) = (member.id, &member.address, verdict.fault(member.id)?);
+    let (id, address) = (member.id, &member.address);
+    if let Some(unmigrated) = verdict.unmigrated(id) {
+        return Some(format!("node {id} {unmigrated}: {}", unmigrated.remedy()));
+    }
+
+    let fault = verdict.fault(id)?;
     let report = view.and_then(|view| view.report.as_ref());
     if let Some(obstacle) = report.and_then(foreign_disk) {
         let remedy = start_afresh(view?, "stop it, move its directory aside, and start it");

@@ -123,6 +123,10 @@ impl HostsReport {
                 "host {id} runs an older release, and has no verdict: add --group"
             ));
         };
+        if let Some(fault) = migrations::fault_of_host(host) {
+            return Some(fault);
+        }
+
         let not_running = verdict
             .missing
             .max(host.groups.stopped)
@@ -138,6 +142,19 @@ impl HostsReport {
                 .into_iter()
                 .next(),
         }
+    }
+
+    /// The reason why a rollout must not go on to this host: a different one migrates no database. A host finds that out only from
+    /// requests, which may come after the wait for it.
+    pub fn failed_rollout(&self, id: u64) -> Option<String> {
+        let reports = reports_of(&self.hosts);
+        if reports
+            .iter()
+            .any(|it| it.id == id && it.migrates_no_database)
+        {
+            return None;
+        }
+        reports.into_iter().find_map(migrations::fault_of_host)
     }
 }
 

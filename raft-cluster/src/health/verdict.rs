@@ -11,6 +11,7 @@ use raft_core::internal::cluster::{Evidence, commits, serves, spare_voters};
 pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
 use serde::{Deserialize, Serialize};
 
+use super::migrations::Unmigrated;
 use crate::api::{MemberReport, NodeReport, NodeView};
 use crate::erased::IntoTree as _;
 
@@ -20,6 +21,8 @@ pub struct Verdict<'a> {
     /// The leader's report.
     pub leader: &'a NodeReport,
     evidence: BTreeMap<u64, Evidence>,
+    /// Only the admin API knows this. It takes a member out of service, and leaves the tolerance as it is.
+    unmigrated: BTreeMap<u64, Unmigrated>,
 }
 
 /// The effect of stopping one node on a group that has a leader.
@@ -61,9 +64,13 @@ impl<'a> Verdict<'a> {
             let view = nodes.iter().find(|node| node.id == member.id);
             Some((member.id, evidence_of(member, leader, view)?))
         });
+        let unmigrated = nodes
+            .iter()
+            .filter_map(|node| Some((node.id, Unmigrated::of(node)?)));
         Self {
             leader,
             evidence: evidence.into_map(),
+            unmigrated: unmigrated.into_map(),
         }
     }
 
@@ -75,6 +82,24 @@ impl<'a> Verdict<'a> {
     /// `None` if the group can rely on this member.
     pub fn fault(&self, id: u64) -> Option<Fault> {
         self.evidence.get(&id)?.fault()
+    }
+
+    /// The reason why a member without a fault answers no clients.
+    pub(super) fn unmigrated(&self, id: u64) -> Option<Unmigrated> {
+        self.unmigrated
+            .get(&id)
+            .copied()
+            .filter(|_| self.fault(id).is_none())
+    }
+
+    /// Whether the group can rely on this member, and the member answers clients.
+    pub fn can_serve(&self, id: u64) -> bool {
+        self.fault(id).is_none() && self.unmigrated(id).is_none()
+    }
+
+    /// Whether this member answers no clients, but votes and stores entries as any other.
+    fn only_votes(&self, id: u64) -> bool {
+        self.fault(id).is_some_and(Fault::spares_quorum) || self.unmigrated(id).is_some()
     }
 
     /// Whether this member has the log and no fault, although its state machine may not have caught up yet.
@@ -101,11 +126,15 @@ impl<'a> Verdict<'a> {
 
     /// Whether the leader answers clients, or can hand over to a voter that does.
     pub(super) fn serves(&self) -> bool {
+        // To a client, a program that does not fit its database is as good as one that does not fit the log.
+        let evidence_of = |id| {
+            let mut evidence = self.evidence_of(id);
+            evidence.is_outdated |= self.unmigrated.contains_key(&id);
+            evidence
+        };
+
         let voters = self.voter_sets(&[]).flatten();
-        serves(
-            self.evidence_of(self.leader.id),
-            voters.map(|id| self.evidence_of(id)),
-        )
+        serves(evidence_of(self.leader.id), voters.map(evidence_of))
     }
 
     /// The effect of stopping `node`. A member that only answers no clients counts for the quorum, unless `node` is the last
@@ -113,14 +142,13 @@ impl<'a> Verdict<'a> {
     fn effect_of_stop(&self, node: u64) -> StopEffect {
         let leader = self.leader;
         let voters = || self.voter_sets(&[]).flatten();
-        let only_votes = |id| self.fault(id).is_some_and(Fault::spares_quorum);
         let keeps_serving =
-            only_votes(node) || voters().any(|id| id != node && self.fault(id).is_none());
+            self.only_votes(node) || voters().any(|id| id != node && self.can_serve(id));
         // State machines that hang alike must not hold up their fix, and a node that cannot serve takes no service away.
         let is_applying = |id| self.fault(id) == Some(Fault::Applying);
         let is_reliable = |id| {
-            self.fault(id).is_none()
-                || (keeps_serving && only_votes(id))
+            self.can_serve(id)
+                || (keeps_serving && self.only_votes(id))
                 || (is_applying(node) && is_applying(id))
         };
 
@@ -150,11 +178,14 @@ impl<'a> Verdict<'a> {
         sets.map(|voters| voters.iter().copied().filter(|id| !removed.contains(id)))
     }
 
-    /// The unreliable voters except `id`, in words. Empty if there are none.
+    /// The voters except `id` that are unreliable or cannot serve, in words. Empty if there are none.
     pub fn other_faults(&self, id: u64) -> String {
         let voters = self.leader.members.iter();
         let voters = voters.filter(|member| member.voter && member.id != id);
-        let each = voters.filter_map(|it| Some(format!("node {} {}", it.id, self.fault(it.id)?)));
+        let each = voters.filter_map(|it| match self.fault(it.id) {
+            Some(fault) => Some(format!("node {} {fault}", it.id)),
+            None => Some(format!("node {} {}", it.id, self.unmigrated(it.id)?)),
+        });
         match each.collect::<Vec<_>>().as_slice() {
             [] => String::new(),
             faults => format!(" ({})", faults.join("; ")),

@@ -32,6 +32,12 @@ impl Engine {
         Box::new(move |reason| failures.set(group, reason))
     }
 
+    /// Returns a function that tells the status that some database has all migrations.
+    pub fn success_reporter(&self) -> Box<dyn Fn() + Send + Sync> {
+        let failures = self.migration_failures.clone();
+        Box::new(move || failures.note_success())
+    }
+
     /// Returns a function that names in the status a migration which was edited after `group` had applied it.
     pub fn edit_reporter(&self, group: GroupId) -> Box<dyn Fn(Option<String>) + Send + Sync> {
         let failures = self.migration_failures.clone();

@@ -51,8 +51,12 @@ fn options() -> Options {
     options
 }
 
+/// A start waits for a healthy cluster, so the migrations come with a second build.
 async fn start_lone(options: Options) -> (TestCluster, Database) {
-    let cluster = TestCluster::start(1, &build(false, options)).await.unwrap();
+    let first = build(false, Options::new("test"));
+    let mut cluster = TestCluster::start(1, &first).await.unwrap();
+    cluster.deploy(1, &build(false, options)).await.unwrap();
+
     let database = cluster.group(1).unwrap().with_timeout(PATIENCE);
     (cluster, database)
 }

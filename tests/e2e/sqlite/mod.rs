@@ -6,4 +6,5 @@ mod migrations;
 #[path = "../../../examples/src/bin/sqlite/main.rs"]
 #[expect(dead_code, reason = "only the state machine is used here")]
 mod program;
+mod rollouts;
 mod upgrade;

@@ -204,6 +204,9 @@ impl Goal {
         if let Some(fault) = verdict.fault(id) {
             return Some(format!("node {id} {fault}"));
         }
+        if !verdict.can_serve(id) {
+            return Some(format!("node {id} serves no client; the cluster {health}"));
+        }
 
         // The leader has vouched for the vote, but may not have noticed a restart yet.
         let own = nodes.iter().find(|node| node.id == id)?.report.as_ref()?;

@@ -22,7 +22,7 @@ pub(super) async fn is_running(api: Addressed) -> Result<Answer, Problem> {
     })
 }
 
-/// A node is ready if it serves a linearizable read now, and its vote counts if it is a voter.
+/// A node is ready if it serves a linearizable read now, its database is migrated, and its vote counts if it is a voter.
 pub(super) async fn is_ready(api: Addressed) -> Result<Answer, Problem> {
     let api = api.map_err(without_reason)?;
     let checked = async {
@@ -61,7 +61,12 @@ async fn check(api: &Api) -> Result<(), String> {
 
     let report = NodeReport::of(&status);
     let epoch = api.recoveries.newest_epoch(&report);
-    readiness(&report, has_vote(&status.raft), epoch)
+    readiness(&report, has_vote(&status.raft), epoch)?;
+
+    match api.unmigrated() {
+        Some(unmigrated) => Err(format!("this node {unmigrated}")),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn unavailable(why: String) -> Answer {

@@ -7,6 +7,7 @@ mod backup;
 pub(super) mod host;
 pub(super) mod join;
 pub(super) mod membership;
+pub(super) mod migrate;
 mod recovered;
 
 use std::sync::{Arc, Weak};

@@ -32,6 +32,9 @@ pub(super) struct HostStopVerdict {
     names: Vec<GroupRef>,
     /// Whether the directory would lose its quorum. That stops no existing group, so it is only a warning.
     stops_directory: bool,
+    /// Names a different host whose migrations fail for all its databases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failed_rollout: Option<String>,
 }
 
 pub(crate) async fn can_stop(
@@ -59,10 +62,11 @@ pub(super) async fn stop_verdict(
     let began = Instant::now();
     loop {
         let report = session.reach_hosts().await?;
+        let failed_rollout = report.failed_rollout(node);
         let fleet = Fleet(report.hosts);
         let stops_directory = report.directory.is_some_and(|it| needs(&it, &fleet, node));
         let groups = groups_at_risk(session, &fleet, node).await?;
-        let safe = groups.is_empty();
+        let safe = groups.is_empty() && failed_rollout.is_none();
         if safe || began.elapsed() >= within {
             return Ok(HostStopVerdict {
                 node,
@@ -70,6 +74,7 @@ pub(super) async fn stop_verdict(
                 groups: groups.keys().copied().collect(),
                 names: groups.into_values().collect(),
                 stops_directory,
+                failed_rollout,
             });
         }
         sleep(PAUSE).await;
@@ -133,6 +138,14 @@ async fn ask_group(session: &Session<'_>, fleet: &Fleet, group: &Listed, id: u64
 impl fmt::Display for HostStopVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id = self.node;
+        if let Some(reason) = self
+            .failed_rollout
+            .as_ref()
+            .filter(|_| self.groups.is_empty())
+        {
+            return write!(f, "do not stop host {id}: {reason}");
+        }
+
         match self.safe {
             true if self.stops_directory => write!(
                 f,
