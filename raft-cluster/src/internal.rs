@@ -47,7 +47,8 @@ pub mod group_name {
 #[cfg(feature = "server")]
 pub mod health {
     pub use crate::health::advice::{
-        SNAPSHOT_UNLOADABLE, TLS_REJECTED, UNKNOWN_ENTRY, days_of_old_certificate,
+        MAJORITY_MAY_BE_WRONG, SNAPSHOT_UNLOADABLE, TLS_REJECTED, UNKNOWN_ENTRY,
+        days_of_old_certificate,
     };
     pub use crate::health::backups::{Backups, add_backup_troubles};
     pub use crate::health::conflicts::second_cluster;

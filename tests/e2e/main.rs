@@ -75,3 +75,5 @@ mod sqlite;
 mod tenants;
 #[cfg(feature = "tcp")]
 mod two_builds;
+#[cfg(all(feature = "wal", feature = "tcp"))]
+mod wrong_majority;

@@ -52,6 +52,10 @@ pub const SNAPSHOT_UNLOADABLE: &str = "snapshot_unloadable";
 /// As [`TLS_REJECTED`], for as long as the node waits for an upgrade. Its text names the entry.
 pub const UNKNOWN_ENTRY: &str = "unknown_entry";
 
+/// Comes before any advice that would replace the state of a diverged member.
+pub const MAJORITY_MAY_BE_WRONG: &str = "the majority can be wrong after a release that drops or changes values, so first copy the data \
+     directory of the member that differs (docs/operate/repair.md#after-a-mismatch)";
+
 /// How many more voters may fail, whichever they are, before the group of this leader can commit nothing.
 ///
 /// A leader does not know whose disk is full. [`Health::of`] has the reports of all nodes, and counts those as failed,
@@ -124,7 +128,9 @@ fn trouble_of(
         Fault::Silent(_) => &format!("start it, or remove it (raftctl remove {id}{group_flag})"),
         Fault::Diverged => {
             let remedy = start_afresh(view?, "stop it, move its data aside, and start it");
-            return Some(format!("node {id} {fault}: {remedy}"));
+            return Some(format!(
+                "node {id} {fault}: {MAJORITY_MAY_BE_WRONG}. If the majority is right, {remedy}"
+            ));
         }
         Fault::Corrupt => &format!(
             "keep its data: it gets an intact state from a different member. If none has one, fix the cause that the node's log \

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use raft_core::host::Finding;
 
-use super::advice::{SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_files};
+use super::advice::{
+    MAJORITY_MAY_BE_WRONG, SLOW_DISK_MILLIS, days_of_old_certificate, rejected_tls_files,
+};
 use super::backups;
 use super::engines::of_engines;
 use super::tasks;
+use super::verdict::Fault;
 use crate::api::{HostReport, HostVerdict, name};
 
 /// The remedy for all groups that have permanently lost their quorum.
@@ -260,9 +263,14 @@ pub(super) fn as_member(
                 _ => "--finding degraded",
             };
             let groups = counted(groups, "group");
-            format!(
+            let line = format!(
                 "{groups} cannot rely on host {id} ({fault}): see `groups {filter} --member {id}`"
-            )
+            );
+            if fault == Fault::Diverged.label() {
+                format!("{line}. Discard nothing yet: {MAJORITY_MAY_BE_WRONG}")
+            } else {
+                line
+            }
         })
         .collect()
 }

@@ -205,7 +205,9 @@ impl Goal {
             return Some(format!("node {id} {fault}"));
         }
         if !verdict.can_serve(id) {
-            return Some(format!("node {id} serves no client; the cluster {health}"));
+            return Some(format!(
+                "node {id} serves no client. The status is: {health}"
+            ));
         }
 
         // The leader has vouched for the vote, but may not have noticed a restart yet.

@@ -1,7 +1,10 @@
 //! Compares the states of the members in many groups.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use raft_core::node::Verification;
 
+use super::advice;
 use crate::cli::bulk::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
@@ -13,8 +16,10 @@ use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
 pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Failure> {
     let inventory = Inventory::selected(session).await?;
     let tally = inventory.tally("groups with equal states");
+    let has_mismatch = AtomicBool::new(false);
     let compare = async |_: &Fleet, _: &Group, leader: Leader| {
         let found: Verification = session.exchange(&leader.url, route, &()).await?;
+        has_mismatch.fetch_or(found.has_mismatch(), Ordering::Relaxed);
         if found.is_unanimous() {
             Ok(Outcome::Done)
         } else {
@@ -22,6 +27,15 @@ pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Fai
         }
     };
     let summary = at_leaders(&inventory, tally, "would be verified", compare).await;
-    summary.conclude(session.is_for_program())?;
+
+    summary
+        .conclude(session.is_for_program())
+        .map_err(|failure| {
+            if has_mismatch.into_inner() {
+                Failure::new(format!("{failure}\n{}", advice()))
+            } else {
+                failure
+            }
+        })?;
     inventory.check_complete()
 }

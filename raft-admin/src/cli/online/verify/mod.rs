@@ -9,6 +9,7 @@ use raft_core::node::Verification;
 use super::client::{AdminClient, block_on};
 use super::flags::ExtraFlags;
 use crate::cli::failure::Failure;
+use crate::health::MAJORITY_MAY_BE_WRONG;
 
 /// Check that all members have the same state.
 ///
@@ -17,6 +18,9 @@ use crate::cli::failure::Failure;
 ///
 /// Each member reads its whole state. One that differs from the majority then gives no backups or snapshots, and hands the
 /// leadership over.
+///
+/// After a release that drops or changes values, the majority can be wrong. Copy the data directory of a member that differs
+/// before you repair it.
 #[derive(Clone, Debug, Args)]
 #[command(args = ExtraFlags::of_many(), arg = ExtraFlags::of_dry_run())]
 pub struct Verify {
@@ -52,13 +56,16 @@ impl Verify {
             return Ok(());
         }
         Err(Failure::new(if found.has_mismatch() {
-            format!(
-                "the states differ: {found}. For the remedy, see docs/operate/repair.md#after-a-mismatch"
-            )
+            format!("the states differ: {found}. {}", advice())
         } else {
             format!("the verification is incomplete: {found}")
         }))
     }
+}
+
+/// The next step after a mismatch.
+fn advice() -> String {
+    format!("Repair nothing yet: {MAJORITY_MAY_BE_WRONG}")
 }
 
 /// A node of an earlier release lacks the route, and gives no reason.
