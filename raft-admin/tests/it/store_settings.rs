@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use clap::Parser as _;
+use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser as _};
 use raft_admin::Raftctl;
 use raft_backends::{StoreKind, StoreName, StoreProvider, register_store};
 use raft_core::memory::Network;
@@ -95,6 +95,29 @@ async fn the_commands_for_a_host_use_the_section() {
     run(&place, "recover ./a --group 7 --from ./b --yes");
     run(&place, "recover ./b --lost 1 --yes");
     run(&place, "migrate --from ./b --to ./c --to-store wal");
+}
+
+#[tokio::test]
+async fn a_global_option_of_the_program_may_name_the_nodes_file() {
+    let place = Place::with_commands(StoreKind::Wal, &[1]).await;
+    run(&place, "migrate --from ./1 --to ./a --to-store vault");
+
+    let file = place.path("node.toml");
+    let data = place.path("a");
+    let words = [
+        Path::new("app"),
+        Path::new("--config"),
+        &file,
+        Path::new("inspect"),
+        &data,
+    ];
+
+    let program = Raftctl::command().arg(Arg::new("config").long("config").global(true));
+    let matches = program.try_get_matches_from(words).unwrap();
+    Raftctl::from_arg_matches(&matches)
+        .unwrap()
+        .run("app")
+        .unwrap();
 }
 
 #[test]

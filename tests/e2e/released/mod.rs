@@ -5,6 +5,7 @@
 
 mod command_lines;
 mod configuration;
+mod global_options;
 mod hosts;
 mod paths;
 mod services;

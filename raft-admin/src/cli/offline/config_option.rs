@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, value_parser};
+use clap::{Arg, ArgGroup, ArgMatches, Command, FromArgMatches, Id, Subcommand, value_parser};
 use raft_backends::{StoreConfig, StoreSettings};
 
 use crate::cli::config_source::{document, read_text, variables};
@@ -10,6 +10,9 @@ use crate::cli::failure::{Failure, OrFail as _};
 
 /// Adds the option `--config FILE` to `inspect`, `migrate` and `recover`. `C` is [`OfflineCommand`](crate::OfflineCommand), or
 /// flattens it.
+///
+/// If your program has a global `--config` already, the commands share that option. If its file is not the node's, use
+/// `OfflineCommand` without this type.
 ///
 /// ```no_run
 /// use clap::Parser;
@@ -33,6 +36,29 @@ pub struct WithConfig<C> {
     pub command: C,
     /// The node's configuration file. `None` without the option, and for all other commands.
     pub config: Option<PathBuf>,
+    /// Whether `config` is the value of a global option of the program, which may mean a different file.
+    pub(in crate::cli) is_shared: bool,
+}
+
+impl<C> WithConfig<C> {
+    fn read_option(&mut self, matches: &ArgMatches) {
+        let subcommand = matches.subcommand();
+        let Some((_, options)) = subcommand.filter(|(name, _)| COMMANDS.contains(name)) else {
+            return;
+        };
+
+        // The program's option may have any type.
+        let file_of = |id: &str| Some(PathBuf::from(options.try_get_raw(id).ok()??.next_back()?));
+        let shared = options.try_get_one::<Id>(SHARED).ok().flatten();
+
+        if let Some(file) = file_of(OWN) {
+            self.config = Some(file);
+            self.is_shared = false;
+        } else if let Some(file) = file_of(shared.map_or(LONG, Id::as_str)) {
+            self.config = Some(file);
+            self.is_shared = true;
+        }
+    }
 }
 
 impl<C> From<C> for WithConfig<C> {
@@ -40,31 +66,31 @@ impl<C> From<C> for WithConfig<C> {
         Self {
             command,
             config: None,
+            is_shared: false,
         }
     }
 }
 
 impl<C: FromArgMatches> FromArgMatches for WithConfig<C> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(Self {
-            command: C::from_arg_matches(matches)?,
-            config: given_file(matches),
-        })
+        let mut parsed = Self::from(C::from_arg_matches(matches)?);
+        parsed.read_option(matches);
+        Ok(parsed)
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        self.config = given_file(matches).or(self.config.take());
+        self.read_option(matches);
         self.command.update_from_arg_matches(matches)
     }
 }
 
 impl<C: Subcommand> Subcommand for WithConfig<C> {
     fn augment_subcommands(parser: Command) -> Command {
-        C::augment_subcommands(parser).mut_subcommands(add_option)
+        C::augment_subcommands(parser).mut_subcommands(defer_option)
     }
 
     fn augment_subcommands_for_update(parser: Command) -> Command {
-        C::augment_subcommands_for_update(parser).mut_subcommands(add_option)
+        C::augment_subcommands_for_update(parser).mut_subcommands(defer_option)
     }
 
     fn has_subcommand(name: &str) -> bool {
@@ -96,26 +122,37 @@ pub(super) fn for_other_node(store: &StoreConfig) -> &'static str {
     }
 }
 
+/// The option is deferred, because only a command that clap builds has the global options of the program.
+fn defer_option(command: Command) -> Command {
+    if COMMANDS.contains(&command.get_name()) {
+        command.defer(add_option)
+    } else {
+        command
+    }
+}
+
 fn add_option(command: Command) -> Command {
-    if !COMMANDS.contains(&command.get_name()) {
-        return command;
+    let has_the_name = |option: &&Arg| {
+        let aliases = option.get_all_aliases().unwrap_or_default();
+        option.get_long() == Some(LONG) || aliases.contains(&LONG)
+    };
+    let existing = command.get_arguments().find(has_the_name);
+    if let Some(id) = existing.map(|option| option.get_id().clone()) {
+        return command.group(ArgGroup::new(SHARED).arg(id));
     }
 
-    let option = Arg::new(OPTION)
-        .long(OPTION)
+    let option = Arg::new(OWN)
+        .long(LONG)
         .value_name("FILE")
         .value_parser(value_parser!(PathBuf))
         .help("The node's configuration file. Each store is opened with the settings of its section there, such as an encryption key");
     command.arg(option)
 }
 
-fn given_file(matches: &ArgMatches) -> Option<PathBuf> {
-    let (_, options) = matches
-        .subcommand()
-        .filter(|(name, _)| COMMANDS.contains(name))?;
-    options.get_one(OPTION).cloned()
-}
-
-const OPTION: &str = "config";
+const LONG: &str = "config";
+/// The id of the option. Clap would merge its value with that of any global option with the same id.
+const OWN: &str = "raft-config";
+/// A group whose value is the id of the program's `--config`, if that follows the command.
+const SHARED: &str = "raft-shared-config";
 /// The commands that open stores.
 const COMMANDS: [&str; 3] = ["inspect", "migrate", "recover"];

@@ -84,6 +84,21 @@ impl OfflineCommand {
         self.run(describe)
     }
 
+    /// As [`Self::run_with_config`], for the file of a program's own `--config`. That counts only if it has valid sections for the
+    /// stores, because the program may have had the option before these commands did.
+    #[cfg(feature = "client")]
+    pub(super) fn run_with_shared_config(&self, config: &Path, name: &str) -> Result<(), Failure> {
+        let settings = config_option::read_settings(config, name).unwrap_or_else(|failure| {
+            if let Some(store) = self.registered_store() {
+                complain(format_args!(
+                    "warning: the section [raft.{store}] is not read: {failure}"
+                ));
+            }
+            StoreSettings::default()
+        });
+        self.run_on(&settings, |_| None)
+    }
+
     /// A store of the node that is not built in. Only the settings of such a store may decide whether its data can be read.
     fn registered_store(&self) -> Option<StoreName> {
         let (directory, created) = match self {

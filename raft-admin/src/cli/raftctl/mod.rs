@@ -82,9 +82,14 @@ impl Raftctl {
             Command::Verify(command) => command.run(),
             Command::Debug(command) => command.run(),
             Command::Backups(command) => command.run(),
-            Command::Offline(WithConfig { command, config }) => {
-                command.run_with_config(config.as_deref(), name, |_| None)
-            }
+            Command::Offline(WithConfig {
+                command,
+                config: Some(file),
+                is_shared: true,
+            }) => command.run_with_shared_config(&file, name),
+            Command::Offline(WithConfig {
+                command, config, ..
+            }) => command.run_with_config(config.as_deref(), name, |_| None),
             Command::Completions { shell } => {
                 generate(shell, &mut Self::command(), name, &mut stdout());
                 Ok(())
