@@ -122,6 +122,16 @@ fn troubles() -> Vec<String> {
         kind: "snapshot_unloadable".into(),
         text: raft_core::StateMachineError::unloadable("missing field `paused`").to_string(),
     });
+    let unmigrated = |kind: &str| {
+        let mut view = leader();
+        view.events.push(raft_admin::server::EventReport {
+            at: 0,
+            node: 1,
+            kind: kind.into(),
+            text: String::new(),
+        });
+        view
+    };
     let unheard = node(1, |it| progress(it, 2).last_contact = 9_000);
     let foreign = node(2, |it| {
         it.obstacle = Some("its disk is of a different cluster than that of node 1".into());
@@ -131,6 +141,8 @@ fn troubles() -> Vec<String> {
         vec![unheard, foreign],
         vec![rejects_files],
         vec![unloadable],
+        vec![unmigrated("migration_pending")],
+        vec![unmigrated("migration_failed")],
         vec![sick],
         vec![ahead],
         vec![differing],
