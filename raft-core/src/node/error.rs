@@ -467,7 +467,7 @@ pub enum SnapshotError {
     /// A [verification](super::Node::verify) has found that this node's state differs from that of a majority.
     #[error(
         "this node's state has diverged from the majority, so it gives no backups or snapshots: use a different \
-         member, and replace this node's data"
+         member. The majority can be wrong, so copy this node's data before you repair it"
     )]
     Diverged,
     /// The caller's deadline has passed. A snapshot that has begun goes on.
