@@ -55,10 +55,14 @@ impl Writer {
     }
 
     pub(super) fn has_retired(&self, entry: &str) -> bool {
+        self.retired_fields().any(|it| it == entry)
+    }
+
+    pub(super) fn retired_fields(&self) -> impl Iterator<Item = &str> {
         self.origin
             .iter()
             .flat_map(|it| &it.retired_fields)
-            .any(|it| it == entry)
+            .map(String::as_str)
     }
 }
 

@@ -69,7 +69,12 @@ impl StateType {
             return Err(not_understood(rejection));
         }
 
-        if let Some(group) = group.filter(|_| has_dropped_blank.get() || !dropped.is_empty()) {
+        // The entry of a withdrawn release would keep a later one from retiring a field by the same entry.
+        let has_withdrawn_entry = writer
+            .retired_fields()
+            .any(|entry| !self.retired_fields.contains(&entry));
+        let is_outdated = has_dropped_blank.get() || !dropped.is_empty() || has_withdrawn_entry;
+        if let Some(group) = group.filter(|_| is_outdated) {
             loading.note_outdated(group);
         }
         for field in dropped {
@@ -341,6 +346,20 @@ mod tests {
             .load(&stored)
             .unwrap_err();
         assert!(error.contains("had it already"), "{error}");
+    }
+
+    #[test]
+    fn a_snapshot_with_the_entry_of_a_withdrawn_release_is_outdated() {
+        let stored = Program::new::<Phone>("withdrawn", &["fax"]).write(&PHONE);
+
+        for (retired_fields, outdated) in [(&["fax"][..], 0), (&[], 1)] {
+            let Program(state_type, loading) = Program::new::<Phone>("other", retired_fields);
+            let group = Some(GroupId::default());
+
+            let loaded = state_type.load(&loading, group, &mut stored.as_slice());
+            assert!(loaded.is_ok());
+            assert_eq!(loading.outdated_groups().len(), outdated);
+        }
     }
 
     #[test]

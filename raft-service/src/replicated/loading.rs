@@ -45,8 +45,8 @@ impl Loading {
         };
     }
 
-    /// The groups that have loaded a snapshot with a field that this program lacks. A later program could not tell that field
-    /// from one that it has renamed itself, so they need a new snapshot, even if they are idle.
+    /// The groups that have loaded a snapshot with a field or a retirement that this program lacks. A later program could not tell those
+    /// from its own edits, so they need a new snapshot, even if they are idle.
     pub(crate) fn outdated_groups(&self) -> BTreeSet<GroupId> {
         self.known().outdated.clone()
     }

@@ -143,7 +143,7 @@ pub(super) struct Types {
 }
 
 /// The variants that follow a skipped one.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Shifted {
     commands: Variants,
     responses: Variants,
@@ -169,7 +169,10 @@ pub(crate) struct Program {
     pub(super) retired_fields: Vec<String>,
     /// Whether it is known that none of its variants follows a skipped one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_unshifted: bool,
+    is_unshifted: bool,
+    /// Those variants, if it is known to have some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shifted: Option<Shifted>,
 }
 
 /// The largest shape as JSON. With its used variants, it must fit into a message.
@@ -257,17 +260,21 @@ impl Shape {
         }))
     }
 
-    /// The first of the `used` variants of the commands, or of any response, that follows a skipped one.
-    pub(super) fn first_shifted(&self, used: &Variants) -> Option<Mismatch> {
-        let Shifted {
-            commands,
-            responses,
-        } = self.0.shifted.as_ref()?;
+    /// The first variant of the commands, or of the responses, that follows a skipped one.
+    pub(super) fn first_shifted(&self) -> Option<Mismatch> {
+        self.first_shifted_command(&self.0.command.variants())
+            .or_else(|| self.first_shifted_response())
+    }
 
-        match commands.intersection(used).next() {
-            Some(variant) => Some(Mismatch::shifted(&self.0.command, *variant)),
-            None => Some(Mismatch::shifted(&self.0.response, *responses.first()?)),
-        }
+    fn first_shifted_command(&self, among: &Variants) -> Option<Mismatch> {
+        let shifted = &self.0.shifted.as_ref()?.commands;
+        let variant = shifted.intersection(among).next()?;
+        Some(Mismatch::shifted(&self.0.command, *variant))
+    }
+
+    fn first_shifted_response(&self) -> Option<Mismatch> {
+        let variant = self.0.shifted.as_ref()?.responses.first()?;
+        Some(Mismatch::shifted(&self.0.response, *variant))
     }
 
     fn fits(&self) -> bool {
@@ -385,13 +392,36 @@ impl Program {
             .map(|entry| (*entry).to_owned())
             .collect();
         let is_unshifted = shape.0.shifted == Some(Shifted::default());
+        let shifted = shape.0.shifted.clone().filter(|_| !is_unshifted);
 
         Self {
             shape,
             version,
             retired_fields,
             is_unshifted,
+            shifted,
         }
+    }
+
+    /// Whether its shape was read with the names inside `ByName`, and its variants were tried.
+    pub(super) fn was_tried(&self) -> bool {
+        self.is_unshifted || self.shifted.is_some()
+    }
+
+    /// The first variant that follows a skipped one in this program, and that the `stored` one has `used` or returned intact. A
+    /// program that always had it there may never have used it.
+    pub(super) fn newly_shifted(&self, stored: &Self, used: &Variants) -> Option<Mismatch> {
+        if self.is_unshifted || !stored.was_tried() {
+            return None;
+        }
+
+        let before = stored.shifted.clone().unwrap_or_default();
+        let intact = used - &before.commands;
+        let compared = self.shape.compare_commands(&stored.shape, &intact);
+
+        let command = self.shape.first_shifted_command(&compared.used);
+        let response = self.shape.first_shifted_response();
+        command.or(response.filter(|_| before.responses.is_empty()))
     }
 
     /// See [`Shape::opened`].

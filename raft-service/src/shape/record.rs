@@ -60,7 +60,8 @@ impl Record {
         let stored = &self.own.program;
         let mut compared = program.shape.compare(&stored.shape, &self.own.used);
         report_doubtful(&mut compared, &program, stored);
-        report_shifted(&mut compared, &program, stored);
+        let shifted = program.newly_shifted(stored, &self.own.used);
+        compared.mismatches.extend(shifted);
 
         let lost = accept(compared.mismatches, &program, stored, accepted)?;
         self.own.review_lost_fields(&program);
@@ -94,7 +95,8 @@ impl Record {
         }
         report_doubtful(&mut compared, &own.program, &peer.program);
         if own.is_assumed {
-            report_shifted(&mut compared, &own.program, &peer.program);
+            let shifted = own.program.newly_shifted(&peer.program, &peer.used);
+            compared.mismatches.extend(shifted);
         }
 
         let lost = accept(compared.mismatches, &own.program, &peer.program, accepted)?;
@@ -171,19 +173,10 @@ impl Profile {
     }
 }
 
-/// Reports bytes in the place of a `ByName`, if both shapes would show one. Only a shape with its names is tried for skipped variants.
+/// Reports bytes in the place of a `ByName`, if both shapes would show one.
 fn report_doubtful(compared: &mut Comparison, program: &Program, stored: &Program) {
-    if program.is_unshifted && stored.is_unshifted {
+    if program.was_tried() && stored.was_tried() {
         compared.mismatches.append(&mut compared.doubtful);
-    }
-}
-
-/// Reports a used variant that `program` has put behind a skipped one. A program that always had it there may never have used it.
-fn report_shifted(compared: &mut Comparison, program: &Program, stored: &Program) {
-    if stored.is_unshifted {
-        compared
-            .mismatches
-            .extend(program.shape.first_shifted(&compared.used));
     }
 }
 
@@ -306,6 +299,32 @@ mod tests {
         let released = Record::assume(program::<Skipping, ()>());
         let upgraded = released.replace(skipping.clone(), None).unwrap();
         upgraded.replace(skipping, None).unwrap();
+    }
+
+    #[test]
+    fn a_variant_that_was_always_behind_a_skipped_one_does_not_excuse_a_further_one() {
+        #[derive(Serialize, Deserialize)]
+        enum Late {
+            Add,
+            #[serde(skip)]
+            _Tick,
+            Split,
+        }
+
+        #[derive(Serialize, Deserialize)]
+        enum Early {
+            #[serde(skip)]
+            _Tick,
+            Add,
+            Split,
+        }
+
+        let late = Program::new(Shape::of_program::<Late, ()>(&[]), Some(0));
+        let early = Program::new(Shape::of_program::<Early, ()>(&[]), Some(0));
+
+        let record = Record::assume(late.clone()).replace(late, None).unwrap();
+        let conflict = record.replace(early, None).unwrap_err().to_string();
+        assert!(conflict.contains("Add does not decode"), "{conflict}");
     }
 
     #[test]

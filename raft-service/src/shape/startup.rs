@@ -140,7 +140,7 @@ impl<'a> History<'a> {
     pub(crate) fn check(&self, shape: &Shape) -> Result<(), Failure> {
         self.record_for(&Program::new(shape.clone(), None))?;
 
-        if let Some(mismatch) = shape.first_shifted(&shape.0.command.variants()) {
+        if let Some(mismatch) = shape.first_shifted() {
             tracing::warn!("{mismatch}");
         }
         Ok(())
