@@ -37,6 +37,8 @@ pub(crate) trait Replica {
 
 /// Begins the error of a command that was not proposed.
 pub(crate) const UNAVAILABLE: &str = "unavailable: ";
+/// Begins the error of a command that is in the log, but that its proposer cannot apply.
+pub(crate) const HALTED: &str = "halted: ";
 
 impl Log {
     pub(crate) fn new() -> Self {
@@ -71,7 +73,11 @@ impl Log {
             payload: &payload,
         }
         .encode();
-        codec::decode("response", &self.append(member, entry.into())).unwrap()
+
+        match self.try_append(member, entry.into()) {
+            Ok(response) => codec::decode("response", &response).unwrap(),
+            Err(reason) => Err(format!("{HALTED}{reason}")),
+        }
     }
 
     pub(crate) fn next_preparation(&self, member: &dyn Replica) -> Option<Vec<u8>> {
@@ -84,14 +90,20 @@ impl Log {
 
     /// Returns the response of `member`, which must have all earlier entries.
     pub(crate) fn append(&mut self, member: &mut dyn Replica, payload: Vec<u8>) -> Vec<u8> {
+        self.try_append(member, payload).unwrap()
+    }
+
+    fn try_append(
+        &mut self,
+        member: &mut dyn Replica,
+        payload: Vec<u8>,
+    ) -> Result<Vec<u8>, String> {
         let entry = committed(self.entries.len(), &payload);
         self.entries.push(Entry::Payload(payload));
-        member
-            .machine_mut()
-            .apply(&[entry])
-            .unwrap()
-            .remove(0)
-            .into()
+
+        let applied = member.machine_mut().apply(&[entry]);
+        let mut responses = applied.map_err(|error| error.to_string())?;
+        Ok(responses.remove(0).into())
     }
 
     /// Does what a leader does with a raw file.

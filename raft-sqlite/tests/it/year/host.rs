@@ -1,17 +1,19 @@
 //! A machine that runs one release, as a lone node or as a host.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use raft_conformance::directory;
-use raft_core::StateMachine;
 use raft_core::host::{GroupInfo, StateMachines as _};
 use raft_core::id::GroupId;
 use raft_core::typed::Durable;
-use raft_sqlite::{Database, Databases, Reader};
+use raft_core::{EntryMeta, StateMachine};
+use raft_sqlite::rusqlite::Connection;
+use raft_sqlite::{Command, Database, Databases, Error, Reader};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::release::Release;
-use crate::fixture::Script;
 use crate::log::Replica;
 
 pub(super) struct Host {
@@ -19,13 +21,31 @@ pub(super) struct Host {
     /// Those that were used since the start, by group.
     replicas: BTreeMap<u64, OpenReplica>,
     /// `None` on a lone node.
-    databases: Option<Databases<Script>>,
+    databases: Option<Databases<AddNote>>,
     disk: TempDir,
 }
 
 pub(super) struct OpenReplica {
     machine: Box<dyn StateMachine>,
     reader: Reader,
+}
+
+/// A value for the table `notes`.
+#[derive(Serialize, Deserialize)]
+struct AddNote(String);
+
+thread_local! {
+    /// The SQL of the program whose replica is in use.
+    static INSERT: RefCell<String> = RefCell::default();
+}
+
+impl Command for AddNote {
+    type Response = ();
+
+    fn apply(&self, sql: &mut Connection, _: EntryMeta) -> Result<(), Error> {
+        INSERT.with_borrow(|insert| sql.execute(insert, [&self.0]))?;
+        Ok(())
+    }
 }
 
 impl Host {
@@ -48,6 +68,8 @@ impl Host {
     }
 
     pub(super) fn replica(&mut self, group: u64) -> &mut OpenReplica {
+        INSERT.set(self.release.insert());
+
         if !self.replicas.contains_key(&group) {
             let replica = self.open(GroupId::new(group));
             // A database rejects commands until a node has asked for this.
@@ -76,7 +98,7 @@ impl Host {
         }
 
         let file = self.disk.path().join("db");
-        let database = Database::<Script>::open(file, self.release.options()).unwrap();
+        let database = Database::<AddNote>::open(file, self.release.options()).unwrap();
         OpenReplica {
             reader: database.reader(),
             machine: Box::new(Durable::open(database).unwrap()),

@@ -1,8 +1,8 @@
 //! A generated year of releases and operations, on lone nodes and on hosts. These properties hold throughout:
 //!
 //! 1. An acknowledged value is on every serving replica.
-//! 2. A script runs at most once on a database, and a serving database has run all scripts of its program.
-//! 3. With only safe edits, no request is rejected.
+//! 2. A script runs at most once for each time that it has landed, and a serving database has run all scripts of its program.
+//! 3. With only safe edits, no request is rejected, and no member waits.
 //! 4. After a rejection, the former program still serves, and the message's advice works.
 //!
 //! `YEAR_SEEDS=FROM..TO` selects the years.
@@ -21,7 +21,7 @@ use raft_test_support::sampled;
 use self::team::Team;
 
 #[test]
-fn no_release_skips_or_repeats_a_migration() {
+fn no_release_loses_a_row_or_skips_or_repeats_a_migration() {
     for seed in seeds() {
         let mut team = Team::new(seed);
         let year = catch_unwind(AssertUnwindSafe(|| team.run_year()));

@@ -1,9 +1,7 @@
 //! The content that a database must have. Unlike the library, the model knows which scripts are versions of each other.
 
-use std::collections::BTreeSet;
-
 use super::host::OpenReplica;
-use super::release::{Release, Script};
+use super::release::{Change, Release, Script};
 
 #[derive(Clone, Default)]
 pub(super) struct Model {
@@ -11,6 +9,8 @@ pub(super) struct Model {
     values: Vec<i64>,
     /// The versions with which the database was imported or has served, oldest first.
     scripts: Vec<Script>,
+    /// The content of the table `runs`.
+    runs: Vec<i64>,
     /// The last release that has imported or served the database.
     pub(super) former: Option<Release>,
 }
@@ -20,16 +20,25 @@ impl Model {
         let mut own_versions = release.scripts.clone();
         own_versions.retain(|own| scripts.iter().any(|script| script.id == own.id));
 
-        Self {
-            values: vec![value],
-            scripts: own_versions,
-            former: Some(release.clone()),
-        }
+        let mut model = Self::default();
+        model.record(release, &own_versions, value);
+        model
     }
 
     pub(super) fn acknowledge(&mut self, release: &Release, value: i64) {
+        self.record(release, &release.scripts, value);
+    }
+
+    fn record(&mut self, release: &Release, scripts: &[Script], value: i64) {
+        for script in scripts {
+            if self.applied_version(*script).is_none() {
+                self.runs.retain(|id| script.change != Change::Undoes(*id));
+                self.runs.push(script.id);
+            }
+            self.scripts.push(*script);
+        }
+
         self.values.push(value);
-        self.scripts.extend(&release.scripts);
         self.former = Some(release.clone());
     }
 
@@ -37,21 +46,24 @@ impl Model {
         let values = replica.numbers("SELECT value FROM notes");
         assert_eq!(values, self.values, "the acknowledged values");
 
-        let ids: BTreeSet<_> = self.scripts.iter().map(|script| script.id).collect();
-        let runs = replica.numbers("SELECT id FROM runs ORDER BY id");
-        assert_eq!(runs, Vec::from_iter(ids), "each script runs exactly once");
+        let runs = replica.numbers("SELECT id FROM runs");
+        assert_eq!(runs, self.runs, "each landing runs exactly once");
     }
 
-    /// The version in which the database has run `script`.
+    /// The version in which the database has run this landing of `script`, or a later one.
     pub(super) fn applied_version(&self, script: Script) -> Option<Script> {
-        self.scripts.iter().copied().find(|it| it.id == script.id)
+        let mut versions = self.scripts.iter().copied();
+        versions.find(|it| it.id == script.id && it.landing >= script.landing)
     }
 
-    /// Whether the script is new and has a used number, or was both renumbered and revised.
+    /// Whether the script is new and has a used number, has returned, or was both renumbered and revised.
     pub(super) fn may_reject(&self, script: Script) -> bool {
         match self.applied_version(script) {
             Some(applied) => applied.number != script.number && applied.revision != script.revision,
-            None => self.scripts.iter().any(|it| it.number == script.number),
+            None => self
+                .scripts
+                .iter()
+                .any(|it| it.number == script.number || it.id == script.id),
         }
     }
 }

@@ -16,8 +16,23 @@ pub(super) struct Script {
     pub(super) revision: i64,
     /// Whether revisions change the name instead of the text. With a new number, name and text, it would be a new script.
     is_renamed: bool,
-    /// Otherwise it changes only rows, which no schema shows.
-    pub(super) adds_column: bool,
+    /// Grows each time that it returns after a different script has undone it.
+    pub(super) landing: i64,
+    pub(super) change: Change,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    /// No schema shows it.
+    Rows,
+    AddsIndex,
+    AddsColumn,
+    /// The program's `INSERT` names the new column.
+    AddsUsedColumn,
+    /// The program's `INSERT` no longer names the column `legacy`.
+    DropsUsedColumn,
+    /// Of the script with this ID.
+    Undoes(i64),
 }
 
 #[derive(Clone, Debug)]
@@ -25,6 +40,10 @@ pub(super) struct Release {
     /// Ordered by number. The first one creates the tables, and never changes.
     pub(super) scripts: Vec<Script>,
     pub(super) baseline: i64,
+    /// The script that was last withdrawn and undone, until it returns.
+    undone: Option<Script>,
+    /// Whether the `INSERT` names only the column that every schema has.
+    pub(super) has_plain_sql: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +56,9 @@ pub(super) enum Edit {
     ReuseNumber,
     Renumber,
     SwapNumbers,
+    UndoOrReturn,
+    AddUsedColumn,
+    DropUsedColumn,
 }
 
 /// The edits after which every database must keep serving.
@@ -48,10 +70,21 @@ pub(super) const SAFE_EDITS: &[Edit] = &[
     Edit::MergeOutOfOrder,
     Edit::RaiseBaseline,
 ];
-pub(super) const RISKY_EDITS: &[Edit] = &[Edit::ReuseNumber, Edit::Renumber, Edit::SwapNumbers];
+pub(super) const RISKY_EDITS: &[Edit] = &[
+    Edit::ReuseNumber,
+    Edit::Renumber,
+    Edit::SwapNumbers,
+    Edit::UndoOrReturn,
+    Edit::UndoOrReturn,
+    Edit::UndoOrReturn,
+    Edit::AddUsedColumn,
+    Edit::DropUsedColumn,
+];
 
 /// The distance between the numbers of appended scripts, which leaves room for merges.
 const SPACING: i64 = 1_000;
+/// A column can be dropped only once, so all scripts that do so are versions of one.
+const ID_OF_DROP: i64 = 9_999;
 
 impl Script {
     pub(super) fn name(&self) -> String {
@@ -59,13 +92,32 @@ impl Script {
         format!("{}_step{}v{revision}", self.number, self.id)
     }
 
+    pub(super) fn changes_columns(&self) -> bool {
+        matches!(
+            self.change,
+            Change::AddsColumn | Change::AddsUsedColumn | Change::DropsUsedColumn
+        )
+    }
+
+    /// Whether its place matters to a different script, so that nobody would move or withdraw it.
+    fn is_pinned(&self) -> bool {
+        self.landing > 0 || matches!(self.change, Change::Undoes(_))
+    }
+
     fn text(&self) -> String {
         let id = self.id;
         let revision = if self.is_renamed { 0 } else { self.revision };
-        let change = match id {
-            0 => "CREATE TABLE runs(id); CREATE TABLE notes(value);".to_owned(),
-            _ if self.adds_column => format!("ALTER TABLE notes ADD c{id};"),
-            _ => String::new(),
+        let change = match self.change {
+            _ if id == 0 => {
+                "CREATE TABLE runs(id); CREATE TABLE notes(value INTEGER, legacy);".to_owned()
+            }
+            Change::Rows => String::new(),
+            Change::AddsIndex => format!("CREATE INDEX IF NOT EXISTS i{id} ON notes(value);"),
+            Change::AddsColumn | Change::AddsUsedColumn => format!("ALTER TABLE notes ADD c{id};"),
+            Change::DropsUsedColumn => "ALTER TABLE notes DROP legacy;".to_owned(),
+            Change::Undoes(other) => {
+                format!("DROP INDEX IF EXISTS i{other}; DELETE FROM runs WHERE id = {other};")
+            }
         };
 
         format!("/* {revision} */ {change} INSERT INTO runs VALUES ({id});")
@@ -79,12 +131,38 @@ impl Release {
             number: 0,
             revision: 0,
             is_renamed: false,
-            adds_column: true,
+            landing: 0,
+            change: Change::AddsColumn,
         };
         Self {
             scripts: vec![script],
             baseline: 0,
+            undone: None,
+            has_plain_sql: false,
         }
+    }
+
+    /// The SQL of the program's only command.
+    pub(super) fn insert(&self) -> String {
+        let mut columns = vec!["legacy".to_owned()];
+        for script in &self.scripts {
+            if script.change == Change::AddsUsedColumn {
+                columns.push(format!("c{}", script.id));
+            }
+            if script.change == Change::DropsUsedColumn {
+                columns.retain(|column| column != "legacy");
+            }
+        }
+        if self.has_plain_sql {
+            columns.clear();
+        }
+
+        let nulls = ", NULL".repeat(columns.len());
+        columns.insert(0, "value".to_owned());
+        format!(
+            "INSERT INTO notes({}) VALUES (?{nulls})",
+            columns.join(", ")
+        )
     }
 
     pub(super) fn options(&self) -> Options {
@@ -106,7 +184,12 @@ impl Release {
             number: serial * SPACING,
             revision: 0,
             is_renamed: generator.below(3) == 0,
-            adds_column: generator.below(3) == 0,
+            landing: 0,
+            change: match generator.below(4) {
+                0 => Change::AddsColumn,
+                1 => Change::AddsIndex,
+                _ => Change::Rows,
+            },
         };
         if self.scripts.len() == 1 {
             self.put(new);
@@ -117,6 +200,8 @@ impl Release {
         let position = 1 + generator.below(self.scripts.len() - 1);
         let mut chosen = *self.scripts.get(position).unwrap();
         match edit {
+            Edit::Revert | Edit::ReuseNumber | Edit::SwapNumbers if last.is_pinned() => {}
+            Edit::Renumber | Edit::SwapNumbers if chosen.is_pinned() => {}
             Edit::Add => self.put(new),
             Edit::Revise => {
                 chosen.revision = serial;
@@ -139,6 +224,35 @@ impl Release {
                 self.put(chosen);
                 self.put(last);
             }
+            Edit::UndoOrReturn => self.undo_or_return(new),
+            Edit::AddUsedColumn => {
+                new.change = Change::AddsUsedColumn;
+                self.put(new);
+            }
+            Edit::DropUsedColumn => {
+                new.id = ID_OF_DROP;
+                new.is_renamed = false;
+                new.change = Change::DropsUsedColumn;
+                self.put(new);
+            }
+        }
+    }
+
+    /// Lets the undone script land again in the place of `new`. If there is none, `new` undoes a script, which is withdrawn.
+    fn undo_or_return(&mut self, mut new: Script) {
+        if let Some(mut returning) = self.undone.take() {
+            returning.number = new.number;
+            returning.landing = new.number;
+            self.put(returning);
+            return;
+        }
+
+        let can_be_undone = |it: &Script| matches!(it.change, Change::Rows | Change::AddsIndex);
+        self.undone = self.scripts.iter().copied().rfind(can_be_undone);
+        if let Some(undone) = self.undone {
+            new.change = Change::Undoes(undone.id);
+            self.remove(undone);
+            self.put(new);
         }
     }
 

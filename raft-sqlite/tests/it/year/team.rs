@@ -3,7 +3,7 @@
 use super::host::Host;
 use super::model::Model;
 use super::release::{RISKY_EDITS, Release, SAFE_EDITS, Script, file_with};
-use crate::log::{Log, UNAVAILABLE};
+use crate::log::{HALTED, Log, UNAVAILABLE};
 use crate::oracle::generator::Generator;
 
 pub(super) struct Team {
@@ -70,8 +70,9 @@ impl Team {
         for tenant in &mut tenants {
             self.request(tenant);
 
+            catch_up(&mut self.peer, tenant, self.is_careful);
             let replica = self.peer.replica(tenant.group);
-            tenant.log.catch_up(replica).unwrap();
+            tenant.model.check(replica);
             assert_eq!(replica.digest(), self.host.replica(tenant.group).digest());
         }
     }
@@ -79,7 +80,7 @@ impl Team {
     fn release(&mut self) {
         let mut release = self.releases.last().unwrap().clone();
         for _ in 0..=self.generator.below(2) {
-            let is_risky = !self.is_careful && self.generator.below(3) == 0;
+            let is_risky = !self.is_careful && self.generator.below(2) == 0;
             let edits = if is_risky { RISKY_EDITS } else { SAFE_EDITS };
             let edit = draw(&mut self.generator, edits);
 
@@ -119,6 +120,7 @@ impl Team {
 
     fn move_here(&mut self, tenant: &Tenant) {
         self.note(tenant, "move");
+        catch_up(&mut self.peer, tenant, self.is_careful);
         let snapshot = tenant.log.snapshot(self.peer.replica(tenant.group));
 
         self.host.delete(tenant.group);
@@ -135,6 +137,7 @@ impl Team {
             tenant.model = backup.model;
         } else {
             self.note(tenant, "backup");
+            catch_up(&mut self.host, tenant, self.is_careful);
             tenant.backup = Some(Backup {
                 bytes: tenant.log.snapshot(self.host.replica(tenant.group)),
                 model: tenant.model.clone(),
@@ -168,7 +171,8 @@ impl Team {
         scripts.retain(|script| script.number <= last);
 
         let shows_mistake = |script: &Script| {
-            script.adds_column && (script.number <= last) != (script.number <= release.baseline)
+            script.changes_columns()
+                && (script.number <= last) != (script.number <= release.baseline)
         };
         if release.scripts.iter().any(shows_mistake) {
             let reason = self.import(tenant, &scripts, false).unwrap_err();
@@ -242,12 +246,21 @@ impl Team {
     fn write(&mut self, tenant: &mut Tenant) -> Result<(), String> {
         self.note(tenant, "write");
         let value = self.next_serial();
-        let insert = format!("INSERT INTO notes(value) VALUES ({value})");
 
-        if let Err(reason) = tenant.log.propose(self.host.replica(tenant.group), &insert) {
-            let script = rejected_script(&reason, &self.host.release);
-            assert!(tenant.model.may_reject(script), "{reason}");
-            return Err(reason);
+        catch_up(&mut self.host, tenant, self.is_careful);
+        let replica = self.host.replica(tenant.group);
+        match tenant.log.propose(replica, &value.to_string()) {
+            Ok(()) => {}
+            // The command is committed, so the client gets its response at a retry.
+            Err(reason) if reason.starts_with(HALTED) => {
+                self.host.restart(self.host.release.clone());
+                catch_up(&mut self.host, tenant, self.is_careful);
+            }
+            Err(reason) => {
+                let script = rejected_script(&reason, &self.host.release);
+                assert!(tenant.model.may_reject(script), "{reason}");
+                return Err(reason);
+            }
         }
 
         tenant.model.acknowledge(&self.host.release, value);
@@ -267,7 +280,9 @@ impl Team {
     }
 
     fn note(&mut self, tenant: &Tenant, step: &str) {
-        let Release { scripts, baseline } = &self.host.release;
+        let Release {
+            scripts, baseline, ..
+        } = &self.host.release;
         self.steps.push(format!(
             "group {}: {step}, with {:?} and baseline {baseline}",
             tenant.group,
@@ -285,6 +300,23 @@ impl Tenant {
             backup: None,
         }
     }
+}
+
+/// If the member waits, the team runs a program there whose SQL fits, until it has the whole log.
+fn catch_up(host: &mut Host, tenant: &Tenant, is_careful: bool) {
+    let Err(reason) = tenant.log.catch_up(host.replica(tenant.group)) else {
+        return;
+    };
+    assert!(!is_careful, "{reason}");
+    assert!(reason.contains("a program whose SQL fits"), "{reason}");
+
+    let own = host.release.clone();
+    let mut fitting = own.clone();
+    fitting.has_plain_sql = true;
+
+    host.restart(fitting);
+    tenant.log.catch_up(host.replica(tenant.group)).unwrap();
+    host.restart(own);
 }
 
 fn rejected_script(reason: &str, release: &Release) -> Script {
