@@ -42,6 +42,19 @@ use crate::error::Error;
 /// different platforms. The check of the hidden column catches mistakes, but SQL that is written to evade it can still read the column,
 /// for example after a read of `fts5vocab`.
 ///
+/// # SQL of a different release
+///
+/// The SQL of a released command is fixed. If a release edits it together with the schema, a member may run it on the schema of
+/// a different release. So an error is no response if the program's migrations and the database's differ in the table, view, index,
+/// column or unique key that it is about. The member then waits for a program whose SQL fits. That includes an `INSERT` that omits a
+/// `NOT NULL` column which only the database has.
+///
+/// A typo fits neither schema, and SQL that has come with the command is the same on every member. Both are ordinary errors. To
+/// recognize such SQL, the crate misspells the missing name within the command, applies that, and undoes it.
+///
+/// The crate finds the error by SQLite's text, in a rejection or in a response. It cannot see an error whose text `apply` drops, edited
+/// SQL that succeeds, or a schema that commands have created. Only a verification reports those, after the rollout.
+///
 /// # Repeated commands
 ///
 /// SQLite rolls back the whole transaction after an interrupted write, `OR ROLLBACK` or `RAISE(ROLLBACK)`. That includes the earlier
@@ -69,7 +82,7 @@ pub trait Command: Serialize + DeserializeOwned + 'static {
     /// # Errors
     /// [`Error::Rejected`] becomes the response, and any other error stops this node. `?` tells them apart. Never ignore an
     /// error that is not a rejection: it has not happened on the other members. Keep SQLite's text in a rejection, because it
-    /// shows when this program lacks a function that the proposer's has.
+    /// shows when this program lacks a function that the proposer's has, or expects a different schema.
     fn apply(&self, sql: &mut Connection, entry: EntryMeta) -> Result<Self::Response, Error>;
 
     /// The version in which this command was added. The leader accepts a command only if every member knows its

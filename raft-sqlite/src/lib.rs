@@ -30,7 +30,7 @@
 //! # let place = raft_conformance::directory();
 //! # let directory = place.path();
 //! let mut options = Options::new("shop");
-//! options.migrations = Migrations::from_list(["CREATE TABLE orders(item TEXT UNIQUE)"]);
+//! options.migrations = Migrations::from_named([("1_orders", "CREATE TABLE orders(item TEXT UNIQUE)")])?;
 //! let database = Database::<Shop>::open(directory.join("shop.db"), options)?;
 //! let reader = database.reader();
 //! let stores = MemoryStores::new().open();
@@ -63,6 +63,7 @@ mod check;
 mod command;
 mod connection;
 mod database;
+mod deprecated;
 mod digest;
 mod error;
 mod execution;

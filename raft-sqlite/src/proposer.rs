@@ -15,7 +15,7 @@ use crate::error::{Error, Rejection};
 use crate::execution::{Effect, Failure, plan};
 use crate::extensions::Extensions;
 use crate::functions::moment::Moment;
-use crate::migrations::{Script, history, identity};
+use crate::migrations::{Script, history};
 use crate::options::Options;
 use crate::reader::Reader;
 use crate::stamp::{self, CommandStamp, FIRST_FORMAT, Migration, Plan, Requirement};
@@ -350,7 +350,7 @@ impl Survey {
         room: Option<usize>,
     ) -> Result<Self, Error> {
         let history = history::read(sql)?;
-        let comparison = identity::compare(options.migrations.scripts(), &history)?;
+        let comparison = plan::compare(sql, &history, options)?;
         let mut missing = comparison.unrecorded.first().map(|first| {
             if first.is_renumbered {
                 first.script.without_sql()

@@ -2,20 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::slice;
 
 use rusqlite::Connection;
 
-use super::migration;
-use super::runner::Runner;
-use crate::connection::{self, Dialect};
+use super::scratch::Scratch;
+use crate::connection;
 use crate::error::Error;
-use crate::functions::moment::Moment;
 use crate::migrations::Script;
 use crate::migrations::schemas::{Difference, Schemas, parts_of};
 use crate::options::Options;
-use crate::records;
-use crate::stamp::Migration;
 
 /// A fact which shows that the database does not have exactly the scripts with these `numbers`, such as "lacks the table t".
 pub(super) fn contradiction(
@@ -65,22 +60,14 @@ fn schemas_after<'a>(
     scripts: impl Iterator<Item = &'a Script>,
     options: &Options,
 ) -> Result<Schemas, Error> {
-    let sql = connection::for_writes(Path::new(":memory:"), options, Dialect::Stamped)?;
-    records::create(&sql)?;
-    let mut runner = Runner::new(sql, options, Dialect::Stamped)?;
-    runner.begin()?;
-
+    let mut scratch = Scratch::empty(options)?;
     let mut schemas = Schemas::default();
+
     for script in scripts {
-        let next = Migration {
-            moment: Moment::now()?,
-            script: script.clone(),
-        };
-        let outcome = runner.attempt(&|runner| migration::apply(runner, slice::from_ref(&next)))?;
-        if outcome.is_err() {
+        if !scratch.run(script)? {
             break;
         }
-        schemas.add(&runner.sql)?;
+        schemas.add(scratch.sql())?;
     }
     Ok(schemas)
 }

@@ -3,23 +3,28 @@
 pub(crate) mod baseline;
 mod deferred_keys;
 mod diesel;
+mod doubts;
+mod entry;
 mod fit;
 mod migration;
+mod misfit;
 pub(crate) mod plan;
 pub(crate) mod runner;
+mod scratch;
 mod script;
 pub(crate) mod spill;
 mod transaction;
 mod violations;
 
 use std::ops::Deref;
+use std::rc::Rc;
 
-use raft_core::EntryMeta;
 use raft_core::internal::stamps::Stamps;
 use raft_core::typed::{Batch, DurableError, DurableStateMachine, Records};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
+use self::entry::{Entry, apply_command};
 use self::plan::Applied;
 use self::runner::Runner;
 use self::transaction::Transaction;
@@ -27,12 +32,10 @@ use crate::command::Command;
 use crate::connection::Dialect;
 use crate::error::{Error, Rejection};
 use crate::extensions::{Extension, Programs};
-use crate::functions::moment::Moment;
-use crate::guard::rules::Origin;
 use crate::migrations::Script;
 use crate::options::Options;
 use crate::schema::tables;
-use crate::stamp::{self, CommandStamp, FIRST_FORMAT, Migration, Plan, Requirement, SECOND_FORMAT};
+use crate::stamp::{self, FIRST_FORMAT, Migration, Plan, SECOND_FORMAT};
 
 /// A connection that applies commands. Between two batches it is an ordinary connection, and may be replaced by a new one.
 #[derive(Debug)]
@@ -113,18 +116,28 @@ impl Executor {
         };
 
         let mut transaction = Transaction::begin(&mut self.0)?;
-        let records = batch.run(|entry, command| {
+        let records = batch.run(|meta, command| {
             let stamp = stamps
-                .and_then(|stamps| stamps.get(&entry.id))
+                .and_then(|stamps| stamps.get(&meta.id))
                 .map(|bytes| stamp::decode(bytes))
                 .transpose()?;
-            let work =
-                move |runner: &mut Runner| apply_command(runner, &command, entry, stamp.as_ref());
+            let entry = Rc::new(Entry {
+                command,
+                meta,
+                stamp,
+            });
+
+            // The transaction keeps the work, because it may have to run that again.
+            let kept = Rc::clone(&entry);
+            let work = move |runner: &mut Runner| {
+                apply_command(runner, &kept.command, meta, kept.stamp.as_ref())
+            };
 
             let response = transaction.run(work)?;
             if let (Err(rejection), Some(programs)) = (&response, programs) {
-                programs.check_rejection(&format_args!("entry {}", entry.id), rejection)?;
+                programs.check_rejection(&format_args!("entry {}", meta.id), rejection)?;
             }
+            misfit::check(&mut transaction, &entry, &response)?;
             Ok(response)
         });
 
@@ -226,57 +239,6 @@ impl Deref for Executor {
     fn deref(&self) -> &Connection {
         &self.0.sql
     }
-}
-
-fn apply_command<C: Command>(
-    runner: &mut Runner,
-    command: &C,
-    entry: EntryMeta,
-    stamp: Option<&CommandStamp>,
-) -> Result<C::Response, Error> {
-    let (origin, requirement) = match (stamp, runner.dialect) {
-        (Some(stamp), _) => (Origin::Command, &stamp.requirement),
-        (None, _) if runner.options.simulate_stamps => return simulate(runner, command, entry),
-        (None, Dialect::Unstamped) => (Origin::UnstampedCommand, &Requirement::Nothing),
-        (None, Dialect::Stamped) => {
-            return Err(Error::rejected(
-                "the schema needs release 0.1.4, and a member may lack it: start or upgrade every member, and try again",
-            ));
-        }
-    };
-
-    let mut former_schema = None;
-    match requirement {
-        Requirement::Nothing => {
-            former_schema = runner.options.migrations.former_schema(&runner.sql)?;
-        }
-        _ if !command.needs_migrations() => {} // It may correct the rows on which a migration fails.
-        Requirement::Migration(number) => runner.require_migration(*number)?,
-        Requirement::Unmet(reason) => return Err(reason.clone().into()),
-    }
-
-    runner.guarded(origin, stamp.map(|stamp| stamp.moment), |sql| {
-        if let Some(schema) = former_schema {
-            sql.execute_batch(&schema)?;
-        }
-        command.apply(sql, entry)
-    })
-}
-
-/// Does what the proposing node would have arranged.
-fn simulate<C: Command>(
-    runner: &mut Runner,
-    command: &C,
-    entry: EntryMeta,
-) -> Result<C::Response, Error> {
-    let moment = Moment::simulated(entry);
-
-    if command.needs_migrations() && !runner.options.migrations.scripts().is_empty() {
-        plan::apply_missing(runner, moment)?;
-    }
-    runner.guarded(Origin::Command, Some(moment), |sql| {
-        command.apply(sql, entry)
-    })
 }
 
 fn unboxed(error: DurableError) -> Error {

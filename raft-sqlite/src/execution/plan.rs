@@ -7,13 +7,13 @@ use rusqlite::Connection;
 
 use super::runner::Runner;
 use super::transaction::Transaction;
-use super::{baseline, migration};
+use super::{baseline, doubts, migration};
 use crate::error::{Error, Rejection};
 use crate::extensions::Programs;
 use crate::functions::moment::Moment;
 use crate::migrations::Script;
 use crate::migrations::history::{self, History};
-use crate::migrations::identity::{self, Unrecorded};
+use crate::migrations::identity::{self, Comparison, Unrecorded};
 use crate::options::Options;
 use crate::stamp::{Migration, Plan};
 
@@ -28,6 +28,22 @@ pub(super) enum Applied<'a> {
 
 type Step<'a> = Box<dyn Fn(&mut Runner) -> Result<(), Error> + 'a>;
 
+/// Finds the program's scripts in the database. A rejection says why it is unknown whether one must run.
+pub(crate) fn compare<'a>(
+    sql: &Connection,
+    history: &History,
+    options: &'a Options,
+) -> Result<Comparison<'a>, Error> {
+    let migrations = &options.migrations;
+
+    identity::compare(migrations.scripts(), history, &|doubt| match migrations
+        .declared(doubt.former_number, doubt.script.number)
+    {
+        Some(verdict) => Ok(Some(verdict)),
+        None => doubts::resolve(sql, options, doubt),
+    })
+}
+
 /// As many of the missing migrations as fit into `bytes_max`, but at least one. A rejection says why the database cannot be migrated.
 pub(crate) fn make(
     sql: &Connection,
@@ -36,7 +52,7 @@ pub(crate) fn make(
     bytes_max: usize,
     moment: &dyn Fn() -> Result<Moment, Error>,
 ) -> Result<Plan, Error> {
-    let unrecorded = identity::compare(options.migrations.scripts(), history)?.unrecorded;
+    let unrecorded = compare(sql, history, options)?.unrecorded;
     let mut plan = Plan {
         basis: history::fingerprint(sql, history)?,
         ..Plan::default()

@@ -1,5 +1,7 @@
 //! Runs one command or migration in a savepoint, so that its result does not depend on the connection's past.
 
+use std::sync::Arc;
+
 use rusqlite::Connection;
 
 use super::deferred_keys;
@@ -9,6 +11,7 @@ use crate::extensions::Extension;
 use crate::functions::moment::{self, Moment};
 use crate::guard::rules::Origin;
 use crate::guard::{Guard, Observed};
+use crate::migrations::gap::Gap;
 use crate::migrations::history;
 use crate::options::Options;
 use crate::schema::features::Features;
@@ -42,6 +45,8 @@ pub(crate) struct Runner {
     features: Option<Features>,
     /// The migration that was last found in the history, which commands cannot change.
     found_migration: Option<i64>,
+    /// Read when it is first needed.
+    gap: Option<Arc<Gap>>,
 }
 
 impl Runner {
@@ -63,6 +68,7 @@ impl Runner {
             stored_dates: None,
             features: None,
             found_migration: None,
+            gap: None,
         })
     }
 
@@ -117,6 +123,15 @@ impl Runner {
             self.found_migration = Some(number);
         }
         Ok(())
+    }
+
+    pub(super) fn gap(&mut self) -> Result<Arc<Gap>, Error> {
+        let scripts = self.options.migrations.scripts();
+        let gap = match &mut self.gap {
+            Some(gap) => gap,
+            unread @ None => unread.insert(Arc::new(Gap::read(&self.sql, scripts)?)),
+        };
+        Ok(Arc::clone(gap))
     }
 
     /// Runs the user's SQL, and checks its effects.
@@ -184,6 +199,7 @@ impl Runner {
         self.stored_dates = None;
         self.features = None;
         self.found_migration = None;
+        self.gap = None;
 
         // The query loads the schema again, which must not happen under a command's limits.
         Ok(self

@@ -12,6 +12,8 @@ pub(super) struct Transaction<'a, W> {
     runner: &'a mut Runner,
     /// Runs again if SQLite rolls the whole transaction back, as after an interrupt or an `OR ROLLBACK`.
     accepted: Vec<W>,
+    /// Whether the latest work is the last of those.
+    has_accepted_latest: bool,
     /// Whether all changed pages stay in memory until the commit.
     avoids_disk: bool,
 }
@@ -27,6 +29,7 @@ impl<'a, T, W: Fn(&mut Runner) -> Result<T, Error>> Transaction<'a, W> {
         Ok(Self {
             runner,
             accepted: Vec::new(),
+            has_accepted_latest: false,
             avoids_disk: false,
         })
     }
@@ -39,10 +42,29 @@ impl<'a, T, W: Fn(&mut Runner) -> Result<T, Error>> Transaction<'a, W> {
         }
 
         let response = outcome.or_else(|error| self.examine(&work, error))?;
+        self.has_accepted_latest = response.is_ok();
         if response.is_ok() {
             self.accepted.push(work);
         }
         Ok(response)
+    }
+
+    /// Runs `probe` in place of the latest work, and leaves no trace of it.
+    pub(super) fn probe<P>(&mut self, probe: impl FnOnce(&mut Runner) -> P) -> Result<P, Error> {
+        let latest = self.accepted.pop_if(|_| self.has_accepted_latest);
+        self.runner.roll_back()?;
+        self.begin_again()?;
+
+        let found = probe(self.runner);
+
+        self.accepted.extend(latest);
+        self.runner.roll_back()?;
+        self.begin_again()?;
+        Ok(found)
+    }
+
+    pub(super) fn runner(&mut self) -> &mut Runner {
+        self.runner
     }
 
     pub(super) fn has_changes(&self) -> bool {

@@ -118,14 +118,11 @@ fn is_note(file_name: &str) -> bool {
 }
 
 fn script_in(file: &File<'_>, name: &str) -> Result<Script, Error> {
-    let number = number_of(name).ok_or_else(|| {
-        Error::rejected("the name of a migration must begin with a number of up to 18 digits")
-    })?;
     let text = file
         .contents_utf8()
         .ok_or_else(|| Error::rejected("a migration must be UTF-8"))?;
 
-    let script = Script::new(number, name, text);
+    let script = Script::named(name, text)?;
 
     // Programs of release 0.1.4 may have such a script, unless it has a down section.
     let has_down_section = script.sql != text;

@@ -1,12 +1,13 @@
 //! Finds a program's scripts in the history of a database.
 //!
-//! A script is a recorded migration if they share two of number, name and text. If they share only one, running the script might repeat
-//! a migration, and omitting it might skip one, so it fails. Only the proposer compares them, so these rules affect no entry's result.
+//! A script with a recorded number is that migration if it also has its name or its text. With a new number, it may be a renumbered
+//! migration or a new one, so it is skipped or run only on facts, and fails otherwise. Only the proposer compares them, so these rules
+//! affect no entry's result.
 
 use super::history::{History, Record};
 use super::names::title_of;
 use super::script::Script;
-use crate::error::Rejection;
+use crate::error::{Error, Rejection};
 
 /// The scripts that a history does not have as they are.
 #[derive(Default)]
@@ -23,37 +24,67 @@ pub(crate) struct Unrecorded<'a> {
     pub(crate) is_renumbered: bool,
 }
 
+/// A script that has the name or the text of a recorded migration, but not its number.
+pub(crate) struct Doubt<'a> {
+    pub(crate) script: &'a Script,
+    pub(crate) former_number: i64,
+    pub(crate) has_same_text: bool,
+    /// Whether the script's number is above all recorded ones.
+    pub(crate) is_latest: bool,
+    /// The scripts that the database gets before it.
+    pub(crate) runs_after: Vec<&'a Script>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Run,
+    Skip,
+}
+
+/// Returns `None` if no fact decides.
+type Resolve<'a> = &'a dyn Fn(&Doubt<'_>) -> Result<Option<Verdict>, Error>;
+
 struct Sides<'a> {
     scripts: &'a [Script],
     history: &'a History,
+    resolve: Resolve<'a>,
 }
 
-/// Fails if a script can be neither run nor omitted safely.
+/// Rejects a script that can be neither run nor omitted safely.
 pub(crate) fn compare<'a>(
     scripts: &'a [Script],
     history: &History,
-) -> Result<Comparison<'a>, Rejection> {
-    let sides = Sides { scripts, history };
+    resolve: Resolve<'_>,
+) -> Result<Comparison<'a>, Error> {
+    let sides = Sides {
+        scripts,
+        history,
+        resolve,
+    };
     let mut comparison = Comparison::default();
 
     for script in scripts.iter().filter(|script| !sides.is_unchanged(script)) {
-        let is_renumbered = sides.is_renumbered(script);
+        let twin = sides.twin_of(script);
+        let is_applied_as = |former: Option<&Record>| match former {
+            Some(former) => sides.is_applied_as(script, former, &comparison.unrecorded),
+            None => Ok(false),
+        };
 
-        match history.get(&script.number) {
-            Some(_) if is_renumbered => {} // The history has both its effect and its number.
-            Some(record) => {
-                sides.check_edit(script, record)?;
+        let Some(record) = history.get(&script.number) else {
+            let is_renumbered = is_applied_as(twin.or_else(|| sides.relative_of(script)))?;
+            comparison.unrecorded.push(Unrecorded {
+                script,
+                is_renumbered,
+            });
+            continue;
+        };
+
+        match sides.check_edit(script, record) {
+            Ok(()) if twin.is_none() => {
                 comparison.edited.get_or_insert(script);
             }
-            None => {
-                if !is_renumbered {
-                    sides.check_new(script)?;
-                }
-                comparison.unrecorded.push(Unrecorded {
-                    script,
-                    is_renumbered,
-                });
-            }
+            Err(conflict) if !is_applied_as(twin)? => return Err(conflict.into()),
+            Ok(()) | Err(_) => {} // The history has both its effect and its number.
         }
     }
     Ok(comparison)
@@ -65,15 +96,14 @@ impl Sides<'_> {
         record.is_some_and(|record| record.checksum == script.checksum)
     }
 
-    fn is_renumbered(&self, script: &Script) -> bool {
+    /// The latest record with the name and the text of `script` and a different number, unless a different script stands for that.
+    fn twin_of(&self, script: &Script) -> Option<&Record> {
         let records: Vec<_> = self
             .history
             .values()
             .filter(|record| has_name_and_text(script, record))
             .collect();
-        let Some(record) = records.first().filter(|_| !self.is_unchanged(script)) else {
-            return false;
-        };
+        let record = *records.last().filter(|_| !self.is_unchanged(script))?;
 
         // A program may have the same script twice, as to rebuild an index again. Each copy needs a run of its own.
         let runs = records.iter().filter(|record| record.has_run).count();
@@ -83,7 +113,83 @@ impl Sides<'_> {
             .filter(|other| has_name_and_text(other, record))
             .filter(|other| other.number < script.number || self.is_unchanged(other))
             .count();
-        other_copies < runs.max(1)
+        (other_copies < runs.max(1)).then_some(record)
+    }
+
+    /// The latest record with only the name or only the text of `script`, if the program has no other trace of that migration.
+    fn relative_of(&self, script: &Script) -> Option<&Record> {
+        if script.name.is_empty() || script.is_blank() {
+            return None;
+        }
+
+        let title = title_of(&script.name);
+        let others = || self.scripts.iter().filter(|it| it.number != script.number);
+
+        self.history.values().rfind(|record| {
+            let has_text = record.checksum == script.checksum
+                && !others().any(|other| other.checksum == record.checksum);
+            let has_title = !title.is_empty()
+                && title == title_of(&record.name)
+                && !others().any(|other| has_name(other, record));
+
+            (has_text || has_title) && !others().any(|other| is_version_of(other, record))
+        })
+    }
+
+    /// Whether the database has the effect of `script` from the migration `former`. It gets the `earlier` scripts first.
+    fn is_applied_as(
+        &self,
+        script: &Script,
+        former: &Record,
+        earlier: &[Unrecorded<'_>],
+    ) -> Result<bool, Error> {
+        let is_twin = has_name_and_text(script, former);
+        if is_twin && (script.is_blank() || !self.may_be_undone(script, former)) {
+            return Ok(true);
+        }
+
+        let to_run = earlier.iter().filter(|it| !it.is_renumbered);
+        let doubt = Doubt {
+            script,
+            former_number: former.number,
+            has_same_text: script.checksum == former.checksum,
+            is_latest: self.history.range(script.number..).next().is_none(),
+            runs_after: to_run.map(|it| it.script).collect(),
+        };
+        match (self.resolve)(&doubt)? {
+            Some(verdict) => Ok(verdict == Verdict::Skip),
+            None => Err(undecided(script, former).into()),
+        }
+    }
+
+    /// Whether a different script stands between the `former` place of `script` and its current one.
+    fn may_be_undone(&self, script: &Script, former: &Record) -> bool {
+        let scripts = || self.scripts.iter().filter(|it| !it.is_blank());
+        let is_withdrawn = |record: &Record| !scripts().any(|it| is_version_of(it, record));
+
+        let has_passed_script = scripts()
+            .filter(|other| other.number < script.number && other.checksum != script.checksum)
+            .any(|other| self.place_of(other) >= former.number);
+        let has_passed_record = self
+            .history
+            .values()
+            .filter(|record| former.number < record.number && record.number < script.number)
+            .any(is_withdrawn);
+        has_passed_script || has_passed_record
+    }
+
+    /// The number under which the database has got the script, or will get it.
+    fn place_of(&self, script: &Script) -> i64 {
+        let twins = || {
+            self.history
+                .values()
+                .filter(|it| has_name_and_text(script, it))
+        };
+        if twins().any(|twin| twin.number == script.number && twin.has_run) {
+            return script.number;
+        }
+
+        twins().next().map_or(script.number, |twin| twin.number)
     }
 
     /// `record` has the number of `script`, and a different text.
@@ -91,7 +197,7 @@ impl Sides<'_> {
         let belongs_to_other = self
             .scripts
             .iter()
-            .any(|other| has_name_and_text(other, record) && self.is_renumbered(other));
+            .any(|other| has_name_and_text(other, record) && self.twin_of(other).is_some());
         if script.is_blank() || (has_name(script, record) && !belongs_to_other) {
             return Ok(());
         }
@@ -102,31 +208,11 @@ impl Sides<'_> {
                  leave an empty text in its place",
             )));
         }
-        Err(conflict(script, record, "number"))
-    }
-
-    /// Fails if `script` is the only trace of a recorded migration in the program.
-    fn check_new(&self, script: &Script) -> Result<(), Rejection> {
-        if script.name.is_empty() || script.is_blank() || self.history.is_empty() {
-            return Ok(());
-        }
-
-        let title = title_of(&script.name);
-        let others = || self.scripts.iter().filter(|it| it.number != script.number);
-
-        for record in self.history.values() {
-            let has_text = record.checksum == script.checksum
-                && !others().any(|other| other.checksum == record.checksum);
-            let has_title = !title.is_empty()
-                && title == title_of(&record.name)
-                && !others().any(|other| has_name(other, record));
-
-            if (has_text || has_title) && !others().any(|other| is_version_of(other, record)) {
-                let shared = if has_text { "text" } else { "name" };
-                return Err(conflict(script, record, shared));
-            }
-        }
-        Ok(())
+        Err(script.failure(&Rejection::new(format!(
+            "the database has applied {}, which has the same number: if the script is new, give it a new number, and otherwise \
+             restore its former name and text",
+            name_of(record)
+        ))))
     }
 }
 
@@ -149,16 +235,25 @@ fn is_version_of(script: &Script, record: &Record) -> bool {
     }
 }
 
-/// `shared` is the only property that they have in common.
-fn conflict(script: &Script, record: &Record, shared: &str) -> Rejection {
-    let recorded = if record.name.is_empty() {
-        "a different script"
-    } else {
-        &record.name
+fn undecided(script: &Script, former: &Record) -> Rejection {
+    let shared = match (has_name(script, former), script.checksum == former.checksum) {
+        (true, true) => "name and text",
+        (true, false) => "name",
+        (false, _) => "text",
     };
+    let numbers = format!("{}, {}", former.number, script.number);
 
     script.failure(&Rejection::new(format!(
-        "the database has applied {recorded}, which has the same {shared}: if the script is new, give it a new {shared}, and \
-         otherwise restore its former name and text"
+        "the database has applied {}, which has the same {shared}: if the script must run nevertheless, add `.reapplied({numbers})` \
+         to the migrations, and otherwise `.renumbered({numbers})`",
+        name_of(former)
     )))
+}
+
+fn name_of(record: &Record) -> String {
+    if record.name.is_empty() {
+        format!("script {} of a list", record.number)
+    } else {
+        record.name.clone()
+    }
 }

@@ -1,22 +1,27 @@
 //! The numbered scripts that create and change a schema.
 
 mod folder;
+pub(crate) mod gap;
 pub(crate) mod history;
 pub(crate) mod identity;
 mod names;
 pub(crate) mod schemas;
 mod script;
 mod sections;
+pub(crate) mod timeline;
 pub(crate) mod tools;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use include_dir::Dir;
 use rusqlite::Connection;
 
 use self::folder::Contents;
+use self::identity::Verdict;
 use self::schemas::Schemas;
 pub(crate) use self::script::Script;
+use self::timeline::Timeline;
 use crate::error::Error;
 use crate::schema::tables;
 
@@ -31,10 +36,11 @@ use crate::schema::tables;
 ///
 /// ```
 /// let mut options = raft_sqlite::Options::new("shop");
-/// options.migrations = raft_sqlite::Migrations::from_list([
-///     "CREATE TABLE orders(id INTEGER PRIMARY KEY, placed TEXT DEFAULT CURRENT_TIMESTAMP)",
-///     "ALTER TABLE orders ADD COLUMN item TEXT",
-/// ]);
+/// options.migrations = raft_sqlite::Migrations::from_named([
+///     ("1_orders", "CREATE TABLE orders(id INTEGER PRIMARY KEY, placed TEXT DEFAULT CURRENT_TIMESTAMP)"),
+///     ("2_add_item", "ALTER TABLE orders ADD COLUMN item TEXT"),
+/// ])?;
+/// # Ok::<(), raft_sqlite::Error>(())
 /// ```
 ///
 /// The missing migrations take several entries if they exceed `entry_bytes_max`, and each must fit into one. The table
@@ -42,19 +48,30 @@ use crate::schema::tables;
 ///
 /// # A changed script
 ///
-/// A database records the number, the name and a checksum of each migration. The name is the part of the file's name after the
-/// number; its case and punctuation do not count.
+/// A database records the number, the name and a checksum of each migration. The name is the part after the number; its case and
+/// punctuation do not count.
 ///
 /// | a script and a recorded migration share | result |
 /// |---|---|
 /// | number and name | The script does not run again, and the status warns of the edit. |
-/// | number and text, or name and text | The script does not run again. If the program has it under two numbers, each runs once. |
+/// | number and text | The script does not run again. |
 /// | only the number | The script fails. Give a new script a new number. |
-/// | only the name or only the text, and no other script stands for that migration or shares that | The script fails. Give a new script a new name or text; a comment suffices. |
+/// | name and text, and no script stands between the two numbers | The script does not run again. If the program has it under two numbers, each runs once. |
+/// | otherwise the name or the text, and no other script stands for that migration | The schema decides. |
+///
+/// Such a script may be a renumbered one, or a new one that follows a withdrawal. It is tried on an empty copy of the schema:
+///
+/// | script | result |
+/// |---|---|
+/// | It has the same text, cannot run again, and the schema shows its whole effect. | It does not run. |
+/// | It has the same text, and can run only because that effect was undone. | It runs, if no later one has. |
+/// | It can run, only adds to the schema, and drops nothing but views, indexes and triggers. | It runs, if no later one has. |
+/// | any other, such as one that changes only rows | It fails until you call [`Migrations::renumbered`] or [`Migrations::reapplied`]. |
 ///
 /// After such a failure no script runs, and the former program still serves. An empty script never fails.
 ///
-/// A list has no names, so a different text in the same place counts as an edit, unless the former text has moved to a different place.
+/// A migration from the deprecated list has no name, which fits any. So a different text under its number counts as an edit, unless
+/// the former text has moved to a different number.
 ///
 /// # The rules of a script
 ///
@@ -89,6 +106,12 @@ pub struct Migrations {
     formerly_in_apply: Option<i64>,
     /// Found when the first database is adopted.
     pub(crate) schemas: Arc<OnceLock<Schemas>>,
+    /// Found when the first error or script needs it.
+    pub(crate) timeline: Arc<OnceLock<Timeline>>,
+    /// By the number of a recorded migration and that of a script.
+    verdicts: BTreeMap<(i64, i64), Verdict>,
+    /// The arguments of `accept_failure`.
+    accepted_failures: BTreeSet<(i64, String)>,
     /// Those about the folder that are not logged yet.
     warnings: Arc<Mutex<Vec<String>>>,
 }
@@ -124,32 +147,41 @@ macro_rules! migrations {
 }
 
 impl Migrations {
-    /// Numbers the scripts from 1. Add new ones only at the end, and replace a withdrawn one by an empty text: a database that
-    /// has applied it would take a new script in its place for an edit, and skip that.
-    pub fn from_list(scripts: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        let scripts = (1..)
-            .zip(scripts)
-            .map(|(number, sql)| Script::new(number, "", sql.as_ref()))
-            .collect();
-        Self {
-            scripts: Arc::new(scripts),
-            ..Self::default()
+    /// Takes the name and the SQL of each script. A name begins with the script's number, as that of a [file](crate::migrations!)
+    /// does: `"2_add_item"`.
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] if a name has no number, or two have the same.
+    pub fn from_named(
+        scripts: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>,
+    ) -> Result<Self, Error> {
+        let mut named = Vec::new();
+        for (name, sql) in scripts {
+            let name = name.as_ref();
+            let script = Script::named(name, sql.as_ref());
+            named.push(script.map_err(|error| error.context(format_args!("{name:?}")))?);
         }
+        Self::sorted(named)
     }
 
     #[doc(hidden)]
     pub fn from_folder(folder: &Dir<'_>) -> Result<Self, Error> {
-        let Contents {
-            mut scripts,
-            warnings,
-        } = folder::read(folder)?;
+        let Contents { scripts, warnings } = folder::read(folder)?;
         if scripts.is_empty() {
             return Err(Error::rejected(
                 "the folder of the migrations has no .sql file",
             ));
         }
 
+        Ok(Self {
+            warnings: Arc::new(Mutex::new(warnings)),
+            ..Self::sorted(scripts)?
+        })
+    }
+
+    fn sorted(mut scripts: Vec<Script>) -> Result<Self, Error> {
         scripts.sort_by_key(|script| script.number);
+
         for pair in scripts.windows(2) {
             if let [first, second] = pair
                 && first.number == second.number
@@ -159,11 +191,15 @@ impl Migrations {
                 )));
             }
         }
-        Ok(Self {
+        Ok(Self::of(scripts))
+    }
+
+    /// The scripts are in order, and have different numbers.
+    pub(crate) fn of(scripts: Vec<Script>) -> Self {
+        Self {
             scripts: Arc::new(scripts),
-            warnings: Arc::new(Mutex::new(warnings)),
             ..Self::default()
-        })
+        }
     }
 
     /// Declares that existing databases have the effect of the migrations through `number` already, because commands or a
@@ -200,6 +236,36 @@ impl Migrations {
         self.baseline(number)
     }
 
+    /// Declares that the script `to` is the migration that some databases have applied as `from`, so they do not run it again.
+    ///
+    /// Call it if a [changed script](Migrations#a-changed-script) fails with that advice. Keep the call until each of those databases has
+    /// had a request, and for as long as you may restore a backup of one.
+    #[must_use]
+    pub fn renumbered(mut self, from: i64, to: i64) -> Self {
+        self.verdicts.insert((from, to), Verdict::Skip);
+        self
+    }
+
+    /// As [`Migrations::renumbered`], but declares that those databases must run the script `to` nevertheless. That is so if it returns
+    /// after a different script has undone it, or if it corrects the withdrawn migration `from`.
+    #[must_use]
+    pub fn reapplied(mut self, from: i64, to: i64) -> Self {
+        self.verdicts.insert((from, to), Verdict::Run);
+        self
+    }
+
+    /// Lets a member continue that [waits because its SQL does not fit](crate::Command#sql-of-a-different-release). Its message
+    /// has the arguments: the number of the database's last migration, and the part of the schema. Such an error then is the response.
+    ///
+    /// Call it only if the entry has failed on every member, as after a release that has forgotten a migration. If a member has applied
+    /// the entry, this one loses that write. Keep the call for as long as a log may have the entry.
+    #[must_use]
+    pub fn accept_failure(mut self, last_migration: i64, part: &str) -> Self {
+        self.accepted_failures
+            .insert((last_migration, part.to_owned()));
+        self
+    }
+
     /// The scripts in order, for a unit test that calls `apply` on a connection of its own.
     pub fn sql(&self) -> impl Iterator<Item = &str> {
         self.scripts.iter().map(|script| script.sql.as_str())
@@ -207,6 +273,15 @@ impl Migrations {
 
     pub(crate) fn scripts(&self) -> &[Script] {
         &self.scripts
+    }
+
+    pub(crate) fn declared(&self, from: i64, to: i64) -> Option<Verdict> {
+        self.verdicts.get(&(from, to)).copied()
+    }
+
+    pub(crate) fn accepts_failure(&self, last_migration: i64, part: &str) -> bool {
+        self.accepted_failures
+            .contains(&(last_migration, part.to_owned()))
     }
 
     /// Logs each warning once. A program reads its folder before it has set up its log.

@@ -5,14 +5,16 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::names::number_of;
 use super::sections;
-use crate::error::Rejection;
+use crate::error::{Error, Rejection};
+use crate::schema::calls;
 
 /// A script, as the log stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Script {
     pub(crate) number: i64,
-    /// That of its file or folder. Empty for a script from a list.
+    /// It begins with the number. Empty for a script from a list.
     pub(super) name: String,
     pub(crate) checksum: String,
     pub(crate) is_baseline: bool,
@@ -20,7 +22,7 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    pub(super) fn new(number: i64, name: &str, sql: &str) -> Self {
+    pub(crate) fn new(number: i64, name: &str, sql: &str) -> Self {
         // Git may change the line ends of a checkout, which is not an edit.
         let checksum = xxh3_128(sql.replace("\r\n", "\n").as_bytes());
         Self {
@@ -32,6 +34,13 @@ impl Script {
         }
     }
 
+    pub(super) fn named(name: &str, sql: &str) -> Result<Self, Error> {
+        let number = number_of(name).ok_or_else(|| {
+            Error::rejected("the name of a migration must begin with a number of up to 18 digits")
+        })?;
+        Ok(Self::new(number, name, sql))
+    }
+
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         self.number == other.number && self.checksum == other.checksum
     }
@@ -39,6 +48,27 @@ impl Script {
     /// Whether it only keeps its number in use.
     pub(super) fn is_blank(&self) -> bool {
         self.sql.trim().is_empty()
+    }
+
+    /// Whether it only adds to the schema, and replaces views, indexes and triggers. A second run then harms no row.
+    pub(crate) fn keeps_rows(&self) -> bool {
+        let text = self.sql.to_ascii_lowercase();
+        let tokens: Vec<_> = calls::tokens(&text).map(|(_, token)| token).collect();
+        let mut is_in_trigger = false;
+
+        for statement in tokens.split(|token| *token == ";") {
+            match statement {
+                ["end"] => is_in_trigger = false,
+                _ if is_in_trigger => {}
+                ["create", "trigger", ..] => is_in_trigger = true,
+                []
+                | ["create" | "begin" | "commit", ..]
+                | ["drop", "view" | "index" | "trigger", ..]
+                | ["alter", "table", _, "add", ..] => {}
+                _ => return false,
+            }
+        }
+        true
     }
 
     /// The part that the history records.

@@ -6,11 +6,11 @@ use raft_core::typed::Durable;
 use raft_core::{EntryMeta, StateMachine};
 use raft_sqlite::rusqlite::Connection;
 use raft_sqlite::rusqlite::hooks::{AuthAction, AuthContext, Authorization};
-use raft_sqlite::{Command, Database, Error, Migrations};
+use raft_sqlite::{Command, Database, Error};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::fixture::options;
+use crate::fixture::{list, options};
 use crate::log::{Log, Replica};
 
 const SCHEMA: &str = "CREATE TABLE accounts(name TEXT PRIMARY KEY, balance); INSERT INTO accounts VALUES ('cash', 10);
@@ -57,7 +57,7 @@ struct Ledger {
 impl Ledger {
     fn after_first_payment(log: &mut Log) -> Self {
         let mut options = options();
-        options.migrations = Migrations::from_list([SCHEMA]);
+        options.migrations = list([SCHEMA]);
 
         let place = raft_conformance::directory();
         let database = Database::<Traced>::open(place.path().join("db"), options).unwrap();

@@ -14,7 +14,7 @@ use raft_core::{
     Committed, EntryMeta, Membership, SnapshotView, StateMachine, StateMachineError, codec,
 };
 use raft_sqlite::rusqlite::Connection;
-use raft_sqlite::{Command, Database, Error, Options, Reader, Rejection};
+use raft_sqlite::{Command, Database, Error, Migrations, Options, Reader, Rejection};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -149,6 +149,12 @@ pub(crate) fn apply(
 
 pub(crate) fn options() -> Options {
     Options::new("test")
+}
+
+/// Scripts without names, numbered from 1.
+#[expect(deprecated, reason = "released programs have lists")]
+pub(crate) fn list(scripts: impl IntoIterator<Item = impl AsRef<str>>) -> Migrations {
+    Migrations::from_list(scripts)
 }
 
 pub(crate) fn stamping() -> Options {

@@ -1,7 +1,8 @@
 //! Scripts whose number, name or text changes after a database has applied them.
 
-use raft_sqlite::Options;
+use raft_sqlite::{Migrations, Options};
 
+use crate::fixture::options;
 use crate::log::{Log, UNAVAILABLE, program, program_with_folder, start};
 
 const CREATE: &str = "CREATE TABLE prices AS SELECT 5 AS amount";
@@ -39,6 +40,11 @@ impl Shop {
 /// A program with these files after the first one.
 fn folder(later: &[(&str, &str)]) -> Options {
     program_with_folder(&[&[("1_prices.sql", CREATE)], later].concat())
+}
+
+fn declaring(mut options: Options, declare: impl FnOnce(Migrations) -> Migrations) -> Options {
+    options.migrations = declare(options.migrations);
+    options
 }
 
 #[test]
@@ -81,6 +87,139 @@ fn a_renumbered_script_with_a_second_change_fails_instead_of_running_again() {
 
     shop.assert_rejects(folder(&[("3_cents.sql", &edited)]), "the same name");
     shop.assert_rejects(folder(&[("3_renamed.sql", CENTS)]), "the same text");
+
+    let edited = folder(&[("3_cents.sql", &edited)]);
+    assert_eq!(
+        shop.price(declaring(edited, |it| it.renumbered(2, 3))),
+        Ok(500)
+    );
+}
+
+#[test]
+fn a_script_that_returns_runs_if_the_schema_shows_that_it_was_undone() {
+    let add = format!("ALTER TABLE prices ADD fee; {FEE}");
+    let undo = (
+        "3_undo.sql",
+        "ALTER TABLE prices DROP fee; UPDATE prices SET amount = amount - 1",
+    );
+
+    for name in ["4_fee.sql", "4_fee_again.sql"] {
+        for (is_idle, keeps_undo) in [(true, true), (false, true), (false, false)] {
+            let mut shop = Shop::with(folder(&[("2_fee.sql", &add)]));
+            if !is_idle {
+                assert_eq!(shop.price(folder(&[undo])), Ok(5));
+            }
+
+            let mut files = vec![(name, add.as_str())];
+            files.extend(keeps_undo.then_some(undo));
+            assert_eq!(shop.price(folder(&files)), Ok(6), "{files:?}");
+        }
+    }
+}
+
+#[test]
+fn a_script_that_moves_behind_a_different_one_is_skipped_if_the_schema_has_its_whole_effect() {
+    let add = format!("ALTER TABLE prices ADD fee; CREATE INDEX by_fee ON prices(fee); {FEE}");
+    let search = "CREATE VIRTUAL TABLE search USING fts5(text)";
+    let moved = |between| {
+        folder(&[
+            ("0_search.sql", search),
+            ("3_between.sql", between),
+            ("4_fee.sql", &add),
+        ])
+    };
+    let first = || folder(&[("0_search.sql", search), ("2_fee.sql", &add)]);
+
+    assert_eq!(Shop::with(first()).price(moved(CENTS)), Ok(600));
+    Shop::with(first()).assert_rejects(
+        moved("DROP INDEX IF EXISTS by_fee"),
+        "the same name and text",
+    );
+}
+
+#[test]
+fn a_script_for_rows_that_moves_behind_a_different_one_fails_until_the_program_says_why() {
+    let undo = "UPDATE prices SET amount = amount - 1";
+    let reverted = || folder(&[("3_undo.sql", undo)]);
+    let returned = || folder(&[("3_undo.sql", undo), ("4_fee.sql", FEE)]);
+
+    for is_idle in [true, false] {
+        let mut shop = Shop::with(folder(&[("2_fee.sql", FEE)]));
+        if !is_idle {
+            assert_eq!(shop.price(reverted()), Ok(5));
+            shop.assert_rejects(folder(&[("4_fee.sql", FEE)]), "`.reapplied(2, 4)`");
+        }
+
+        shop.assert_rejects(returned(), "`.reapplied(2, 4)`");
+        shop.assert_rejects(
+            declaring(returned(), |it| it.renumbered(2, 5)),
+            "`.renumbered(2, 4)`",
+        );
+        assert_eq!(
+            shop.price(declaring(returned(), |it| it.reapplied(2, 4))),
+            Ok(6)
+        );
+        assert_eq!(shop.price(returned()), Ok(6));
+    }
+
+    let mut shop = Shop::with(program(&[CREATE, FEE, undo]));
+    shop.assert_rejects(program(&[CREATE, "", "", FEE]), "`.reapplied(2, 4)`");
+}
+
+#[test]
+fn scripts_that_are_renumbered_in_their_order_do_not_run_again() {
+    let mut shop = Shop::with(folder(&[("2_fee.sql", FEE), ("3_cents.sql", CENTS)]));
+
+    for [fee, cents] in [
+        ["12_fee.sql", "13_cents.sql"],
+        ["12_fee.sql", "14_cents.sql"],
+    ] {
+        assert_eq!(shop.price(folder(&[(fee, FEE), (cents, CENTS)])), Ok(600));
+    }
+}
+
+#[test]
+fn a_correction_with_the_name_of_a_withdrawn_script_runs_if_it_harms_no_row() {
+    let trigger = |change| {
+        format!(
+            "DROP TRIGGER IF EXISTS fee; CREATE TRIGGER fee AFTER UPDATE ON prices BEGIN SELECT 1; {change}; END"
+        )
+    };
+    let (wrong, right) = (trigger(CENTS), trigger(FEE));
+    let touch = ("4_touch.sql", "UPDATE prices SET amount = amount");
+
+    let mut shop = Shop::with(folder(&[("2_fee.sql", &wrong)]));
+    assert_eq!(shop.price(folder(&[("3_fee.sql", &right), touch])), Ok(6));
+
+    // The former program must not bring the wrong one back.
+    let mut shop = Shop::with(folder(&[("3_fee.sql", &right)]));
+    shop.assert_rejects(folder(&[("2_fee.sql", &wrong)]), "the same name");
+}
+
+#[test]
+fn named_scripts_need_numbers_of_their_own() {
+    let reason = |names: [&str; 2]| {
+        let migrations = Migrations::from_named(names.map(|name| (name, FEE)));
+        migrations.unwrap_err().to_string()
+    };
+
+    assert!(
+        reason(["1_fee", "fee"])
+            .starts_with("\"fee\": the name of a migration must begin with a number")
+    );
+    assert!(reason(["1_fee", "01_tax"]).contains("have the same number"));
+}
+
+#[test]
+fn a_list_may_get_names_after_which_a_reused_number_is_noticed() {
+    let named = |later: &[(&str, &str)]| {
+        let scripts = [&[("1_prices", CREATE), ("2_cents", CENTS)], later].concat();
+        declaring(options(), |_| Migrations::from_named(scripts).unwrap())
+    };
+    let mut shop = Shop::with(program(&[CREATE, CENTS]));
+
+    assert_eq!(shop.price(named(&[("3_fee", FEE)])), Ok(501));
+    shop.assert_rejects(named(&[("3_backfill", CENTS)]), "give it a new number");
 }
 
 #[test]

@@ -12,9 +12,10 @@ use raft_sqlite::rusqlite::functions::FunctionFlags;
 use raft_sqlite::rusqlite::vtab::series;
 use raft_sqlite::rusqlite::{self, Connection};
 use raft_sqlite::{Migrations, Options};
+use serde::de::DeserializeOwned;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::fixture::{Member, encoded, meta, options, written};
+use crate::fixture::{Member, encoded, list, meta, options, written};
 
 pub(crate) struct Log {
     entries: Vec<Entry>,
@@ -56,6 +57,15 @@ impl Log {
 
     /// Does what a node does with a command. Only `member` applies the entries.
     pub(crate) fn propose(&mut self, member: &mut dyn Replica, script: &str) -> Result<(), String> {
+        self.propose_for(member, script)
+    }
+
+    /// As `propose`, for a command with the response `T`.
+    pub(crate) fn propose_for<T: DeserializeOwned>(
+        &mut self,
+        member: &mut dyn Replica,
+        script: &str,
+    ) -> Result<T, String> {
         self.catch_up(member).unwrap();
         while let Some(entry) = self.next_preparation(member) {
             assert!(entry.len() <= self.entry_bytes_max);
@@ -189,7 +199,7 @@ pub(crate) fn program_with_folder(files: &[(impl AsRef<str>, impl AsRef<str>)]) 
 /// A program with these migrations, and without extensions.
 pub(crate) fn program(migrations: &[&str]) -> Options {
     let mut options = options();
-    options.migrations = Migrations::from_list(migrations);
+    options.migrations = list(migrations);
     options
 }
 

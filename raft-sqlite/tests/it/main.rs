@@ -12,6 +12,7 @@ mod identities;
 mod idle;
 mod log;
 mod migrations;
+mod misfits;
 mod oracle;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 mod power;

@@ -4,7 +4,7 @@ use raft_conformance::directory;
 use raft_sqlite::include_dir::{Dir, DirEntry, File};
 use raft_sqlite::{Migrations, migrations};
 
-use crate::fixture::{Member, REPAIR, SUM, foreign_file, options, stamping};
+use crate::fixture::{Member, REPAIR, SUM, foreign_file, list, options, stamping};
 use crate::log::{Log, UNAVAILABLE, program, program_with_folder, restart, start};
 
 const HISTORY: &str = "SELECT group_concat(number) FROM _raft_migrations";
@@ -108,7 +108,7 @@ fn a_migration_that_fails_changes_nothing() {
         ),
     ] {
         let script = format!("BEGIN; INSERT INTO t VALUES (2); COMMIT; {script}");
-        member = restarted(member, Migrations::from_list([script]));
+        member = restarted(member, list([script]));
 
         let rejection = member.rejection("SELECT 1");
         assert!(rejection.contains(reason), "{rejection}");
@@ -121,8 +121,7 @@ fn old_commands_get_the_schema_that_apply_used_to_create() {
     let schema = "CREATE TABLE t(n NOT NULL)";
     let insert = "INSERT INTO t VALUES (1)";
     let mut options = options();
-    options.migrations =
-        Migrations::from_list([schema, "ALTER TABLE t ADD later"]).formerly_in_apply(1);
+    options.migrations = list([schema, "ALTER TABLE t ADD later"]).formerly_in_apply(1);
 
     let mut member = Member::open(directory(), options);
     member.rejection("INSERT INTO t VALUES (NULL)");
@@ -218,7 +217,7 @@ fn a_down_section_never_runs() {
         let files = [DirEntry::File(File::new("1_a.sql", script.as_bytes()))];
         let folder = Migrations::from_folder(&Dir::new("", &files)).unwrap();
 
-        for migrations in [folder, Migrations::from_list([&script])] {
+        for migrations in [folder, list([&script])] {
             let mut member = restarted(Member::stamped(""), migrations);
             member.run("SELECT 1");
             assert_eq!(member.number(SUM), 1, "{script}");
@@ -432,7 +431,7 @@ fn diesels_function_keeps_the_date_of_each_update() {
     );
     let on_new_connection = member.rejection(call);
 
-    let mut member = restarted(member, Migrations::from_list([call]));
+    let mut member = restarted(member, list([call]));
     member.run("UPDATE t SET n = 0 WHERE n = 1; UPDATE t SET updated_at = 'own' WHERE n = 2");
 
     assert_eq!(

@@ -17,7 +17,9 @@ use raft_test_support::{Book, Cluster, cluster_test, known_leader, soon, succeed
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::fixture::{Machine, Member, REPAIR, Script, encoded, foreign_file, number, options};
+use crate::fixture::{
+    Machine, Member, REPAIR, Script, encoded, foreign_file, list, number, options,
+};
 use crate::log::{Log, extended, start};
 
 const CREATE: &str = "CREATE TABLE t(n, at DEFAULT (unixepoch()), token DEFAULT (random()))";
@@ -47,8 +49,7 @@ impl Members {
     }
 
     async fn restart(&mut self, id: u64, migrations: &[&str]) {
-        self.restart_with(id, Migrations::from_list(migrations))
-            .await;
+        self.restart_with(id, list(migrations)).await;
     }
 
     async fn restart_with(&mut self, id: u64, migrations: Migrations) {
@@ -192,7 +193,7 @@ async fn a_restored_database_is_migrated_again() {
 async fn an_import_gets_the_leaders_baseline_on_every_member() {
     let mut members = Members::start(0, &[]).await;
     for id in 1..=3_u8 {
-        let migrations = Migrations::from_list([CREATE, INSERT, INSERT]);
+        let migrations = list([CREATE, INSERT, INSERT]);
         members
             .restart_with(id.into(), migrations.baseline(id.into()))
             .await;
@@ -221,7 +222,7 @@ async fn an_import_as_the_initial_state_gets_its_history_too() {
     let file = foreign_file(&format!("PRAGMA journal_mode = WAL; {CREATE}"));
 
     for id in 1..=3 {
-        let machine = members.open(id, Migrations::from_list([CREATE, INSERT]).baseline(1));
+        let machine = members.open(id, list([CREATE, INSERT]).baseline(1));
         let description = BackupDescription::of_raw(file.as_slice(), LogIndex::new(20)).unwrap();
         let meta = description.into_meta_for(&machine).unwrap();
         let data = Cursor::new(file.clone());

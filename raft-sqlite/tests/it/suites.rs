@@ -6,17 +6,17 @@ use std::time::Duration;
 use raft_conformance::TestedMachine;
 use raft_core::typed::Durable;
 use raft_sim::{Chance, Operation, Plan, Workload};
-use raft_sqlite::{Database, Migrations};
+use raft_sqlite::Database;
 use raft_test_support::sampled;
 
-use crate::fixture::{Machine, encoded, options, stamping};
+use crate::fixture::{Machine, encoded, list, options, stamping};
 
 #[derive(Clone)]
 struct Sqlite;
 
 fn open(directory: &Path) -> Machine {
     let mut options = stamping();
-    options.migrations = Migrations::from_list([
+    options.migrations = list([
         "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, n NOT NULL, at DEFAULT CURRENT_TIMESTAMP, token DEFAULT (random()))",
     ]);
     Durable::open(Database::open(directory.join("db"), options).unwrap()).unwrap()
@@ -73,7 +73,7 @@ impl TestedMachine for WithoutStamps {
 
     fn open(&self, directory: &Path) -> Machine {
         let mut options = options();
-        options.migrations = Migrations::from_list(["CREATE TABLE t(n)"]);
+        options.migrations = list(["CREATE TABLE t(n)"]);
         Durable::open(Database::open(directory.join("db"), options).unwrap()).unwrap()
     }
 

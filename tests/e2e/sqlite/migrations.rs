@@ -44,10 +44,11 @@ impl Command for Change {
 
 fn options() -> Options {
     let mut options = Options::new("test");
-    options.migrations = Migrations::from_list([
-        "CREATE TABLE t(n); INSERT INTO t VALUES (1), (1)",
-        "CREATE UNIQUE INDEX by_n ON t(n)",
-    ]);
+    options.migrations = Migrations::from_named([
+        ("1", "CREATE TABLE t(n); INSERT INTO t VALUES (1), (1)"),
+        ("2", "CREATE UNIQUE INDEX by_n ON t(n)"),
+    ])
+    .unwrap();
     options
 }
 
@@ -185,10 +186,14 @@ async fn sum(database: &Database) -> i64 {
 #[tokio::test]
 async fn old_members_wait_for_the_function_of_a_migration_and_an_edit_only_warns() {
     let mut old = Options::new("test");
-    old.migrations = Migrations::from_list(["CREATE TABLE t(n)"]);
+    old.migrations = Migrations::from_named([("1", "CREATE TABLE t(n)")]).unwrap();
 
     let mut new = old.clone();
-    new.migrations = Migrations::from_list(["CREATE TABLE t(n INT)", "UPDATE t SET n = twice(n)"]);
+    new.migrations = Migrations::from_named([
+        ("1", "CREATE TABLE t(n INT)"),
+        ("2", "UPDATE t SET n = twice(n)"),
+    ])
+    .unwrap();
     new.on_connect = |sql| {
         sql.create_scalar_function("twice", 1, FunctionFlags::default(), |call| {
             Ok(2 * call.get::<i64>(0)?)

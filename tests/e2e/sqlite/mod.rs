@@ -1,6 +1,7 @@
 //! The example `sqlite`: its state machine in this process, and clusters of its processes.
 
 mod cluster;
+mod columns;
 mod machine;
 mod migrations;
 #[path = "../../../examples/src/bin/sqlite/main.rs"]

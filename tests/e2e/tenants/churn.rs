@@ -39,7 +39,8 @@ impl raft_sqlite::Command for Note {
 
 fn service() -> Service {
     let mut options = Options::new("notes");
-    options.migrations = Migrations::from_list(["CREATE TABLE notes(text TEXT)"]);
+    options.migrations =
+        Migrations::from_named([("1_notes", "CREATE TABLE notes(text TEXT)")]).unwrap();
     options.idle_timeout = Duration::from_millis(100);
 
     let tenants: Groups<Sqlite<Note>> = raft_sqlite::groups(options);

@@ -27,10 +27,13 @@ const SCHEMA: &str = "
 ";
 
 pub(crate) fn options() -> Options {
+    // Give a new migration the next number: no database runs one twice.
+    let migrations =
+        Migrations::from_named([("1_ledger", SCHEMA)]).expect("each name has its own number");
+
     let mut options = Options::new("tenants");
-    // Add migrations at the end: no database runs one twice. A new application does not need the second call, which is for the logs
-    // and hosts of release 0.1.3.
-    options.migrations = Migrations::from_list([SCHEMA]).formerly_in_apply(1);
+    // A new application does not need this call, which is for the logs and hosts of release 0.1.3.
+    options.migrations = migrations.formerly_in_apply(1);
     options
 }
 

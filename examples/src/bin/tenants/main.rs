@@ -80,7 +80,10 @@ fn with_extra_migrations(count: u16) -> Options {
     let extra = (1..=count).map(|number| {
         format!("CREATE TABLE extra_{number}(id INTEGER PRIMARY KEY, account TEXT REFERENCES accounts, note TEXT UNIQUE)")
     });
+    let named = (1..)
+        .zip(own.chain(extra))
+        .map(|(number, sql)| (format!("{number}_ledger"), sql));
 
-    options.migrations = Migrations::from_list(own.chain(extra));
+    options.migrations = Migrations::from_named(named).expect("each name has its own number");
     options
 }

@@ -14,13 +14,13 @@ use raft_core::{Committed, EntryMeta, StateMachine as _, codec};
 use raft_sqlite::rusqlite::fallible_iterator::FallibleIterator as _;
 use raft_sqlite::rusqlite::types::Value;
 use raft_sqlite::rusqlite::{Batch, Connection};
-use raft_sqlite::{Command, Database, Error, Migrations};
+use raft_sqlite::{Command, Database, Error};
 use raft_test_support::sampled;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use self::generator::Generator;
-use crate::fixture::{meta, stamping, written};
+use crate::fixture::{list, meta, stamping, written};
 
 type Machine = Sessions<Durable<Database<Statements>>>;
 type Response = Result<Vec<String>, String>;
@@ -182,7 +182,7 @@ impl Member {
 
     fn restart(&mut self, migrations: &[String]) {
         let mut options = stamping();
-        options.migrations = Migrations::from_list(migrations);
+        options.migrations = list(migrations);
 
         self.machine = None;
         let database = Database::open(self.place.path().join("db"), options).unwrap();

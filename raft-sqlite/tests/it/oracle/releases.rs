@@ -6,14 +6,14 @@ use std::fs;
 use std::path::PathBuf;
 
 use raft_conformance::directory;
+use raft_sqlite::Options;
 use raft_sqlite::rusqlite::Connection;
-use raft_sqlite::{Migrations, Options};
 use raft_test_support::sampled;
 use tempfile::TempDir;
 
 use super::generator::Generator;
 use super::values;
-use crate::fixture::{Member, options};
+use crate::fixture::{Member, list, options};
 use crate::log::{Log, UNAVAILABLE, extend, extended, restart, start};
 
 const SCHEMA: &str = "CREATE TABLE lists(id INTEGER PRIMARY KEY, name); CREATE TABLE items(list REFERENCES lists ON DELETE CASCADE)";
@@ -244,8 +244,7 @@ impl Host {
 impl Release {
     fn options(&self) -> Options {
         let mut options = options();
-        options.migrations =
-            Migrations::from_list(&self.scripts).baseline(self.baseline.try_into().unwrap());
+        options.migrations = list(&self.scripts).baseline(self.baseline.try_into().unwrap());
 
         if self.is_extended {
             extended(options)

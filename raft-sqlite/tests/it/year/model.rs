@@ -56,14 +56,26 @@ impl Model {
         versions.find(|it| it.id == script.id && it.landing >= script.landing)
     }
 
-    /// Whether the script is new and has a used number, has returned, or was both renumbered and revised.
-    pub(super) fn may_reject(&self, script: Script) -> bool {
-        match self.applied_version(script) {
-            Some(applied) => applied.number != script.number && applied.revision != script.revision,
-            None => self
-                .scripts
-                .iter()
-                .any(|it| it.number == script.number || it.id == script.id),
+    /// Whether the script is new and has a used number, has returned, or was renumbered in a way that a new script might have been.
+    pub(super) fn may_reject(&self, script: Script, release: &Release) -> bool {
+        let Some(applied) = self.applied_version(script) else {
+            let mut known = self.scripts.iter();
+            return known.any(|it| it.number == script.number || it.id == script.id);
+        };
+        if applied.number == script.number {
+            return false;
         }
+
+        let was_later = |id| {
+            self.scripts
+                .iter()
+                .any(|it| it.id == id && it.number >= applied.number)
+        };
+        let has_passed = |other: &Script| {
+            let is_earlier = other.id != script.id && other.number < script.number;
+            is_earlier && (other.number >= applied.number || was_later(other.id))
+        };
+        applied.revision != script.revision
+            || self.scripts.iter().chain(&release.scripts).any(has_passed)
     }
 }

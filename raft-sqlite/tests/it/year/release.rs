@@ -40,10 +40,19 @@ pub(super) struct Release {
     /// Ordered by number. The first one creates the tables, and never changes.
     pub(super) scripts: Vec<Script>,
     pub(super) baseline: i64,
+    pub(super) declarations: Vec<Declaration>,
     /// The script that was last withdrawn and undone, until it returns.
     undone: Option<Script>,
     /// Whether the `INSERT` names only the column that every schema has.
     pub(super) has_plain_sql: bool,
+}
+
+/// A line from a rejection, which the team has added to its program.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Declaration {
+    pub(super) from: i64,
+    pub(super) to: i64,
+    pub(super) is_reapplied: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -137,6 +146,7 @@ impl Release {
         Self {
             scripts: vec![script],
             baseline: 0,
+            declarations: Vec::new(),
             undone: None,
             has_plain_sql: false,
         }
@@ -174,6 +184,14 @@ impl Release {
 
         let mut options = program_with_folder(&files);
         options.migrations = options.migrations.baseline(self.baseline);
+        for declaration in &self.declarations {
+            let Declaration { from, to, .. } = *declaration;
+            options.migrations = if declaration.is_reapplied {
+                options.migrations.reapplied(from, to)
+            } else {
+                options.migrations.renumbered(from, to)
+            };
+        }
         options
     }
 

@@ -2,7 +2,7 @@
 
 use super::host::Host;
 use super::model::Model;
-use super::release::{RISKY_EDITS, Release, SAFE_EDITS, Script, file_with};
+use super::release::{Declaration, RISKY_EDITS, Release, SAFE_EDITS, Script, file_with};
 use crate::log::{HALTED, Log, UNAVAILABLE};
 use crate::oracle::generator::Generator;
 
@@ -213,11 +213,16 @@ impl Team {
         self.host.restart(tenant.model.former.clone().unwrap());
         self.write(tenant).expect("the former program serves");
 
-        let mut corrected = Vec::new();
+        let mut followed = Vec::new();
         loop {
-            let id = self.follow_advice(&reason, &tenant.model, &mut release);
-            assert!(!corrected.contains(&id), "the advice has failed: {reason}");
-            corrected.push(id);
+            let id = rejected_script(&reason, &release).id;
+            let advice = (id, numbers_to_declare(&reason).is_some());
+            assert!(
+                !followed.contains(&advice),
+                "the advice has failed: {reason}"
+            );
+            followed.push(advice);
+            self.follow_advice(&reason, &tenant.model, &mut release);
 
             self.host.restart(release.clone());
             match self.write(tenant) {
@@ -228,11 +233,17 @@ impl Team {
         self.releases.push(release);
     }
 
-    /// Returns the ID of the script that it has changed.
-    fn follow_advice(&mut self, reason: &str, model: &Model, release: &mut Release) -> i64 {
+    fn follow_advice(&mut self, reason: &str, model: &Model, release: &mut Release) {
         let mut script = rejected_script(reason, release);
+        let applied = model.applied_version(script);
 
-        if let Some(applied) = model.applied_version(script) {
+        if let Some((from, to)) = numbers_to_declare(reason) {
+            release.declarations.push(Declaration {
+                from,
+                to,
+                is_reapplied: applied.is_none(),
+            });
+        } else if let Some(applied) = applied {
             assert!(reason.contains("restore its former"), "{reason}");
             script.revision = applied.revision;
             release.put(script);
@@ -240,7 +251,6 @@ impl Team {
             assert!(reason.contains("give it a new number"), "{reason}");
             release.renumber(script, self.next_serial());
         }
-        script.id
     }
 
     fn write(&mut self, tenant: &mut Tenant) -> Result<(), String> {
@@ -258,7 +268,8 @@ impl Team {
             }
             Err(reason) => {
                 let script = rejected_script(&reason, &self.host.release);
-                assert!(tenant.model.may_reject(script), "{reason}");
+                let may_reject = tenant.model.may_reject(script, &self.host.release);
+                assert!(may_reject, "{reason}");
                 return Err(reason);
             }
         }
@@ -329,6 +340,13 @@ fn rejected_script(reason: &str, release: &Release) -> Script {
         .copied()
         .find(is_named)
         .expect(reason)
+}
+
+/// The arguments of the calls that a rejection offers.
+fn numbers_to_declare(reason: &str) -> Option<(i64, i64)> {
+    let (_, arguments) = reason.split_once("`.renumbered(")?;
+    let (from, to) = arguments.strip_suffix(")`")?.split_once(", ")?;
+    Some((from.parse().unwrap(), to.parse().unwrap()))
 }
 
 fn names(scripts: &[Script]) -> Vec<String> {

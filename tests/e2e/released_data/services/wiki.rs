@@ -135,6 +135,7 @@ impl raft_sqlite::Command for AddPage {
 }
 
 /// Starts the host, and waits for its cluster directory.
+#[expect(deprecated, reason = "the program of that release has a list")]
 async fn start(nodes: &mut Nodes, migrations: &[&str]) -> Tenants {
     let mut options = Options::new(NAME);
     options.migrations = Migrations::from_list(migrations);

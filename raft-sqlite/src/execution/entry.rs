@@ -1,0 +1,70 @@
+//! Applies one command.
+
+use raft_core::EntryMeta;
+
+use super::plan;
+use super::runner::Runner;
+use crate::command::Command;
+use crate::connection::Dialect;
+use crate::error::Error;
+use crate::functions::moment::Moment;
+use crate::guard::rules::Origin;
+use crate::stamp::{CommandStamp, Requirement};
+
+/// A committed command, with the rest of its entry.
+pub(super) struct Entry<C> {
+    pub(super) command: C,
+    pub(super) meta: EntryMeta,
+    pub(super) stamp: Option<CommandStamp>,
+}
+
+pub(super) fn apply_command<C: Command>(
+    runner: &mut Runner,
+    command: &C,
+    entry: EntryMeta,
+    stamp: Option<&CommandStamp>,
+) -> Result<C::Response, Error> {
+    let (origin, requirement) = match (stamp, runner.dialect) {
+        (Some(stamp), _) => (Origin::Command, &stamp.requirement),
+        (None, _) if runner.options.simulate_stamps => return simulate(runner, command, entry),
+        (None, Dialect::Unstamped) => (Origin::UnstampedCommand, &Requirement::Nothing),
+        (None, Dialect::Stamped) => {
+            return Err(Error::rejected(
+                "the schema needs release 0.1.4, and a member may lack it: start or upgrade every member, and try again",
+            ));
+        }
+    };
+
+    let mut former_schema = None;
+    match requirement {
+        Requirement::Nothing => {
+            former_schema = runner.options.migrations.former_schema(&runner.sql)?;
+        }
+        _ if !command.needs_migrations() => {} // It may correct the rows on which a migration fails.
+        Requirement::Migration(number) => runner.require_migration(*number)?,
+        Requirement::Unmet(reason) => return Err(reason.clone().into()),
+    }
+
+    runner.guarded(origin, stamp.map(|stamp| stamp.moment), |sql| {
+        if let Some(schema) = former_schema {
+            sql.execute_batch(&schema)?;
+        }
+        command.apply(sql, entry)
+    })
+}
+
+/// Does what the proposing node would have arranged.
+fn simulate<C: Command>(
+    runner: &mut Runner,
+    command: &C,
+    entry: EntryMeta,
+) -> Result<C::Response, Error> {
+    let moment = Moment::simulated(entry);
+
+    if command.needs_migrations() && !runner.options.migrations.scripts().is_empty() {
+        plan::apply_missing(runner, moment)?;
+    }
+    runner.guarded(Origin::Command, Some(moment), |sql| {
+        command.apply(sql, entry)
+    })
+}

@@ -1,0 +1,97 @@
+//! Finds out about a statement by running its command once more, because SQLite does not reveal the text of one that has failed.
+
+use raft_core::codec;
+
+use super::complaints;
+use crate::command::Command;
+use crate::error::Error;
+use crate::execution::entry::{Entry, apply_command};
+use crate::execution::runner::Runner;
+use crate::schema::facts::Fact;
+use crate::schema::tables::quote;
+
+/// Each probe repeats the batch.
+const PLACES_MAX: usize = 16;
+
+/// Runs some work on the state from before the command, and undoes it. Returns the text of its result.
+pub(super) type Probe<'a> = dyn FnMut(&dyn Fn(&mut Runner) -> String) -> Result<String, Error> + 'a;
+
+/// Whether the statement has `word` from the command, so that it is the same on every member. A misspelling there then reaches SQLite,
+/// whereas one in a value or in the name of a field does not.
+pub(super) fn comes_from_command<C: Command>(
+    entry: &Entry<C>,
+    word: &str,
+    probe: &mut Probe<'_>,
+) -> Result<bool, Error> {
+    let Ok(bytes) = codec::encode_command(&entry.command, true) else {
+        return Ok(false);
+    };
+    let misspelt = misspell(word);
+    let in_syntax_error = format!("near \"{misspelt}\"");
+
+    for at in places_of(word, &bytes) {
+        let mut changed = bytes.clone();
+        changed.splice(at..at + word.len(), misspelt.bytes());
+        let Ok(command) = codec::decode_large::<C>("command", &changed) else {
+            continue;
+        };
+
+        let text = probe(&|runner| text_of_run(runner, &command, entry))?;
+        let complaints = complaints::find(&text);
+        if text.contains(&in_syntax_error) || complaints.iter().any(|it| it.names(&misspelt)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the statement gives the column no value at all. Otherwise it fails differently after a rename, and with a further column.
+pub(super) fn omits_column<C: Command>(
+    entry: &Entry<C>,
+    column: &Fact,
+    probe: &mut Probe<'_>,
+) -> Result<bool, Error> {
+    const RENAMED: &str = "_raft_renamed";
+
+    let table = quote(&column.table);
+    let name = quote(&column.name);
+    let change = format!(
+        "ALTER TABLE {table} RENAME {name} TO {RENAMED}; ALTER TABLE {table} ADD _raft_added"
+    );
+
+    let text = probe(&|runner| match runner.sql.execute_batch(&change) {
+        Ok(()) => text_of_run(runner, &entry.command, entry),
+        Err(_) => String::new(),
+    })?;
+    Ok(complaints::find(&text).iter().any(|it| it.names(RENAMED)))
+}
+
+fn text_of_run<C: Command>(runner: &mut Runner, command: &C, entry: &Entry<C>) -> String {
+    match apply_command(runner, command, entry.meta, entry.stamp.as_ref()) {
+        Ok(response) => complaints::text_of(&response),
+        Err(error) => error.to_string(),
+    }
+}
+
+/// Whole words come first. The others count too, because the bytes of the next field may look like a letter.
+fn places_of(word: &str, bytes: &[u8]) -> Vec<usize> {
+    let mut places: Vec<_> = bytes
+        .windows(word.len().max(1))
+        .enumerate()
+        .filter(|(_, window)| window.eq_ignore_ascii_case(word.as_bytes()))
+        .map(|(at, _)| at)
+        .collect();
+
+    places.sort_by_key(|at| !complaints::is_whole_word(bytes, *at, word.len()));
+    places.truncate(PLACES_MAX);
+    places
+}
+
+/// A word of the same length in bytes, with a different last character.
+fn misspell(word: &str) -> String {
+    let mut misspelt = word.to_owned();
+    let last = misspelt.pop().unwrap_or_default();
+
+    let replacement = if last == 'q' { "z" } else { "q" };
+    misspelt + &replacement.repeat(last.len_utf8())
+}

@@ -1,0 +1,45 @@
+//! The difference between the migrations of this program and those of a database.
+
+use std::collections::BTreeSet;
+
+use rusqlite::Connection;
+
+use super::history;
+use super::script::Script;
+use crate::error::Error;
+
+#[derive(Debug, Default)]
+pub(crate) struct Gap {
+    /// The numbers of the scripts that only the program has.
+    pub(crate) pending: Vec<i64>,
+    /// The number of the last migration that only the database has, at least with that text.
+    pub(crate) foreign: Option<i64>,
+    /// The number of the database's last migration, or 0.
+    pub(crate) last_applied: i64,
+}
+
+impl Gap {
+    /// It is empty for a program without migrations, whose schema is unknown.
+    pub(crate) fn read(sql: &Connection, scripts: &[Script]) -> Result<Self, Error> {
+        if scripts.is_empty() {
+            return Ok(Self::default());
+        }
+
+        let history = history::read(sql)?;
+        let numbers = scripts.iter().map(|script| script.number);
+        let checksums: BTreeSet<_> = scripts.iter().map(|script| &script.checksum).collect();
+        let foreign = history
+            .values()
+            .rfind(|record| !checksums.contains(&record.checksum));
+
+        Ok(Self {
+            pending: numbers.filter(|it| !history.contains_key(it)).collect(),
+            foreign: foreign.map(|record| record.number),
+            last_applied: history.keys().last().copied().unwrap_or_default(),
+        })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pending.is_empty() && self.foreign.is_none()
+    }
+}
