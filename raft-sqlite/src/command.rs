@@ -52,8 +52,9 @@ use crate::error::Error;
 /// A typo fits neither schema, and SQL that has come with the command is the same on every member. Both are ordinary errors. To
 /// recognize such SQL, the crate misspells the missing name within the command, applies that, and undoes it.
 ///
-/// The crate finds the error by SQLite's text, in a rejection or in a response. It cannot see an error whose text `apply` drops, edited
-/// SQL that succeeds, or a schema that commands have created. Only a verification reports those, after the rollout.
+/// The crate finds the error by SQLite's text in a rejection or a response. Without that text, it sees only that the last statement
+/// has not compiled, and only if the command is rejected or has changed no row. It cannot see edited SQL that succeeds, or a schema
+/// that commands have created. Only a verification reports those, after the rollout.
 ///
 /// # Repeated commands
 ///

@@ -18,6 +18,13 @@ pub(crate) fn cached<'a>(
     sql.prepare_cached(&[COMMENT.as_str(), statement].concat())
 }
 
+/// SQLite's message if it could not compile the latest statement. Otherwise a general one.
+pub(crate) fn last_error(sql: &mut Connection) -> String {
+    // rusqlite has no safe call for this. But for an unknown database, this one does nothing, and fails with the connection's last message.
+    let error = sql.deserialize_bytes(c"_raft_none", &[]).err();
+    error.map(|error| error.to_string()).unwrap_or_default()
+}
+
 /// The value of a pragma that is a number.
 pub(crate) fn pragma(sql: &Connection, name: &str) -> Result<i64, Error> {
     Ok(sql.pragma_query_value(None, name, |row| row.get(0))?)

@@ -1,5 +1,7 @@
 //! Applies one command.
 
+use std::cell::Cell;
+
 use raft_core::EntryMeta;
 
 use super::plan;
@@ -10,23 +12,29 @@ use crate::error::Error;
 use crate::functions::moment::Moment;
 use crate::guard::rules::Origin;
 use crate::stamp::{CommandStamp, Requirement};
+use crate::statements::last_error;
 
 /// A committed command, with the rest of its entry.
 pub(super) struct Entry<C> {
     pub(super) command: C,
     pub(super) meta: EntryMeta,
     pub(super) stamp: Option<CommandStamp>,
+    /// The error with which the latest run has given up, even if `apply` has dropped it. Set only on the schema of a different release.
+    pub(super) last_error: Cell<String>,
 }
 
+/// Applies `command` with the rest of `entry`.
 pub(super) fn apply_command<C: Command>(
     runner: &mut Runner,
     command: &C,
-    entry: EntryMeta,
-    stamp: Option<&CommandStamp>,
+    entry: &Entry<C>,
 ) -> Result<C::Response, Error> {
+    let stamp = entry.stamp.as_ref();
     let (origin, requirement) = match (stamp, runner.dialect) {
         (Some(stamp), _) => (Origin::Command, &stamp.requirement),
-        (None, _) if runner.options.simulate_stamps => return simulate(runner, command, entry),
+        (None, _) if runner.options.simulate_stamps => {
+            return simulate(runner, command, entry.meta);
+        }
         (None, Dialect::Unstamped) => (Origin::UnstampedCommand, &Requirement::Nothing),
         (None, Dialect::Stamped) => {
             return Err(Error::rejected(
@@ -45,11 +53,20 @@ pub(super) fn apply_command<C: Command>(
         Requirement::Unmet(reason) => return Err(reason.clone().into()),
     }
 
+    let is_other_release = !runner.gap()?.is_empty();
     runner.guarded(origin, stamp.map(|stamp| stamp.moment), |sql| {
         if let Some(schema) = former_schema {
             sql.execute_batch(&schema)?;
         }
-        command.apply(sql, entry)
+
+        let changes_before = sql.total_changes();
+        let result = command.apply(sql, entry.meta);
+
+        // A command that has done its work may have ignored an optional statement on purpose.
+        if is_other_release && (result.is_err() || sql.total_changes() == changes_before) {
+            entry.last_error.set(last_error(sql));
+        }
+        result
     })
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod spill;
 mod transaction;
 mod violations;
 
+use std::cell::Cell;
 use std::ops::Deref;
 use std::rc::Rc;
 
@@ -125,13 +126,12 @@ impl Executor {
                 command,
                 meta,
                 stamp,
+                last_error: Cell::default(),
             });
 
             // The transaction keeps the work, because it may have to run that again.
             let kept = Rc::clone(&entry);
-            let work = move |runner: &mut Runner| {
-                apply_command(runner, &kept.command, meta, kept.stamp.as_ref())
-            };
+            let work = move |runner: &mut Runner| apply_command(runner, &kept.command, &kept);
 
             let response = transaction.run(work)?;
             if let (Err(rejection), Some(programs)) = (&response, programs) {

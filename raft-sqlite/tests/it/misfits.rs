@@ -21,17 +21,31 @@ const INSERT: &str = "INSERT INTO orders(item) VALUES (?)";
 const INSERT_NOTE: &str = "INSERT INTO orders(item, note) VALUES (?, NULL)";
 /// Begins SQL whose error the program puts into its response.
 const MAPPED: &str = "/* mapped */";
+/// Begins SQL whose error the program replaces by a rejection of its own.
+const HIDDEN: &str = "/* hidden */";
+/// Begins SQL whose error the program ignores.
+const IGNORED: &str = "/* ignored */";
 
 /// A migration, the SQL of the release before it, and that of the release with it.
 type Edit = (&'static str, &'static str, &'static str);
 
 /// The new SQL does not fit the old schema.
-const ADDITIONS: [Edit; 15] = [
+const ADDITIONS: [Edit; 17] = [
     (ADD_NOTE, INSERT, INSERT_NOTE),
     (
         ADD_NOTE,
         INSERT,
-        "/* mapped */ INSERT INTO orders(item, note) VALUES (?, NULL)",
+        "/* hidden */ DELETE FROM orders; INSERT INTO orders(item, note) VALUES (?, NULL)",
+    ),
+    (
+        ADD_NOTE,
+        INSERT,
+        "/* ignored */ INSERT INTO orders(item, note) VALUES (?, NULL)",
+    ),
+    (
+        ADD_NOTE,
+        INSERT,
+        "/* mapped */ DELETE FROM orders; INSERT INTO orders(item, note) VALUES (?, NULL)",
     ),
     (
         ADD_NOTE,
@@ -159,6 +173,8 @@ impl Command for Request {
         match self.run(sql, &text) {
             Ok(()) => Ok(None),
             Err(error) if text.starts_with(MAPPED) => Ok(Some(error.to_string())),
+            Err(_) if text.starts_with(HIDDEN) => Err(Error::rejected("cannot order")),
+            Err(_) if text.starts_with(IGNORED) => Ok(None),
             Err(error) => Err(Error::from(error).context(format!("cannot order {}", self.0))),
         }
     }
@@ -337,7 +353,7 @@ fn sql_that_has_come_with_the_command_fails_alike_in_every_release() {
         ),
     ];
     for (script, _, new_sql) in ADDITIONS {
-        if !new_sql.contains("reads column note") {
+        if !new_sql.contains("reads column note") && !new_sql.starts_with(IGNORED) {
             cases.push(("$", of_clients(new_sql), script));
         }
     }
@@ -384,6 +400,17 @@ fn an_error_that_no_migration_explains_is_the_response_in_every_release() {
         log.catch_up(&mut new).expect(sql);
         assert_eq!(new.digest(), old.digest(), "{sql}");
     }
+}
+
+#[test]
+fn a_command_may_ignore_an_optional_statement_after_its_work() {
+    let tolerant =
+        "/* ignored */ INSERT INTO orders(item) VALUES (?); UPDATE orders SET note = NULL";
+    let mut log = Log::new();
+    let mut old = Member::start(&[], INSERT);
+    old.propose(&mut log, "tea");
+
+    Member::start(&[ADD_NOTE], tolerant).assert_catches_up(&log, &mut old);
 }
 
 #[test]

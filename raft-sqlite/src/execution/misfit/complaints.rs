@@ -1,5 +1,7 @@
 //! Finds SQLite's errors about a schema in the result of a command. They have no codes.
 
+use std::fmt::Display;
+
 use raft_core::codec;
 use serde::Serialize;
 
@@ -43,13 +45,22 @@ const PATTERNS: [Pattern; 16] = [
 
 const NOT_NULL: &str = "NOT NULL constraint failed: ";
 
-/// The encoded response contains its strings as they are.
-pub(super) fn text_of<T: Serialize>(response: &T) -> String {
-    let bytes = codec::encode("response", response).unwrap_or_default();
-    String::from_utf8_lossy(&bytes).into_owned()
+/// All that may tell of an error. A command may put one into its response, whose encoding contains strings as they are.
+pub(super) fn text_of(result: &Result<impl Serialize, impl Display>, last_error: &str) -> String {
+    let text = match result {
+        Ok(response) => {
+            let bytes = codec::encode("response", response).unwrap_or_default();
+            String::from_utf8_lossy(&bytes).into_owned()
+        }
+        Err(error) => error.to_string(),
+    };
+
+    if text.contains(last_error) {
+        return text;
+    }
+    format!("{text}\n{last_error}")
 }
 
-/// `text` is that of a rejection or of a response.
 pub(super) fn find(text: &str) -> Vec<Complaint<'_>> {
     let mut complaints = Vec::new();
 

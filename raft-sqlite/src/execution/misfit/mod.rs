@@ -40,10 +40,7 @@ pub(super) fn check<C: Command, W: Fn(&mut Runner) -> Result<C::Response, Error>
         return Ok(());
     }
 
-    // A command may put an error into its response.
-    let text = result
-        .as_ref()
-        .map_or_else(Rejection::to_string, complaints::text_of);
+    let text = complaints::text_of(result, &entry.last_error.take());
     for complaint in complaints::find(&text) {
         for cause in open_causes(transaction.runner(), &gap, &complaint, entry)? {
             let probe: &mut Probe<'_> = &mut |work| transaction.probe(work);

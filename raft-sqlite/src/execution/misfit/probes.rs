@@ -67,10 +67,8 @@ pub(super) fn omits_column<C: Command>(
 }
 
 fn text_of_run<C: Command>(runner: &mut Runner, command: &C, entry: &Entry<C>) -> String {
-    match apply_command(runner, command, entry.meta, entry.stamp.as_ref()) {
-        Ok(response) => complaints::text_of(&response),
-        Err(error) => error.to_string(),
-    }
+    let result = apply_command(runner, command, entry);
+    complaints::text_of(&result, &entry.last_error.take())
 }
 
 /// Whole words come first. The others count too, because the bytes of the next field may look like a letter.
