@@ -26,14 +26,21 @@ impl Gap {
         }
 
         let history = history::read(sql)?;
-        let numbers = scripts.iter().map(|script| script.number);
         let checksums: BTreeSet<_> = scripts.iter().map(|script| &script.checksum).collect();
         let foreign = history
             .values()
             .rfind(|record| !checksums.contains(&record.checksum));
 
+        // The database may have the script's number for a different script, which the program has moved.
+        let is_pending = |script: &&Script| {
+            history.get(&script.number).is_none_or(|record| {
+                record.checksum != script.checksum && checksums.contains(&record.checksum)
+            })
+        };
+        let pending = scripts.iter().filter(is_pending);
+
         Ok(Self {
-            pending: numbers.filter(|it| !history.contains_key(it)).collect(),
+            pending: pending.map(|script| script.number).collect(),
             foreign: foreign.map(|record| record.number),
             last_applied: history.keys().last().copied().unwrap_or_default(),
         })

@@ -331,6 +331,15 @@ fn a_member_waits_if_the_column_is_only_in_its_edit_of_an_applied_script() {
 }
 
 #[test]
+fn a_member_waits_if_the_column_is_in_a_script_that_has_taken_the_number_of_a_moved_one() {
+    let mut log = Log::new();
+    Member::start(&["SELECT 1"], INSERT).propose(&mut log, "tea");
+
+    let reason = log.catch_up(&mut Member::start(&[ADD_NOTE, "SELECT 1"], INSERT_NOTE));
+    assert!(reason.unwrap_err().contains("no column named note"));
+}
+
+#[test]
 fn sql_that_has_come_with_the_command_fails_alike_in_every_release() {
     let of_clients = |sql: &str| sql.replace('?', "'tea'");
     let mut cases = vec![
