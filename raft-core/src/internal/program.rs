@@ -16,6 +16,7 @@ pub use crate::shape::{
     filter_panic_hook, try_made_up,
 };
 pub use crate::typed::node::decode_response;
+pub use crate::typed::panic::variant_name;
 
 /// The types of a typed machine's commands and responses. `None` if they are bytes.
 pub fn types_of(machine: &CommandVersions) -> Option<[TypeReader; 2]> {

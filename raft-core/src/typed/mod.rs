@@ -73,7 +73,7 @@ mod asynchronous;
 mod durable;
 mod host;
 pub(crate) mod node;
-mod panic;
+pub(crate) mod panic;
 mod records;
 mod response;
 mod session;

@@ -40,6 +40,11 @@ pub(super) async fn naming_async_command<C: Serialize + DeserializeOwned, T>(
 #[cold]
 fn variant_of<C: Serialize + DeserializeOwned>(command: &[u8]) -> Option<String> {
     let command: C = codec::decode_large("command", command).ok()?;
+    variant_name(&command)
+}
+
+/// The outermost variant of a command, such as `Command::Split`. `None` if it is not an enum.
+pub fn variant_name(command: &impl Serialize) -> Option<String> {
     command.serialize(VariantFinder).err()?.0
 }
 

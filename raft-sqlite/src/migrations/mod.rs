@@ -97,7 +97,8 @@ use crate::schema::tables;
 /// or `ProposeError::Unprepared`. Such a command does not reach the log, so a retry with its idempotency key can succeed later.
 ///
 /// In a service, `raftctl status` has one line for each reason, up to 8, and names up to 8 groups in each. A group is listed until it is
-/// migrated, restored or deleted. A member that restarts lists it again at its next request.
+/// migrated, restored or deleted. A host that restarts lists it again at its next request. A node with one group runs its migrations at
+/// its start, and is not ready until they succeed.
 #[derive(Clone, Debug, Default)]
 pub struct Migrations {
     /// Ordered by number. All databases of a host share them.

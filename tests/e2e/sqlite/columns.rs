@@ -125,6 +125,9 @@ async fn an_edited_insert_makes_its_member_wait_and_the_way_of_the_guide_keeps_e
         order("note").await;
         let report = async || cluster.get::<Value>(2, route).await.unwrap().to_string();
         until(report, |report| report.contains("waits for an upgrade")).await;
+        if !is_hosted {
+            until(report, |report| report.contains("fails in Next::Order")).await;
+        }
 
         let guided = build::<Next<false>>(is_hosted, 2);
         cluster.deploy(1, &guided).await.unwrap();

@@ -15,7 +15,7 @@ mod causes;
 mod complaints;
 mod probes;
 
-use raft_core::internal::program::not_understood;
+use raft_core::internal::program::{not_understood, variant_name};
 
 use self::causes::Cause;
 use self::complaints::Complaint;
@@ -94,9 +94,16 @@ fn is_of_program<C: Command>(
     Ok(!probes::comes_from_command(entry, word, probe)?)
 }
 
-fn wait<C>(entry: &Entry<C>, complaint: &Complaint<'_>, cause: &Cause, gap: &Gap) -> Error {
+/// SQLite does not reveal the text of the statement, so the command and the error stand for it.
+fn wait<C: Command>(
+    entry: &Entry<C>,
+    complaint: &Complaint<'_>,
+    cause: &Cause,
+    gap: &Gap,
+) -> Error {
+    let command = variant_name(&entry.command).unwrap_or_else(|| "its command".to_owned());
     let text = format!(
-        "entry {}: a statement of this program fails with `{:.300}`, because the database {}. A different release may have applied \
+        "entry {}: a statement of this program fails in {command} with `{:.300}`, because the database {}. A different release may have applied \
          the entry, so start a program whose SQL fits that schema, and never edit the SQL of a released command. Only if the entry has \
          failed on every member, add `.accept_failure({}, {:?})` to the migrations",
         entry.meta.id,
