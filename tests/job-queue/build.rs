@@ -16,10 +16,15 @@ const FILES: [&str; 5] = [
 /// Replaces the first text by the second.
 type Edit<'a> = (&'a str, &'a str);
 
-/// An enum in each place that protobuf has for one, and a field to retire.
-const WITH_KINDS: &[Edit<'_>] = &[(
-    "message Job {",
-    "enum Kind { PLAIN = 0; SLOW = 1; }
+/// An enum in each place that protobuf has for one, and a field to retire. Their generated code meets two more lints.
+const WITH_KINDS: &[Edit<'_>] = &[
+    (
+        "clippy::too_many_lines,",
+        "clippy::too_many_lines, clippy::disallowed_types, clippy::uninlined_format_args,",
+    ),
+    (
+        "message Job {",
+        "enum Kind { PLAIN = 0; SLOW = 1; }
      message Job {
        Kind kind = 3;
        optional Kind fallback = 4;
@@ -27,7 +32,8 @@ const WITH_KINDS: &[Edit<'_>] = &[(
        map<uint32, Kind> kind_by_worker = 6;
        oneof hint { Kind preferred = 7; }
        string worker_pool = 8;",
-)];
+    ),
+];
 
 /// A field, a timestamp, an enum value and a variant without content. No version is declared.
 const ADDITIONS: &[Edit<'_>] = &[

@@ -68,7 +68,7 @@ impl Attempts {
             }
             // Migrations that wait for the upgrade of a different member must not halt the rollout.
             Err(error) if error.is_held_back() => {
-                api.awaits_migrations.store(false, Ordering::Release)
+                api.awaits_migrations.store(false, Ordering::Release);
             }
             Err(error) => self.log(error.to_string()),
         }

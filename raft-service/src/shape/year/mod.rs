@@ -66,6 +66,7 @@ async fn no_year_of_releases_loses_a_value() {
             "rejected",
             "accepted",
             "held",
+            "hidden",
             "moved",
             "restored",
             "old image",

@@ -166,6 +166,10 @@ impl Year {
 
         while let Err(rejection) = self.cluster.start(id, next) {
             self.events.push(("rejected", rejection.clone()));
+            if rejection.contains("skip_serializing") {
+                self.events.push(("hidden", String::new()));
+            }
+
             self.check();
             assert!(!self.is_careful, "a safe edit is rejected");
             assert!(seen.insert(rejection.clone()), "the advice does not work");
