@@ -58,10 +58,9 @@ pub mod health {
     pub use crate::health::host_readiness::Answers;
     pub use crate::health::hosts::HostsReport;
     pub use crate::health::listed::Listed;
-    pub use crate::health::migrations::{
-        Unmigrated, add_edited_migrations, add_migration_failures,
-    };
+    pub use crate::health::migrations::{add_edited_migrations, add_migration_failures};
     pub use crate::health::tasks::{TASK_PANICKED, add_task_panics};
+    pub use crate::health::unmigrated::Unmigrated;
     pub use crate::health::verdict::{
         Fault, SILENT_MILLIS, Verdict, can_lose, has_vote, readiness,
     };

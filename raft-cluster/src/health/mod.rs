@@ -17,6 +17,7 @@ pub(crate) mod migrations;
 mod placement;
 mod restores;
 pub(crate) mod tasks;
+pub(crate) mod unmigrated;
 pub(crate) mod verdict;
 pub(crate) mod zones;
 

@@ -11,7 +11,7 @@ use raft_core::internal::cluster::{Evidence, commits, serves, spare_voters};
 pub use raft_core::internal::cluster::{Fault, SILENT_MILLIS};
 use serde::{Deserialize, Serialize};
 
-use super::migrations::Unmigrated;
+use super::unmigrated::Unmigrated;
 use crate::api::{MemberReport, NodeReport, NodeView};
 use crate::erased::IntoTree as _;
 

@@ -15,13 +15,13 @@ type Hook = Box<dyn Fn(&PanicHookInfo<'_>) + Send + Sync>;
 /// Recognises the filter that was installed last.
 struct Filter {
     address: usize,
-    /// Once the filter is dropped, a different hook may get its address.
-    life: Weak<Hook>,
+    /// The hook within the filter. Once both are dropped, a different hook may get its address.
+    wrapped: Weak<Hook>,
 }
 
 static FILTER: Mutex<Filter> = Mutex::new(Filter {
     address: 0,
-    life: Weak::new(),
+    wrapped: Weak::new(),
 });
 
 thread_local! {
@@ -38,12 +38,12 @@ pub fn filter_panic_hook() {
 
     let mut filter = lock_filter();
     let current = panic::take_hook();
-    if address_of(&current) == filter.address && filter.life.strong_count() > 0 {
+    if address_of(&current) == filter.address && filter.wrapped.strong_count() > 0 {
         return panic::set_hook(current);
     }
 
     let current = Arc::new(current);
-    filter.life = Arc::downgrade(&current);
+    filter.wrapped = Arc::downgrade(&current);
 
     let filtered: Hook = Box::new(move |panic| {
         if !IS_IN_TRIAL.get() {

@@ -136,7 +136,7 @@ impl<T: Serialize + DeserializeOwned + Send + 'static> StateCodec<T> {
     pub fn former_format(mut self, read: fn(&[u8]) -> Result<T, StateMachineError>) -> Self {
         let read = move |stored: &[u8]| -> Decoded { Ok(Box::new(read(stored)?)) };
 
-        // One pointer for the life of the program, which keeps the type of a state `Copy`.
+        // Leaking one pointer keeps the type of a state `Copy`.
         self.state_type.read_former = Some(Box::leak(Box::new(read)));
         self
     }

@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::node::Verification;
 
-use super::advice;
 use crate::cli::bulk::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::online::client::{Miss, Session};
 use crate::cli::online::hosts::each::at_leaders;
 use crate::cli::online::hosts::fleet::Fleet;
 use crate::cli::online::hosts::inventory::{Group, Inventory, Leader};
+use crate::health::MAJORITY_MAY_BE_WRONG;
 
 /// Posts to `route` of each selected group.
 pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Failure> {
@@ -32,7 +32,9 @@ pub(super) async fn verify(session: &Session<'_>, route: &str) -> Result<(), Fai
         .conclude(session.is_for_program())
         .map_err(|failure| {
             if has_mismatch.into_inner() {
-                Failure::new(format!("{failure}\n{}", advice()))
+                Failure::new(format!(
+                    "{failure}\nRepair nothing yet: {MAJORITY_MAY_BE_WRONG}"
+                ))
             } else {
                 failure
             }

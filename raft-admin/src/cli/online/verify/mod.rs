@@ -56,16 +56,11 @@ impl Verify {
             return Ok(());
         }
         Err(Failure::new(if found.has_mismatch() {
-            format!("the states differ: {found}. {}", advice())
+            format!("the states differ: {found}. Repair nothing yet: {MAJORITY_MAY_BE_WRONG}")
         } else {
             format!("the verification is incomplete: {found}")
         }))
     }
-}
-
-/// The next step after a mismatch.
-fn advice() -> String {
-    format!("Repair nothing yet: {MAJORITY_MAY_BE_WRONG}")
 }
 
 /// A node of an earlier release lacks the route, and gives no reason.
