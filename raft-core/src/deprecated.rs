@@ -7,8 +7,7 @@ use crate::node::{Node, NodeEvent, RestoreError};
 use crate::recover::Found;
 use crate::store::StableKey;
 use crate::transport::Inbox;
-use crate::typed::TypedNode;
-use crate::typed::node::RunsAs;
+use crate::typed::{TypedCommands, TypedNode};
 
 #[doc(hidden)]
 #[deprecated(note = "use `FormerIncarnations`")]
@@ -188,13 +187,10 @@ impl Found {
     }
 }
 
-impl<S> TypedNode<S> {
+impl<S: TypedCommands> TypedNode<S> {
     #[doc(hidden)]
     #[deprecated(note = "use `TypedNode::builder`")]
-    pub fn new<A>(node: Node) -> Self
-    where
-        S: RunsAs<A>,
-    {
+    pub fn new(node: Node) -> Self {
         Self::of(node)
     }
 }
@@ -270,13 +266,5 @@ mod tests {
 
     fn _wrap<M: typed::Machine>(node: Node) -> TypedNode<typed::Typed<M>> {
         TypedNode::new(node)
-    }
-
-    async fn _propose_without_adapter<M: typed::Machine>(
-        node: Node,
-        command: M::Command,
-    ) -> Result<M::Response, typed::TypedError> {
-        let node: TypedNode<M> = TypedNode::new(node);
-        Ok(node.propose(&command).await?.1)
     }
 }

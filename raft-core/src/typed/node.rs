@@ -43,14 +43,6 @@ pub trait TypedCommands: StateMachine {
     }
 }
 
-/// Names the machine `A` of a `TypedNode<Self>`, which the compiler infers. That is `Self`, or the adapter of a
-/// [`TypedStateMachine`]: programs of release 0.1.0 leave the adapter out.
-#[diagnostic::on_unimplemented(
-    message = "the trait `TypedCommands` is not implemented for `{Self}`",
-    note = "if `{Self}` is a `TypedStateMachine`, wrap it in `TypedAdapter`: its node is a `TypedNode<TypedAdapter<{Self}>>`"
-)]
-pub trait RunsAs<A> {}
-
 /// A node whose state machine is an `S`. Everything but proposing is [`Node`]'s own.
 ///
 /// It comes from a builder of its own, so that `S` is the machine that the node really has. Another one
@@ -97,10 +89,6 @@ impl<S: TypedCommands> TypedCommands for Sessions<S> {
     }
 }
 
-impl<S: TypedCommands> RunsAs<S> for S {}
-
-impl<M: TypedStateMachine> RunsAs<TypedAdapter<M>> for M {}
-
 impl<S: TypedCommands> TypedNode<S> {
     /// Begins to build a typed node. The arguments are those of [`Node::builder`].
     pub fn builder(
@@ -123,38 +111,27 @@ impl<S: TypedCommands> TypedNode<S> {
         let (transport, machine) = (Arc::from(transport), Box::new(machine));
         NodeBuilder::new(id.into(), stores, transport, machine, Self::of)
     }
-}
 
-impl<S> TypedNode<S> {
     /// Replicates a command, and returns its entry and the machine's response. See
-    /// [`Node::propose`]. The compiler infers `A`, which is the node's machine.
+    /// [`Node::propose`].
     ///
     /// # Errors
     /// [`TypedError`], whose [outcome](TypedError::outcome) says whether the command may have been
     /// applied all the same.
-    pub async fn propose<A: TypedCommands>(
-        &self,
-        command: &A::Command,
-    ) -> Result<(LogId, A::Response), TypedError>
-    where
-        S: RunsAs<A>,
-    {
-        self.propose_with::<A>(command, ProposeOptions::new()).await
+    pub async fn propose(&self, command: &S::Command) -> Result<(LogId, S::Response), TypedError> {
+        self.propose_with(command, ProposeOptions::new()).await
     }
 
     /// As [`TypedNode::propose`], with options. See [`Node::propose_with`].
     ///
     /// # Errors
     /// As [`TypedNode::propose`].
-    pub async fn propose_with<A: TypedCommands>(
+    pub async fn propose_with(
         &self,
-        command: &A::Command,
+        command: &S::Command,
         options: ProposeOptions,
-    ) -> Result<(LogId, A::Response), TypedError>
-    where
-        S: RunsAs<A>,
-    {
-        let proposal = proposal::<A>(command)?;
+    ) -> Result<(LogId, S::Response), TypedError> {
+        let proposal = proposal::<S>(command)?;
         let applied = self.node.propose_with(proposal, options).await?;
         Ok((applied.id, decode_response(&applied.response)?))
     }
