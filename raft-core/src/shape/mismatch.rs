@@ -130,7 +130,7 @@ impl fmt::Display for Mismatch {
             ),
             Edit::Wrapper { is_added: false } => write!(
                 f,
-                "{path} was in `ByName`, and is plain bytes now. Keep the former type, or restore a backup into a new cluster"
+                "{path} was stored with its names, and is plain bytes now. Keep the former type, or restore a backup into a new cluster"
             ),
             Edit::RequiredField => write!(
                 f,
