@@ -117,12 +117,15 @@ async fn an_edited_insert_makes_its_member_wait_and_the_way_of_the_guide_keeps_e
         };
         order("tea").await;
 
+        // A lone node migrates at its start, so the order must be in the log before that.
+        cluster.stop(1).await.unwrap();
+        // A value is not taken for a part of the statement.
+        order("note").await;
+
         cluster
             .deploy(1, &build::<Next<true>>(is_hosted, 2))
             .await
             .unwrap();
-        // A value is not taken for a part of the statement.
-        order("note").await;
         let report = async || cluster.get::<Value>(2, route).await.unwrap().to_string();
         until(report, |report| report.contains("waits for an upgrade")).await;
         if !is_hosted {
