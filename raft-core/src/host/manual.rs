@@ -1,7 +1,7 @@
 //! A [`Node`] without an event loop, so that the simulator runs subscriptions, leader tasks and waits as programs do.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::mpsc;
 
@@ -120,6 +120,7 @@ pub(super) fn shared_of(
         session_meter: None,
         spools_backups: parts.applier.spools(),
         loan: Loan::new(Arc::clone(&parts.snapshots), parts.restore_check.clone()),
+        replays: OnceLock::new(),
         proposals_failed: AtomicU64::new(0),
         gate: ProposalLimit::new(config),
         signals: Signals::new(),

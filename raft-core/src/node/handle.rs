@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{oneshot, watch};
@@ -26,6 +26,7 @@ use super::results::{ReadMode, ReadPoint};
 use super::status::Status;
 use super::watched::Watched;
 use super::workers::loan::Loan;
+use super::workers::shared_replay::Replays;
 use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Leadership, TransferTarget};
@@ -87,6 +88,8 @@ pub(crate) struct Shared {
     /// Whether a backup of a checkpoint leaves the log while it is restored.
     pub(crate) spools_backups: bool,
     pub(crate) loan: Loan,
+    /// Set by the first subscription that needs a session table.
+    pub(crate) replays: OnceLock<Arc<Replays>>,
     /// The number of proposals whose callers were told that the outcome is unknown.
     pub(crate) proposals_failed: AtomicU64,
     /// Limits the proposals that wait for the event loop.

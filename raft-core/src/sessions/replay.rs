@@ -28,12 +28,8 @@ pub(super) fn begin(last: LogIndex, snapshot: &mut dyn Read) -> Result<Box<dyn R
 
 impl Replay for Table {
     fn take(&mut self, entry: &Entry) -> Result<Option<Bytes>, String> {
-        let Payload::Command(command) = entry.payload() else {
+        let Some(command) = request_in(entry) else {
             return Ok(None);
-        };
-        let command = match entry.is_of_first_format() {
-            true => Request::decode_first_format(command.clone()).encode(),
-            false => command.clone(),
         };
         let (id, time) = (entry.id(), entry.time());
         let mut batch = Batch::default();
@@ -44,4 +40,24 @@ impl Replay for Table {
         self.take_changed();
         Ok(batch.commands.pop().map(|applied| applied.command))
     }
+
+    fn command_in(&self, entry: &Entry) -> Option<Bytes> {
+        match Request::decode(&request_in(entry)?).ok()? {
+            Request::Execute { command, .. }
+            | Request::Once { command, .. }
+            | Request::Plain(command) => Some(command),
+            Request::Open(_) | Request::KeepAlive(_) | Request::Close(_) => None,
+        }
+    }
+}
+
+/// The request in an entry, in today's format.
+fn request_in(entry: &Entry) -> Option<Bytes> {
+    let Payload::Command(command) = entry.payload() else {
+        return None;
+    };
+    if entry.is_of_first_format() {
+        return Some(Request::decode_first_format(command.clone()).encode());
+    }
+    Some(command.clone())
 }

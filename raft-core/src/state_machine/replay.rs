@@ -12,6 +12,9 @@ use crate::id::LogIndex;
 pub(crate) trait Replay: fmt::Debug + Send + Sync {
     /// Takes the next entry of the log. Returns the command that the machine has got for it, if any.
     fn take(&mut self, entry: &Entry) -> Result<Option<Bytes>, String>;
+
+    /// The command that the machine has got for an entry which is known to be applied.
+    fn command_in(&self, entry: &Entry) -> Option<Bytes>;
 }
 
 /// Begins a replay after the snapshot with this last index and these bytes. May block.

@@ -15,13 +15,14 @@ use crate::node::requests::request::Request;
 use crate::node::requests::retention::Hold;
 use crate::node::workers::log_reader::LogRead;
 use crate::node::workers::replay_start::{ReplayStart, Started};
+use crate::node::workers::shared_replay::{Decision, SharedReplay};
 use crate::restoration::Restoration;
-use crate::state_machine::{BeginReplay, Committed, Replay};
+use crate::state_machine::{BeginReplay, Committed};
 
 /// The commands that the state machine has applied, in log order. See [`Node::subscribe`].
 ///
 /// It contains a handle to its node.
-#[doc(alias("CDC", "change_data_capture", "outbox", "changefeed"))]
+#[doc(alias("CDC", "change_data_capture", "changefeed"))]
 pub struct Subscription {
     /// The first entry that was neither returned nor skipped.
     next: LogIndex,
@@ -56,7 +57,7 @@ enum Sessions {
     Unused,
     /// The table must be loaded, from a snapshot that ends at this index or later.
     Needed(BeginReplay, LogIndex),
-    Replayed(BeginReplay, Box<dyn Replay>),
+    Replayed(BeginReplay, Arc<SharedReplay>),
 }
 
 impl Node {
@@ -75,9 +76,11 @@ impl Node {
     /// right after a restart, before the next snapshot purges the log.
     ///
     /// A subscriber never delays writes, and only its own node keeps anything for it. With sessions, that node also keeps the last
-    /// snapshot before the unread entries and all later ones, so allow for several snapshots in `held_bytes_max`. Each subscription has
-    /// its own copy of the session table in memory. It first reads the table of that snapshot, or the whole snapshot if it has no table,
-    /// and then the log up to `from`.
+    /// snapshot before the unread entries and all later ones, so allow for several snapshots in `held_bytes_max`. The subscriptions of a
+    /// node share one copy of the session table in memory. One that begins before all others has its own until it has caught up. Loading a
+    /// copy reads the table of that snapshot, or the whole snapshot if it has no table. Each subscription then reads the log up to `from`.
+    ///
+    /// A node that is removed or cut off gets no further commands, and its subscriptions wait. Watch [`Node::last_contact`] to notice that.
     pub fn subscribe(&self, from: LogIndex, held_bytes_max: u64) -> Subscription {
         let next = from.max(LogIndex::FIRST);
         let check = self.shared.loan.restore_check();
@@ -178,7 +181,15 @@ impl Cursor {
 
         let command = match (&mut self.sessions, entry.payload()) {
             (Sessions::Replayed(_, replay), _) => {
-                replay.take(entry).map_err(SubscriptionError::Unreadable)?
+                match replay.take(entry).map_err(SubscriptionError::Unreadable)? {
+                    Decision::Applied(command) => Some(command),
+                    Decision::Skipped => None,
+                    Decision::Forgotten => {
+                        self.move_to(entry.index().previous());
+                        self.sessions.reload(LogIndex::ZERO);
+                        None
+                    }
+                }
             }
             (Sessions::Unused, Payload::Command(command)) => Some(command.clone()),
             (Sessions::Unused | Sessions::Needed(..), _) => None,
@@ -194,7 +205,10 @@ impl Cursor {
         let read = self.reading.ask(&self.node, request).await?;
         self.check_hold(next)?;
         match (read, &self.sessions) {
-            (Ok(entries), _) => self.entries = entries.into(),
+            (Ok(entries), _) => {
+                self.entries = entries.into();
+                self.join_replay_ahead();
+            }
             (Err(purged), Sessions::Unused) => {
                 // A leader proposes an end only after all chunks, so the restore has almost certainly taken effect.
                 if let Some(at) = self.doubtful_end.filter(|end| end.index == next) {
@@ -208,6 +222,16 @@ impl Cursor {
         Ok(())
     }
 
+    /// Lets go of a copy of the session table if a different one has reached the same place.
+    fn join_replay_ahead(&mut self) {
+        if let Sessions::Replayed(_, replay) = &mut self.sessions
+            && let Some(replays) = self.node.shared.replays.get()
+            && let Some(ahead) = replays.covering(self.taken)
+        {
+            *replay = ahead;
+        }
+    }
+
     /// Moves the cursor to the newest snapshot before `next`.
     async fn load_sessions(
         &mut self,
@@ -215,10 +239,12 @@ impl Cursor {
         at_least: LogIndex,
         next: LogIndex,
     ) -> Result<(), SubscriptionError> {
+        let replays = Arc::clone(self.node.shared.replays.get_or_init(Arc::default));
         let request = |reply| {
             Request::StartReplay(ReplayStart {
                 within: at_least..next,
                 begin,
+                replays,
                 reply,
             })
         };

@@ -11,6 +11,7 @@ pub(crate) mod log_writer;
 mod outdated;
 mod replacing;
 pub(crate) mod replay_start;
+pub(crate) mod shared_replay;
 pub(crate) mod snapshot_worker;
 mod spooling;
 pub(crate) mod trial;

@@ -3,16 +3,18 @@
 
 use std::io::{self, Read};
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::oneshot;
 
+use super::shared_replay::{Replays, SharedReplay};
 use crate::checkpoint::store::NodeSnapshots;
 use crate::consensus::Gathering;
 use crate::id::LogIndex;
 use crate::node::error::SubscriptionError;
 use crate::snapshot::SnapshotMeta;
-use crate::state_machine::{BeginReplay, Replay};
+use crate::state_machine::BeginReplay;
 use crate::store::{SnapshotStore, StoreError};
 
 /// The request of a subscription.
@@ -21,11 +23,12 @@ pub(crate) struct ReplayStart {
     /// The snapshot must end at one of these indexes.
     pub(crate) within: Range<LogIndex>,
     pub(crate) begin: BeginReplay,
+    pub(crate) replays: Arc<Replays>,
     pub(crate) reply: oneshot::Sender<Started>,
 }
 
 /// The index after which the replay continues, the restore that is open there, and the replay.
-pub(crate) type Started = Result<(LogIndex, Gathering, Box<dyn Replay>), SubscriptionError>;
+pub(crate) type Started = Result<(LogIndex, Gathering, Arc<SharedReplay>), SubscriptionError>;
 
 impl ReplayStart {
     /// Answers the request, unless the node stops. Blocks.
@@ -68,8 +71,12 @@ impl ReplayStart {
             }
         };
 
-        let replay = (self.begin)(after, &mut UntilStop { data, stopping });
-        Ok((after, gathering, replay.map_err(unreadable)?))
+        // A replica's requests come here one after the other, so subscribers that arrive together load one table.
+        if let Some(replay) = self.replays.covering(after) {
+            return Ok((after, gathering, replay));
+        }
+        let table = (self.begin)(after, &mut UntilStop { data, stopping }).map_err(unreadable)?;
+        Ok((after, gathering, self.replays.add(after, table)))
     }
 }
 

@@ -1,15 +1,21 @@
 //! Subscriptions to the applied commands.
 
 use std::io::Cursor;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use raft_core::config::Config;
 use raft_core::id::LogIndex;
 use raft_core::internal::sim::{Call, Request, Sequence};
 use raft_core::node::{Node, StopReason, Subscription, SubscriptionError};
 use raft_core::sessions::{SessionId, SessionLimits, Sessions, plain};
-use raft_test_support::{Book, Cluster, cluster_test, found_if_new, in_memory, snapshot_of, soon};
+use raft_test_support::{
+    Book, Cluster, cluster_test, count_down, found_if_new, in_memory, on_snapshot_open,
+    snapshot_of, soon,
+};
 use tokio::time::{sleep, timeout};
 
 const MUCH: u64 = 1 << 30;
@@ -156,6 +162,46 @@ async fn retries_and_rejected_commands_are_left_out_from_every_index_also_after_
                 assert_eq!((next.id.index, next.command), (index, line.into()));
             }
         }
+    }
+}
+
+#[cluster_test(start_paused = true)]
+async fn subscribers_that_arrive_together_load_one_session_table_and_each_skips_the_retries() {
+    let readable = Arc::new(AtomicUsize::new(usize::MAX));
+    let left = Arc::clone(&readable);
+    let hook = move |stores| {
+        let left = Arc::clone(&left);
+        on_snapshot_open(stores, move |snapshots, id| {
+            let (meta, data) = snapshots.open(id)?;
+            if count_down(&left) {
+                return Ok((meta, data));
+            }
+            Ok((meta, Box::new(Cursor::new(Bytes::new()))))
+        })
+    };
+    let mut cluster = Cluster::unstarted(1);
+    cluster
+        .start_by(1, |it, book| {
+            it.builder(1, Sessions::new(book)).stores(hook)
+        })
+        .await;
+    let node = cluster.node(1).clone();
+    found_if_new(&node).await;
+    soon(node.while_leader(|_| async {})).await.unwrap();
+
+    let session = open(&node).await;
+    execute(&node, session, 1, "before the snapshot").await;
+    snapshot_of(&node).await;
+    let from = execute(&node, session, 1, "retry").await;
+    execute(&node, session, 2, "a").await;
+    execute(&node, session, 2, "retry").await;
+    execute(&node, session, 3, "b").await;
+
+    // A second table would be empty, and so reject every command of the session.
+    readable.store(1, Ordering::SeqCst);
+    let mut all = Vec::from_iter((0..20).map(|_| node.subscribe(from, MUCH)));
+    for seen in join_all(all.iter_mut().map(|it| lines(it, 2))).await {
+        assert_eq!(seen, ["a", "b"]);
     }
 }
 
