@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream::{BoxStream, try_unfold};
 use raft_core::Async;
+use raft_core::node::SubscriptionError;
 use raft_service::{Group, IdempotencyKey, LogIndex, Machine, Problem};
 use tokio::sync::RwLock;
 use tonic::{Request, Response, Result, Status};
@@ -42,10 +43,7 @@ impl Queue for Api {
         let subscription = self.0.subscribe(from, HELD_BYTES_MAX).await?;
 
         let events = try_unfold(subscription, async |mut subscription| {
-            let (at, command) = subscription
-                .next()
-                .await
-                .map_err(|error| Status::aborted(error.to_string()))?;
+            let (at, command) = subscription.next().await.map_err(status_of)?;
             let event = Event {
                 index: at.id.index.get(),
                 command: Some(command.into_inner()),
@@ -65,6 +63,16 @@ impl Api {
             Some(task) => Ok(Response::new(task.into_inner())),
             None => Err(Status::not_found("there is no such task")),
         }
+    }
+}
+
+/// After `UNAVAILABLE`, a watcher continues at a different node.
+fn status_of(error: SubscriptionError) -> Status {
+    match error {
+        SubscriptionError::OutOfTouch | SubscriptionError::Stopped(_) => {
+            Status::unavailable(error.to_string())
+        }
+        other => Status::aborted(other.to_string()),
     }
 }
 

@@ -117,7 +117,8 @@ pub enum ProposeError {
         /// The target of the transfer.
         to: NodeId,
     },
-    /// Too many proposals are waiting, or the leader loads a backup to which its log jumps. Propose the command again later.
+    /// Too many proposals are waiting, or the leader loads a backup to which its log jumps. Also if the deadline has passed while
+    /// the command [waited for its turn](crate::Node::propose#overload). Propose the command again later.
     #[error("the node is overloaded: too many proposals are waiting; retry with backoff")]
     #[doc(alias = "backpressure")]
     Overloaded,
@@ -394,6 +395,14 @@ pub enum SubscriptionError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] StopReason),
+    /// The node has had no leader for much longer than an election takes, or it waits for an upgrade. It may be removed or cut off,
+    /// so the group may have commands that it does not get. Only the subscriptions of `raft-service` report this.
+    ///
+    /// Unlike the other errors, it does not end the subscription.
+    #[error(
+        "this node gets no commands, because it hears no leader or waits for an upgrade: subscribe on a different member"
+    )]
+    OutOfTouch,
 }
 
 /// The reason why a membership change is not known to be complete.

@@ -3,6 +3,7 @@
 //! Only `one`, `many`, `state` and `subscription` know the types of the application. The rest works on bytes, so that it is
 //! compiled once.
 
+mod contact;
 mod engine;
 mod key;
 mod leader;

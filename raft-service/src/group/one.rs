@@ -16,6 +16,7 @@ use raft_core::typed::{
     TypedStateMachine,
 };
 
+use super::contact::Contact;
 use super::engine::Engine;
 use super::key::IdempotencyKey;
 use super::leader::{LeaderTask, Work};
@@ -46,7 +47,7 @@ use crate::submission::{Submission, of_both};
 /// | 410 | An earlier call with this idempotency key was applied, and its response was too large to be kept. |
 /// | 413 | The command is too large. |
 /// | 422 | The idempotency key belongs to a different request, which was applied. |
-/// | 503 | No quorum answered in time, the replica has moved away, or the group is being restored. The client may repeat the request with the same key at any node. |
+/// | 503 | No quorum answered in time, the group is overloaded, the replica has moved away, or the group is being restored. The client may repeat the request with the same key at any node. |
 pub struct Group<S> {
     target: Target,
     state: PhantomData<fn() -> S>,
@@ -347,7 +348,8 @@ impl<S: TypedState> Group<S> {
     /// ```
     ///
     /// A subscription never skips a command. It ends with a [`SubscriptionError`](raft_core::node::SubscriptionError), which says how to
-    /// continue.
+    /// continue. A node that is removed or cut off [reports that](Subscription::next) too. The node keeps nothing for a subscriber that is
+    /// away, so keep messages that must be delivered in the state, and send them in a [leader task](Group::while_leader).
     ///
     /// # Errors
     /// As [`Group::node`].
@@ -366,6 +368,7 @@ impl<S: TypedState> Group<S> {
 
         Ok(Subscription::new(
             node.subscribe(from, held_bytes_max),
+            Contact::new(node, self.target.timeout),
             lost_fields,
         ))
     }

@@ -8,12 +8,14 @@ use raft_core::node::{self, SubscriptionError};
 use raft_core::{EntryMeta, codec};
 use serde::de::DeserializeOwned;
 
+use super::contact::Contact;
 use crate::by_name::LostFields;
 
 /// The commands that a group has applied, in log order and without retries. See
 /// [`Group::subscribe`](crate::Group::subscribe).
 pub struct Subscription<C> {
     encoded: node::Subscription,
+    contact: Contact,
     lost_fields: LostFields,
     /// The command that cannot be decoded, which must not be skipped.
     failed: Option<(LogIndex, SubscriptionError)>,
@@ -21,9 +23,14 @@ pub struct Subscription<C> {
 }
 
 impl<C: DeserializeOwned> Subscription<C> {
-    pub(super) fn new(encoded: node::Subscription, lost_fields: LostFields) -> Self {
+    pub(super) fn new(
+        encoded: node::Subscription,
+        contact: Contact,
+        lost_fields: LostFields,
+    ) -> Self {
         Self {
             encoded,
+            contact,
             lost_fields,
             failed: None,
             commands: PhantomData,
@@ -33,12 +40,18 @@ impl<C: DeserializeOwned> Subscription<C> {
     /// Waits for the next command, and returns it with its entry. If the future is dropped, no command is lost.
     ///
     /// # Errors
-    /// [`SubscriptionError`]. It is final: every later call returns it again.
+    /// [`SubscriptionError::OutOfTouch`] if the node has heard no leader for the handle's [timeout](crate::Group::with_timeout), and for
+    /// at least 10 s and ten election timeouts. Continue at a different member, or call this again to go on waiting. Any other
+    /// [`SubscriptionError`] is final: every later call returns it again.
     pub async fn next(&mut self) -> Result<(EntryMeta, C), SubscriptionError> {
         if let Some((_, error)) = &self.failed {
             return Err(error.clone());
         }
-        let committed = self.encoded.next().await?;
+        let committed = tokio::select! {
+            biased;
+            committed = self.encoded.next() => committed?,
+            () = self.contact.lost() => return Err(SubscriptionError::OutOfTouch),
+        };
         let entry = EntryMeta {
             id: committed.id,
             time: committed.time,
