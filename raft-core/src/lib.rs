@@ -132,6 +132,7 @@ mod node_map;
 mod queue;
 mod remedy;
 mod shape;
+mod waiting_line;
 
 pub use change::MembershipChange;
 pub use config::{Config, ConfigError};

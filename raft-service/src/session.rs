@@ -1,5 +1,6 @@
 //! A session that is open when it is needed.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use raft_core::sessions::{
     NamedLimits, Proposer, SessionClient, SessionError, SessionLimits, execute_named_with,
 };
 use raft_core::time::ClusterTime;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::request::Name;
@@ -22,6 +24,15 @@ pub struct LazySession<P> {
     slot: Mutex<Slot<P>>,
     /// Held while the session is being opened. Commands in an open session do not queue for it.
     opening: tokio::sync::Mutex<()>,
+    /// Wakes the callers that wait for the opening.
+    opened: Notify,
+}
+
+/// The right to open the session. If its holder gives up, the newest caller goes on, because that has the most time left. In an
+/// overload, the oldest ones would each give up before the answer comes.
+struct Opening<'a> {
+    lock: Option<tokio::sync::MutexGuard<'a, ()>>,
+    opened: &'a Notify,
 }
 
 #[derive(Debug)]
@@ -60,6 +71,7 @@ impl<P: Proposer + Clone> LazySession<P> {
             limits,
             slot: Mutex::new(slot),
             opening: tokio::sync::Mutex::default(),
+            opened: Notify::new(),
         }
     }
 
@@ -186,7 +198,7 @@ impl<P: Proposer + Clone> LazySession<P> {
 
     /// Ends the session, if it is open and no command is in progress. Otherwise it expires some time later.
     pub async fn close(&self, within: Duration) {
-        let opening = self.opening.lock().await;
+        let opening = self.opening_with(self.opening.lock().await);
         let session = self.slot().session.take();
         drop(opening);
         if let Some(session) = session.and_then(Arc::into_inner) {
@@ -206,13 +218,32 @@ impl<P: Proposer + Clone> LazySession<P> {
 
     /// Concurrent callers open the session only once.
     async fn open_once(&self, deadline: Instant) -> Result<Arc<SessionClient<P>>, SessionError> {
-        let _opening = self.opening.lock().await;
-        if let Some(session) = self.slot().session.clone() {
-            return Ok(session);
-        }
+        let _opening = loop {
+            let mut opened = pin!(self.opened.notified());
+            opened.as_mut().enable();
+
+            let opening = self.opening.try_lock().map(|lock| self.opening_with(lock));
+            if let Some(session) = self.slot().session.clone() {
+                return Ok(session);
+            }
+            match opening {
+                Ok(opening) => break opening,
+                Err(_) => opened.await,
+            }
+        };
+
         let within = deadline.saturating_duration_since(Instant::now());
         let opened = SessionClient::open(self.proposer.clone(), self.limits, within).await?;
-        Ok(Arc::clone(self.slot().session.insert(Arc::new(opened))))
+        let session = Arc::clone(self.slot().session.insert(Arc::new(opened)));
+        self.opened.notify_waiters();
+        Ok(session)
+    }
+
+    fn opening_with<'a>(&'a self, lock: tokio::sync::MutexGuard<'a, ()>) -> Opening<'a> {
+        Opening {
+            lock: Some(lock),
+            opened: &self.opened,
+        }
     }
 
     fn forget(&self, expired: &Arc<SessionClient<P>>) {
@@ -221,6 +252,13 @@ impl<P: Proposer + Clone> LazySession<P> {
 
     fn slot(&self) -> MutexGuard<'_, Slot<P>> {
         self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Opening<'_> {
+    fn drop(&mut self) {
+        self.lock = None;
+        self.opened.notify_last();
     }
 }
 

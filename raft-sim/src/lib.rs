@@ -217,7 +217,16 @@ pub fn run_light(seed: u64) -> Result<Report, Box<Violation>> {
     Run::simulate(|| Run::new(Plan::light(seed), Hosting::plain(Layout::Lone)))
 }
 
+/// One seed in 397 has a burst of load instead of faults.
+fn has_bursts(seed: u64) -> bool {
+    seed % 397 == 396
+}
+
 fn run_of_seed(seed: u64) -> Run {
+    if has_bursts(seed) {
+        return Run::with_bursts(seed, Layout::Lone);
+    }
+
     let plan = Plan::from_seed(seed);
     let hosting = Hosting::lone(&plan);
     with_own_machines(Run::new(plan, hosting))
@@ -225,6 +234,7 @@ fn run_of_seed(seed: u64) -> Run {
 
 fn run_of_host_seed(seed: u64) -> Run {
     let run = match seed {
+        _ if has_bursts(seed) => Run::with_bursts(seed, Layout::Hosted),
         _ if seed % 4 == 1 => Run::with_mistakes(seed),
         _ if seed % 40 == 10 => Run::with_overload(seed),
         _ => with_own_machines(Run::new(Plan::for_hosts(seed), Hosting::from_seed(seed))),

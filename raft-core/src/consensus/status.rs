@@ -130,6 +130,11 @@ impl Raft {
         self.role.as_leader().map_or(0, |it| it.unapplied_bytes)
     }
 
+    /// The limit of [`Self::unapplied_bytes`].
+    pub(crate) fn unapplied_bytes_max(&self) -> usize {
+        self.state.unapplied_bytes_max()
+    }
+
     /// On a leader: a running member that has reported a full disk.
     pub(crate) fn full_member(&self) -> Option<NodeId> {
         let leader = self.role.as_leader()?;

@@ -9,6 +9,7 @@ use crate::consensus::RaftStatus;
 use crate::hard_state::Identity;
 use crate::id::NodeId;
 use crate::state_machine::meter::SessionUsage;
+use crate::time::Timestamp;
 
 /// One consistent view of a node, taken between two steps.
 #[derive(Clone, Debug)]
@@ -23,8 +24,10 @@ pub struct Status {
     pub counters: Counters,
     /// How long the parts of the node's work have taken since it started.
     pub latencies: Latencies,
-    /// Proposals in the log that wait to be applied.
+    /// Proposals of this node that wait to be applied, in the log or [before it](super::Node::propose#overload).
     pub proposals_waiting: usize,
+    /// The arrival of the oldest proposal that waits before the log.
+    pub(crate) held_since: Option<Timestamp>,
     /// The free space on the disk of the node, in bytes, if it is known. Measured once in a second.
     pub disk_free: Option<u64>,
     /// The time from the last entry of the newest snapshot to [`RaftStatus::time`]. `None` if there is no snapshot.
@@ -116,7 +119,7 @@ pub struct Counters {
     pub entries_applied: u64,
     /// Proposals that were appended to the log.
     pub proposals_accepted: u64,
-    /// Proposals that were rejected.
+    /// Proposals that were rejected, or dropped because their callers gave up while they waited before the log.
     pub proposals_refused: u64,
     /// Proposals that were forwarded to the leader.
     pub proposals_forwarded: u64,

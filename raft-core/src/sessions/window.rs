@@ -1,18 +1,21 @@
-//! The concurrent commands of a client. Callers beyond the window are admitted in the order of their arrival.
+//! The concurrent commands of a client. Callers beyond the window wait in a [line](crate::waiting_line).
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::Sequence;
+use crate::time::Timestamp;
+use crate::waiting_line::{Place, WaitingLine};
 
 /// The client's side of the window.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// A permit for each free place. A freed one goes straight to the caller that has waited longest.
-    free: Semaphore,
     taken: Mutex<Taken>,
+    /// The start of the line's clock.
+    start: Instant,
 }
 
 /// The places from the oldest command that is not settled to the newest.
@@ -21,6 +24,9 @@ struct Taken {
     /// The sequence of the first place.
     floor: u64,
     is_settled: VecDeque<bool>,
+    places_max: usize,
+    /// It is empty unless all places are taken. Each caller is sent its sequence.
+    waiting: WaitingLine<oneshot::Sender<u64>>,
 }
 
 /// A command in the window. When this is dropped, the command is settled: the client will not repeat it.
@@ -30,39 +36,81 @@ pub(super) struct Ticket<'a> {
     sequence: u64,
 }
 
+/// A caller in the line, which gives up when this is dropped.
+struct Waiter<'a> {
+    window: &'a Window,
+    place: Place,
+    turn: oneshot::Receiver<u64>,
+}
+
 impl Window {
     /// An empty window with this many places.
     pub(super) fn new(places: u32) -> Self {
         Self {
-            free: Semaphore::new(places as usize),
             taken: Mutex::new(Taken {
                 floor: 1,
                 is_settled: VecDeque::new(),
+                places_max: places as usize,
+                waiting: WaitingLine::default(),
             }),
+            start: Instant::now(),
         }
     }
 
     /// Takes a place, unless the caller would have to wait.
     pub(super) fn try_enter(&self) -> Option<Ticket<'_>> {
-        Some(self.ticket(self.free.try_acquire().ok()?))
+        let sequence = self.taken().take()?;
+        Some(self.ticket(sequence))
     }
 
     /// Waits for a place.
     pub(super) async fn enter(&self) -> Ticket<'_> {
-        let permit = self.free.acquire().await;
-        self.ticket(permit.expect("the semaphore is never closed"))
+        let mut waiter = {
+            let mut taken = self.taken();
+            if let Some(sequence) = taken.take() {
+                return self.ticket(sequence);
+            }
+
+            let (tell, turn) = oneshot::channel();
+            let place = taken.waiting.join(tokio::task::try_id(), tell, self.now());
+            Waiter {
+                window: self,
+                place,
+                turn,
+            }
+        };
+
+        let sequence = (&mut waiter.turn).await;
+        self.ticket(sequence.expect("a caller leaves the line only with a sequence"))
     }
 
-    fn ticket(&self, permit: SemaphorePermit<'_>) -> Ticket<'_> {
-        // The place is free again only when all earlier commands are settled too.
-        permit.forget();
+    /// Passes the places that become free straight to waiting callers.
+    fn settle(&self, sequence: u64) {
         let mut taken = self.taken();
-        let sequence = taken.floor + taken.is_settled.len() as u64;
-        taken.is_settled.push_back(false);
+        taken.settle(sequence);
+        if taken.waiting.is_empty() {
+            return;
+        }
+
+        let now = self.now();
+        while let Some((place, _)) = taken.waiting.next(now)
+            && let Some(sequence) = taken.take()
+            && let Some(tell) = taken.waiting.serve(place)
+        {
+            // It cannot fail, because a waiter leaves the line before it drops its receiver.
+            let _ = tell.send(sequence);
+        }
+    }
+
+    fn ticket(&self, sequence: u64) -> Ticket<'_> {
         Ticket {
             window: self,
             sequence,
         }
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::ZERO + self.start.elapsed()
     }
 
     fn taken(&self) -> MutexGuard<'_, Taken> {
@@ -71,18 +119,27 @@ impl Window {
 }
 
 impl Taken {
-    /// Returns the number of places that have become free.
-    fn settle(&mut self, sequence: u64) -> usize {
+    /// The sequence of a new place, if one is free.
+    fn take(&mut self) -> Option<u64> {
+        if self.is_settled.len() >= self.places_max {
+            return None;
+        }
+
+        let sequence = self.floor + self.is_settled.len() as u64;
+        self.is_settled.push_back(false);
+        Some(sequence)
+    }
+
+    /// The place is free again only when all earlier commands are settled too.
+    fn settle(&mut self, sequence: u64) {
         let position = usize::try_from(sequence - self.floor).ok();
         let place = position.and_then(|position| self.is_settled.get_mut(position));
         *place.expect("a ticket keeps its place") = true;
-        let mut freed = 0;
+
         while self.is_settled.front() == Some(&true) {
             self.is_settled.pop_front();
             self.floor += 1;
-            freed += 1;
         }
-        freed
     }
 }
 
@@ -99,8 +156,21 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        let freed = self.window.taken().settle(self.sequence);
-        self.window.free.add_permits(freed);
+        self.window.settle(self.sequence);
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        if self.turn.is_terminated() {
+            return;
+        }
+
+        let now = self.window.now();
+        self.window.taken().waiting.give_up(self.place, now);
+        if let Ok(sequence) = self.turn.try_recv() {
+            self.window.settle(sequence);
+        }
     }
 }
 
@@ -153,6 +223,25 @@ mod tests {
         assert!(waits(&mut second));
         drop(first);
         drop(second);
-        assert_eq!(window.try_enter().unwrap().sequence(), Sequence(2));
+        assert_eq!(window.try_enter().unwrap().sequence(), Sequence(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_caller_has_given_up_a_free_place_goes_to_one_with_time_left() {
+        let window = Window::new(1);
+        let first = window.enter().await;
+        let mut quitter = Box::pin(window.enter());
+        let mut old = Box::pin(window.enter());
+        assert!(waits(&mut quitter) && waits(&mut old));
+
+        tokio::time::advance(std::time::Duration::from_secs(2)).await;
+        drop(quitter);
+        let mut fresh = Box::pin(window.enter());
+        assert!(waits(&mut fresh));
+
+        drop(first);
+        assert!(waits(&mut old));
+        assert_eq!(fresh.await.sequence(), Sequence(2));
+        assert_eq!(old.await.sequence(), Sequence(3));
     }
 }

@@ -72,6 +72,11 @@ impl<Caller: Copy, Answer> Lines<Caller, Answer> {
         reply
     }
 
+    /// The number of callers that wait.
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     /// Returns the callers that were answered, with their answers. The answer is `None` if there will be
     /// none.
     pub(crate) fn heard(&mut self) -> Vec<(Caller, Option<Answer>)> {
@@ -103,6 +108,13 @@ impl Calls {
                 proposer.client = None;
             }
         }
+    }
+
+    /// The callers of the proposals through this number leave, so that the node need not answer them. Returns their numbers.
+    pub(crate) fn leave_through(&mut self, last: u64) -> Vec<u64> {
+        let has_left = |(proposer, _): &mut (Proposer, _)| proposer.call <= last;
+        let left = self.proposals.0.extract_if(.., has_left);
+        left.map(|(proposer, _)| proposer.call).collect()
     }
 
     pub(crate) fn are_any_open(&self) -> bool {

@@ -1,6 +1,7 @@
 //! The phases of a simulated run: faults, recovery, stable operation, an idle group, and then a fault that lasts
 //! or a second round of faults. Each phase after the first checks a liveness property.
 
+mod bursts;
 mod divergence;
 mod idle;
 mod lasting;
@@ -37,7 +38,7 @@ use crate::check::{Broken, CheckResult, Checks, broken, panic_text};
 use crate::faults::{of_plan, only_random};
 use crate::operator::Operator;
 use crate::plan::Plan;
-use crate::plan::hosting::Hosting;
+use crate::plan::hosting::{Hosting, Layout};
 use crate::programs::Programs;
 use crate::report::trace::Story;
 use crate::report::{Report, Violation};
@@ -71,6 +72,12 @@ impl Run {
     pub(crate) fn with_overload(seed: u64) -> Self {
         let (plan, hosting) = overload::plan(seed);
         Self::of(Cluster::new(plan, hosting, Vec::new()), overload::run)
+    }
+
+    /// Slow state machines that get more commands than they can apply.
+    pub(crate) fn with_bursts(seed: u64, layout: Layout) -> Self {
+        let (plan, hosting) = bursts::plan(seed, layout);
+        Self::of(Cluster::new(plan, hosting, Vec::new()), bursts::run)
     }
 
     fn of(cluster: Cluster, phases: fn(&mut Cluster) -> CheckResult) -> Self {

@@ -100,14 +100,15 @@ fn check_sums(cluster: &Cluster, id: NodeId) -> CheckResult {
     }
 
     let replicas = cluster.group_ids().filter_map(|group| host.replica(group));
-    let replicas: Vec<_> = replicas.map(|(_, it, _)| it.raft().status()).collect();
+    let replicas: Vec<_> = replicas.map(|(_, replica, _)| replica).collect();
+    let unapplied = replicas.iter().map(|it| it.unapplied_bytes()).sum();
+    let replicas: Vec<_> = replicas.iter().map(|it| it.raft().status()).collect();
     let led_by = |leader| (replicas.iter().filter(|it| it.leadership.leader == leader)).count();
     let slots = cluster
         .group_ids()
         .filter_map(|it| host.summary(it))
         .count();
     let cached = replicas.iter().map(|it| it.cached_bytes).sum();
-    let unapplied = replicas.iter().map(|it| it.unapplied_bytes).sum();
 
     let listed = |leader| {
         let mut query = GroupQuery::default();

@@ -24,6 +24,8 @@ pub(crate) struct Clients {
     values: u64,
     /// The number of writes that leaders were asked for, without those that require a later term.
     pub(crate) asked: u64,
+    /// The number of writes whose callers have got their response.
+    pub(crate) answered: u64,
     /// The greatest index that any client was told, with the time of each change.
     told: Vec<(Timestamp, LogIndex)>,
     /// The greatest index that each client was told.
@@ -140,6 +142,7 @@ impl Clients {
             values: 0,
 
             asked: 0,
+            answered: 0,
             told: Vec::new(),
             seen: BTreeMap::new(),
             waiting: BTreeMap::new(),

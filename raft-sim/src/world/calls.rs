@@ -157,6 +157,7 @@ impl Cluster {
         let value = value.filter(|_| self.group.rigor > Rigor::Forked);
         let error = match answer {
             Ok(Applied { id, response }) => {
+                self.group.clients.answered += 1;
                 if let Some(value) = value {
                     self.group.checks.answered(value, id, &response)?;
                 }

@@ -149,7 +149,7 @@ fn of_waiting(status: &Status, report: &NodeReport) -> Vec<Metric> {
         ),
         gauge(
             "raft_proposals_waiting",
-            "Proposals in the log that wait to be applied.",
+            "Proposals of this node that wait to be applied, in the log or before it.",
             number(status.proposals_waiting as u64),
         ),
         gauge(

@@ -23,6 +23,15 @@ use crate::restoration::Restoration;
 /// value, so a leader that does not know the report ignores it.
 pub(crate) const DISK_IS_FULL: LogIndex = LogIndex::new(u64::MAX);
 
+impl NodeState {
+    /// The limit of the commands that are not applied yet: that of the group, or its share of its host's.
+    pub(crate) fn unapplied_bytes_max(&self) -> usize {
+        let own = self.config.unapplied_bytes_max;
+        let share = self.hosting.as_ref().and_then(|it| it.unapplied_bytes_max);
+        share.map_or(own, |share| share.min(own))
+    }
+}
+
 impl Leader {
     /// Records whether `node` has reported a full disk.
     pub(crate) fn note_room(&mut self, node: NodeId, is_full: bool) {
@@ -122,10 +131,7 @@ impl Leader {
 
         // If nothing else waits, a proposal of any permitted size is accepted (rule 5).
         let waiting = self.unapplied_bytes + before;
-        let share = state.hosting.as_ref().and_then(|it| it.unapplied_bytes_max);
-        let is_over = |bytes_max| waiting + bytes > bytes_max;
-        let is_full = waiting > 0
-            && (is_over(state.config.unapplied_bytes_max) || share.is_some_and(is_over));
+        let is_full = waiting > 0 && waiting + bytes > state.unapplied_bytes_max();
 
         // A command after a jump would be void.
         (is_full || state.jump.is_some()).then_some(Refusal::Overloaded)

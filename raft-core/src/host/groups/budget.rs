@@ -25,7 +25,7 @@ impl<D: Driver> Groups<D> {
 
     /// Counts the proposals at once, because the next replica's share depends on them.
     pub(super) fn count_unapplied(&mut self, hosted: &mut Hosted<D::Workers>) {
-        let bytes = hosted.replica.raft().unapplied_bytes();
+        let bytes = hosted.replica.unapplied_bytes();
         let former = std::mem::replace(&mut hosted.counted.unapplied_bytes, bytes);
         self.sums.unapplied.change(former, bytes);
     }
@@ -45,7 +45,7 @@ impl<D: Driver> Groups<D> {
         let own = &hosted.replica.counters;
         let counted = Counted {
             leader: leadership.leader,
-            unapplied_bytes: raft.unapplied_bytes(),
+            unapplied_bytes: hosted.replica.unapplied_bytes(),
             cached_bytes: raft.cached_bytes(),
             log_bytes: raft.log_bytes(),
             is_writing: raft.is_writing(),

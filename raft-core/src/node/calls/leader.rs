@@ -5,6 +5,10 @@ use crate::id::{LogIndex, Term};
 use crate::node::error::{ReadError, StopReason};
 use crate::node::handle::Node;
 use crate::node::results::ReadMode;
+use crate::node::status::Status;
+
+/// A barrier waits for held proposals for this many election timeouts, as a read does for the state machine.
+const BARRIER_TIMEOUTS: u32 = 20;
 
 impl Node {
     /// Runs a task only while this node leads, and returns its output if it completes.
@@ -71,12 +75,29 @@ impl Node {
     /// As [`Node::verify_leader`]. [`ReadError::TimedOut`] if the commands take more than 20 election timeouts.
     #[doc(alias = "flush")]
     pub async fn barrier(&self) -> Result<LogIndex, ReadError> {
-        let (term, last) = match self.status().await {
-            Ok(status) => (status.raft.leadership.term, status.raft.last.index),
-            Err(reason) => return Err(ReadError::Stopped(reason)),
-        };
+        let mut status = self.status().await.map_err(ReadError::Stopped)?;
+        let term = status.raft.leadership.term;
+        if status.held_since.is_some() && status.raft.leadership.leads_in(term) {
+            status = self.await_held().await?;
+        }
+
+        let last = status.raft.last.index;
         self.read_as_leader(term, ReadMode::Linearizable).await?;
         self.read_as_leader(term, ReadMode::AtLeast(last)).await
+    }
+
+    /// Waits until the proposals that are held now are in the log, or rejected.
+    async fn await_held(&self) -> Result<Status, ReadError> {
+        let clock = &self.shared.clock;
+        let began = clock.now();
+        let deadline = began + BARRIER_TIMEOUTS * self.shared.config().election_timeout;
+
+        let has_passed = |status: &Status| status.held_since.is_none_or(|since| since > began);
+        let status = self
+            .wait_for(|status| has_passed(status) || clock.now() >= deadline)
+            .await
+            .map_err(ReadError::Stopped)?;
+        Some(status).filter(has_passed).ok_or(ReadError::TimedOut)
     }
 
     /// A read barrier that fails unless this node leads `term` from its start to its end.

@@ -66,6 +66,14 @@ impl Node {
     /// Waits as long as the command may still be committed; see [`Node::propose_within`]. If the future is
     /// dropped, the command may or may not be applied.
     ///
+    /// # Overload
+    /// A node puts only as many of its commands into the log as its state machine can apply soon. Further ones wait before
+    /// the log, in the order of their arrival. If the future of such a command is dropped, or its deadline passes, the command
+    /// is never applied, and the error is [`ProposeError::Overloaded`].
+    ///
+    /// While callers give up like that, the node prefers commands whose callers still have time. A caller that waits longer than
+    /// those that gave up keeps its turn. The commands of one task keep their order, unless one of them is given up.
+    ///
     /// # Errors
     /// [`ProposeError`]. Its [outcome](ProposeError::outcome) says whether the command may still be
     /// applied.
@@ -116,7 +124,8 @@ impl Node {
     }
 
     /// Replicates several commands together, in order. There is one result for each. Accepted commands are
-    /// in the log in the given order.
+    /// in the log in the given order. In an [overload](Node::propose#overload) they wait and enter the log together, like one
+    /// long command.
     pub async fn propose_many(&self, commands: Vec<Bytes>) -> Vec<Result<Applied, ProposeError>> {
         let options = ProposeOptions::new();
         self.propose_many_with(commands, options).await

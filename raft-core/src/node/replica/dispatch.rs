@@ -33,11 +33,7 @@ impl Replica {
             Request::Propose(proposal, responder, conditions) => {
                 self.propose(proposal, responder, conditions);
             }
-            Request::ProposeMany(many, conditions) => {
-                for (proposal, responder) in many {
-                    self.propose(proposal, responder, conditions);
-                }
-            }
+            Request::ProposeMany(many, conditions) => self.propose_many(many, conditions),
             Request::Restore(order) => self.restore(*order),
             Request::Read(mode, reply) => self.read(mode, reply),
             Request::StatusAfter(steps, within, reply) => self.status_after(steps, within, reply),

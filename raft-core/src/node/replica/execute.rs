@@ -9,7 +9,7 @@ use super::peers::peers_of;
 use crate::consensus::{
     Effect, InvalidMessage, Leadership, LeadershipReason, Obstacle, RoleName, Write,
 };
-use crate::entry::Entries;
+use crate::entry::{Entries, Entry};
 use crate::id::{Incarnation, LogId, LogIndex, NodeId, Term};
 use crate::membership::Membership;
 use crate::message::{Body, Message};
@@ -56,6 +56,7 @@ impl Replica {
                 let count = indexes.end.distance_from(indexes.start);
                 self.counters.proposals_accepted += count;
                 let last = indexes.end.previous();
+                self.note_own_entry(last);
                 self.latency.appended(last, count, self.now);
             }
             Effect::TakenFrom { indexes, .. } => {
@@ -76,6 +77,7 @@ impl Replica {
             } if !indexes.is_empty() => {
                 let first = LogId::new(term, indexes.start);
                 self.group_clock.appended(forward, first);
+                self.note_own_entry(indexes.start);
             }
             Effect::ForwardResponded { responses } => self.on_responses_accepted(&responses),
             // These need only an answer to their callers.
@@ -147,6 +149,9 @@ impl Replica {
     fn give_to_machine(&mut self, entries: Entries) {
         let count = entries.len() as u64;
         self.counters.entries_applied += count;
+        if entries.first().map(Entry::index) == Some(self.applied.next()) {
+            self.pace.begin(self.now);
+        }
         if let Some(last) = entries.last() {
             self.latency.given_to_machine(last.index(), count, self.now);
         }

@@ -25,6 +25,7 @@ impl Replica {
         if self.raft.shrink() {
             self.pending.proposals.shrink();
             self.latency.shrink();
+            self.held.take_if(|held| held.is_empty());
         }
     }
 

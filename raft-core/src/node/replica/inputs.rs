@@ -22,6 +22,9 @@ impl Replica {
             Inbound::Unreachable(peer) => {
                 tracing::debug!(%peer, "peer unreachable");
                 self.publish(NodeEvent::PeerUnreachable(peer));
+                if self.raft.leadership().leader == Some(peer) {
+                    self.pending.forwarding.forget_unclaimed();
+                }
                 self.push_event(Event::Unreachable(peer));
             }
             Inbound::AddressStated { node, address } => self.stated_addresses.state(node, address),
@@ -228,6 +231,7 @@ impl Replica {
         if progress.open_restore.is_some() || self.restoring.is_some() {
             self.on_restore_progress(&mut progress);
         }
+        self.measure_pace(&progress);
         self.pending.progressed(&mut progress);
         if let Some(through) = progress.through {
             self.latency.applied(through.index, self.now);

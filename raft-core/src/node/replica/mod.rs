@@ -25,6 +25,7 @@ macro_rules! log {
 }
 
 mod addresses;
+mod admission;
 mod bootstrap;
 mod builds;
 mod deferred;
@@ -66,11 +67,13 @@ use self::restore::Restoring;
 use self::silence::Silence;
 use self::stated_addresses::StatedAddresses;
 use super::builds::tracker::BuildTracker;
-use super::error::{FoundError, StopReason};
+use super::error::{FoundError, Outcome, ProposeError, StopReason};
 use super::events::NodeEvent;
 use super::latency::LatencyMeter;
 use super::program::HookSlot;
 use super::requests::PendingRequests;
+use super::requests::held_proposals::HeldProposals;
+use super::requests::machine_pace::MachinePace;
 use super::requests::pending_snapshots::Snapshotting;
 use super::requests::retention::Retention;
 use super::results::ReadPoint;
@@ -99,6 +102,9 @@ pub struct Replica {
     /// A host lends them for each input.
     queues: Option<Box<Queues>>,
     proposals: Proposals,
+    pace: MachinePace,
+    /// `None` until a proposal has to wait for room.
+    held: Option<Box<HeldProposals>>,
     reads: Option<Box<Reads>>,
     pending: PendingRequests,
     restoring: Option<Box<Restoring>>,
@@ -202,6 +208,8 @@ impl Replica {
             now,
             queues: None,
             proposals: Proposals::default(),
+            pace: MachinePace::default(),
+            held: None,
             reads: None,
             pending,
             restoring: None,
@@ -287,6 +295,7 @@ impl Replica {
         let snapshotting = Some(&self.snapshotting).filter(|it| it.is_in_progress());
         earliest([
             self.pending.deadline(),
+            self.held.as_ref().and_then(|it| it.deadline()),
             self.restoring.as_ref().and_then(|it| it.deadline()),
             self.status_waiters.iter().map(|it| it.deadline).min(),
             snapshotting.and_then(Snapshotting::deadline),
@@ -359,6 +368,7 @@ impl Replica {
     /// Begins work that has waited for the other inputs of the turn. Returns whether there was any.
     pub fn settle(&mut self) -> bool {
         (self.restoring.is_some() && self.advance_restore())
+            || (self.is_holding() && self.release_proposals())
             || self.serve_subscribers()
             || (self.verifying.is_some() && self.continue_verification())
             || (self
@@ -373,6 +383,7 @@ impl Replica {
         self.latency
             .committed(self.raft.term_and_commit().1, self.now);
         self.pending.expire(self.now);
+        self.expire_held();
         if self.snapshotting.is_in_progress() {
             self.snapshotting.expire(self.now);
         }
@@ -381,7 +392,7 @@ impl Replica {
 
     /// Whether no caller waits for a proposal or a read.
     pub(crate) fn has_no_callers(&self) -> bool {
-        self.pending.is_empty()
+        self.pending.is_empty() && !self.is_holding()
     }
 
     /// The reason why the driver must [finish](Self::finish) the replica, if it must.
@@ -410,6 +421,12 @@ impl Replica {
     pub fn finish(&mut self, reason: &StopReason) {
         self.stop_for(reason.clone());
         self.pending.fail_all(reason);
+        if let Some(held) = self.held.take() {
+            held.fail_all(&ProposeError::Stopped {
+                reason: reason.clone(),
+                outcome: Outcome::NeverApplied,
+            });
+        }
         if let Some(restoring) = self.restoring.take() {
             restoring.fail(reason);
         }

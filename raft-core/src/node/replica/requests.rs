@@ -15,6 +15,7 @@ use crate::consensus::{
 use crate::entry::Proposal;
 use crate::id::NodeId;
 use crate::node::error::{ChangeMembershipError, ProposeError, StopReason};
+use crate::node::requests::held_proposals::HeldProposals;
 use crate::node::requests::pending_changes::{ChangeResult, TransferResult};
 use crate::node::requests::pending_proposals::Responder;
 use crate::node::requests::reply_queue::ReplySender;
@@ -22,21 +23,7 @@ use crate::node::results::{ReadMode, ReadPoint, ReadResult};
 use crate::node::status::Status;
 
 impl Replica {
-    /// Adds a proposal to those that wait for [`Self::flush`].
-    pub fn propose(&mut self, proposal: Proposal, responder: Responder, conditions: Conditions) {
-        if self.withheld_reason().is_some() {
-            // The response would come from this state. A leader is about to hand over.
-            let leader = self
-                .raft
-                .leadership()
-                .leader
-                .filter(|id| *id != self.identity.node);
-            return responder.answer(Err(ProposeError::NotLeader { leader }));
-        }
-        self.queue_proposal(proposal, responder, conditions);
-    }
-
-    /// As [`Self::propose`], for an entry whose response does not depend on the state.
+    /// Adds a proposal to those that wait for [`Self::flush`], however long the backlog is and whatever the state.
     #[inline(always)] // A call would copy every proposal.
     pub(super) fn queue_proposal(
         &mut self,
@@ -106,7 +93,7 @@ impl Replica {
         }
     }
 
-    fn flush_proposals(&mut self) {
+    pub(super) fn flush_proposals(&mut self) {
         let Proposals { conditions, batch } = std::mem::take(&mut self.proposals);
         if !batch.is_empty() {
             self.update_last_versions();
@@ -115,7 +102,7 @@ impl Replica {
     }
 
     /// Answers at the end of the first turn by which the core has made more than this number of steps, or when
-    /// `within` has passed. So the status shows all earlier proposals, on which a barrier relies.
+    /// `within` has passed. So the status shows all earlier proposals, in the log or held, on which a barrier relies.
     pub(crate) fn status_after(
         &mut self,
         steps: u64,
@@ -150,6 +137,7 @@ impl Replica {
     fn status(&self) -> Status {
         let raft = self.raft.status();
         let snapshot = self.snapshotting.newest();
+        let held = self.held.as_deref();
         let corrupt = raft
             .membership
             .members()
@@ -164,7 +152,8 @@ impl Replica {
             raft,
             counters: self.counters,
             latencies: self.latency.measured.lock().clone(),
-            proposals_waiting: self.pending.proposals(),
+            proposals_waiting: self.pending.proposals() + held.map_or(0, HeldProposals::count),
+            held_since: held.and_then(HeldProposals::since),
             peer_connections: None,
             sessions: None,
             diverged: self.suspects(true),

@@ -29,6 +29,9 @@ pub(crate) struct Forwarding {
     /// Responders whose entry the leader has named.
     placed: BTreeMap<LogId, u64>,
     deadlines: BTreeSet<(Timestamp, u64)>,
+    /// The number of entries whose callers' deadline has passed, until the last of them is applied.
+    unclaimed: u32,
+    last_unclaimed: LogId,
     /// Recent responses, for answers of the leader that arrive after them.
     recent: BTreeMap<LogId, Bytes>,
     recent_bytes: usize,
@@ -54,6 +57,8 @@ impl Forwarding {
             sent: BTreeMap::new(),
             placed: BTreeMap::new(),
             deadlines: BTreeSet::new(),
+            unclaimed: 0,
+            last_unclaimed: LogId::ORIGIN,
             recent: BTreeMap::new(),
             recent_bytes: 0,
             applied,
@@ -71,6 +76,17 @@ impl Forwarding {
     /// The number of waiting proposals.
     pub(crate) fn count(&self) -> usize {
         self.slots.len()
+    }
+
+    /// The number of proposals that are not known to be applied, including those for which nobody waits any longer.
+    pub(crate) fn under_way(&self) -> usize {
+        self.slots.len() + self.unclaimed as usize
+    }
+
+    /// The responses of the leader may be lost, and this node's own machine may hang.
+    pub(crate) fn forget_unclaimed(&mut self) {
+        self.unclaimed = 0;
+        self.last_unclaimed = LogId::ORIGIN;
     }
 
     /// Records that these proposals are on their way to the leader.
@@ -118,6 +134,8 @@ impl Forwarding {
             } else if let Some((_, place)) = self.slots.get_mut(&number) {
                 *place = Some(id);
                 self.placed.insert(id, number);
+            } else {
+                self.add_unclaimed(id);
             }
         }
 
@@ -134,6 +152,7 @@ impl Forwarding {
 
     /// The leader's state machine, or this node's, has applied `id`.
     pub(crate) fn applied(&mut self, id: LogId, response: &Bytes) {
+        self.pass_unclaimed(id);
         if let Some(number) = self.placed.remove(&id) {
             let response = response.clone();
             self.answer(number, Ok(Applied { id, response }));
@@ -155,6 +174,7 @@ impl Forwarding {
     pub(crate) fn applied_through(&mut self, last: LogId, restored: bool) {
         self.applied = self.applied.max(last.index);
         self.applied_term = self.applied_term.max(last.term);
+        self.pass_unclaimed(last);
         while let Some(first) = self.placed.first_entry()
             && *first.key() <= last
         {
@@ -196,6 +216,9 @@ impl Forwarding {
                 Some(_) => ProposeError::TimedOut { appended: place },
                 None => ProposeError::ForwardLost,
             };
+            if let Some(id) = place {
+                self.add_unclaimed(id);
+            }
             self.deadlines.pop_first();
             self.answer(number, Err(error));
         }
@@ -243,6 +266,17 @@ impl Forwarding {
             self.placed.remove(&place);
         }
         responder.answer(result);
+    }
+
+    fn add_unclaimed(&mut self, id: LogId) {
+        self.unclaimed = self.unclaimed.saturating_add(1);
+        self.last_unclaimed = self.last_unclaimed.max(id);
+    }
+
+    fn pass_unclaimed(&mut self, applied: LogId) {
+        if self.unclaimed > 0 && applied >= self.last_unclaimed {
+            self.forget_unclaimed();
+        }
     }
 
     fn forget_recent(&mut self) {
@@ -370,6 +404,22 @@ mod tests {
         let late = error(&mut answers[0]);
         assert!(matches!(late, ProposeError::TimedOut { appended } if appended == Some(id(5, 2))));
         assert!(forwarding.deadline().is_none() && forwarding.placed.is_empty());
+    }
+
+    #[test]
+    fn a_proposal_is_under_way_until_it_is_applied_although_its_deadline_has_passed() {
+        for is_answered_first in [true, false] {
+            let (mut forwarding, _answers) = sent(2, Some(20));
+            if !is_answered_first {
+                forwarding.expire(Timestamp::from_millis(20));
+            }
+            forwarding.answered(FORWARD, Term::new(2), &range(5, 7), None);
+            forwarding.expire(Timestamp::from_millis(20));
+            assert_eq!((forwarding.count(), forwarding.under_way()), (0, 2));
+
+            forwarding.applied(id(6, 2), &Bytes::new());
+            assert_eq!(forwarding.under_way(), 0);
+        }
     }
 
     #[test]

@@ -4,7 +4,9 @@
 
 pub(crate) mod check_config;
 mod forwarding;
+pub(crate) mod held_proposals;
 pub(crate) mod loss_hook;
+pub(crate) mod machine_pace;
 mod owed_responses;
 pub(crate) mod pending_changes;
 pub(crate) mod pending_proposals;

@@ -48,6 +48,11 @@ impl PendingProposals {
         self.accepted.len()
     }
 
+    /// The number of proposals that the core has not answered yet.
+    pub(crate) fn queued(&self) -> usize {
+        self.proposed.len()
+    }
+
     /// Whether reads wait.
     pub(crate) fn has_reads(&self) -> bool {
         !self.reads.is_empty()

@@ -12,12 +12,14 @@ use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::node::results::{ProposeResult, ReadResult};
+use crate::waiting_line::Origin;
 
 /// Answers one caller. Does nothing if the caller has gone.
 #[derive(Debug)]
 pub struct ReplySender<T> {
     caller: oneshot::Sender<T>,
     route: Route,
+    origin: Origin,
 }
 
 /// The way in which an answer reaches its caller.
@@ -67,6 +69,10 @@ impl<T> ReplySender<T> {
     pub fn is_closed(&self) -> bool {
         self.caller.is_closed()
     }
+
+    pub(crate) fn origin(&self) -> Origin {
+        self.origin
+    }
 }
 
 impl<T> ReplySender<T>
@@ -105,6 +111,7 @@ impl<T> From<oneshot::Sender<T>> for ReplySender<T> {
         Self {
             caller,
             route: Route::Direct,
+            origin: None,
         }
     }
 }
@@ -157,8 +164,13 @@ impl ReplyQueues {
     /// A channel for the answer to the task that calls this.
     pub(crate) fn channel<T>(&self) -> (ReplySender<T>, oneshot::Receiver<T>) {
         let (caller, answer) = oneshot::channel();
-        let route = self.route_to_caller();
-        (ReplySender { caller, route }, answer)
+        let origin = tokio::task::try_id();
+        let reply = ReplySender {
+            caller,
+            route: self.route_to_caller(origin),
+            origin,
+        };
+        (reply, answer)
     }
 
     /// Does the work of a turn, and then sends its answers, also if the work panics. Returns the number of answers to
@@ -171,7 +183,7 @@ impl ReplyQueues {
     }
 
     /// The route to the code that calls this.
-    fn route_to_caller(&self) -> Route {
+    fn route_to_caller(&self, origin: Origin) -> Route {
         let Ok(runtime) = Handle::try_current() else {
             return Route::Direct;
         };
@@ -180,8 +192,7 @@ impl ReplyQueues {
             return Route::SameRuntime;
         }
         // Outside of a task, the runtime may not be running.
-        let is_task = tokio::task::try_id().is_some();
-        if !is_task || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
+        if origin.is_none() || runtime.runtime_flavor() != RuntimeFlavor::CurrentThread {
             return Route::Direct;
         }
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner);

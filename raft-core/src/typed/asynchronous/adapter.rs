@@ -14,9 +14,9 @@ use crate::state_machine::StateMachineError;
 /// a runtime works only while it is within `block_on`, as it is during `#[tokio::main]`.
 ///
 /// **Waiting.** A long wait delays only this replica's commands and reads: heartbeats and the other groups of a host continue.
-/// Each waiting replica occupies one of the host's [threads](crate::host#threads). A leader whose machine completes nothing for 30
-/// election timeouts transfers its leadership if a follower's machine is ahead. Never await a command or a read of the same group,
-/// because that waits for the machine.
+/// Each waiting replica occupies one of the host's [threads](crate::host#threads), so the other groups are delayed if hundreds wait at once.
+/// A leader whose machine completes nothing for 30 election timeouts transfers its leadership if a follower's machine is ahead. Never await a
+/// command or a read of the same group, because that waits for the machine.
 ///
 /// **Cancellation.** Each future runs to its end, also if the command's caller has gone, and a shutdown of the node waits for it.
 /// Only the end of the runtime drops it. The call, or the next one, then stops the replica with an error that says so, and the

@@ -26,6 +26,7 @@ mod membership;
 mod misuse;
 mod on_disk;
 mod outdated;
+mod overload;
 mod published;
 mod reading;
 mod reads;
