@@ -7,34 +7,27 @@ use std::path::Path;
 use std::process::Command;
 
 use bytes::{BufMut as _, Bytes};
-use h2::client::{Builder, SendRequest};
 use hyper::header::{CONTENT_TYPE, HeaderValue, TE};
+use hyper::http::request::Builder;
 use hyper::{Request, Uri};
 use raft_admin::failure::{Failure, OrFail};
 
-use super::http::{connect, get, metric};
+use super::http::{get, metric};
+use super::http2::Connection;
 use super::servers::{Call, Member, Plan, Servers, Store, in_time, key_name};
 use crate::load::Counts;
 
 pub(super) struct Etcd {
     servers: Servers,
-    connection: SendRequest<Bytes>,
+    connection: Connection,
     value: String,
 }
 
-/// Large enough that flow control never holds a response back.
-const WINDOW_BYTES: u32 = 64 << 20;
-
 impl Etcd {
     pub(super) async fn start(plan: &Plan) -> Result<Self, Failure> {
-        let mut servers =
-            Servers::start(|own, all, directory| Ok(command(plan, own, all, directory)))?;
-        let leads = async |address| {
-            let page = get(address, "/metrics").await?;
-            Ok(metric(page.body(), "etcd_server_is_leader")? == 1)
-        };
+        let (servers, leader) = start_servers(plan).await?;
         Ok(Self {
-            connection: open(servers.leader(leads).await?).await?,
+            connection: Connection::open(leader).await?,
             servers,
             value: plan.value.clone(),
         })
@@ -43,30 +36,13 @@ impl Etcd {
     /// Calls a method, and returns the size of its response in bytes.
     async fn send(&self, method: &'static str, message: Bytes) -> Result<usize, Failure> {
         let failed = || format!("{method} failed");
-        let request = Request::post(Uri::from_static(method))
-            .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
-            .header(TE, HeaderValue::from_static("trailers"));
-        let request = request.body(()).or_fail(failed)?;
-        let mut connection = self.connection.clone().ready().await.or_fail(failed)?;
-        let (response, mut stream) = connection.send_request(request, false).or_fail(failed)?;
-        stream.send_data(message, true).or_fail(failed)?;
-        let (head, mut body) = response.await.or_fail(failed)?.into_parts();
-        let mut bytes = 0;
-        while let Some(part) = body.data().await {
-            let length = part.or_fail(failed)?.len();
-            body.flow_control()
-                .release_capacity(length)
-                .or_fail(failed)?;
-            bytes += length;
-        }
-        // An error may come without a body, and then has its status in the head.
-        let outcome = body
-            .trailers()
-            .await
-            .or_fail(failed)?
-            .unwrap_or(head.headers);
+        let request = request(Uri::from_static(method)).body(()).or_fail(failed)?;
+        let reply = self.connection.send(request, message).await;
+        let reply = reply.or_fail(failed)?;
+
+        let outcome = reply.last_headers;
         match outcome.get("grpc-status") {
-            Some(status) if status == "0" => Ok(bytes),
+            Some(status) if status == "0" => Ok(reply.body_bytes),
             _ => Err(Failure::new(format!("{}: {outcome:?}", failed()))),
         }
     }
@@ -98,18 +74,28 @@ impl Store for Etcd {
     }
 }
 
-const PUT: &str = "http://127.0.0.1/etcdserverpb.KV/Put";
+pub(crate) const METRICS: &str = "/metrics";
+pub(crate) const PUT: &str = "http://127.0.0.1/etcdserverpb.KV/Put";
 /// A range is linearizable unless the request says otherwise.
 const RANGE: &str = "http://127.0.0.1/etcdserverpb.KV/Range";
 
-async fn open(address: SocketAddr) -> Result<SendRequest<Bytes>, Failure> {
-    let mut builder = Builder::new();
-    builder.initial_window_size(WINDOW_BYTES);
-    builder.initial_connection_window_size(WINDOW_BYTES);
-    let opened = builder.handshake(connect(address).await?).await;
-    let (sender, connection) = opened.or_fail(|| format!("cannot speak HTTP/2 with {address}"))?;
-    tokio::spawn(connection);
-    Ok(sender)
+/// Starts a cluster, and returns it with its leader's address for clients.
+pub(crate) async fn start_servers(plan: &Plan) -> Result<(Servers, SocketAddr), Failure> {
+    let mut servers = Servers::start(|own, all, directory| Ok(command(plan, own, all, directory)))?;
+    let leads = async |address| {
+        let page = get(address, METRICS).await?;
+        Ok(metric(page.body(), "etcd_server_is_leader")? == 1)
+    };
+
+    let leader = servers.leader(leads).await?;
+    Ok((servers, leader))
+}
+
+/// The head of a gRPC call.
+pub(crate) fn request(method: Uri) -> Builder {
+    Request::post(method)
+        .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
+        .header(TE, HeaderValue::from_static("trailers"))
 }
 
 fn command(plan: &Plan, own: Member, all: &[Member], directory: &Path) -> Command {
@@ -136,7 +122,7 @@ fn command(plan: &Plan, own: Member, all: &[Member], directory: &Path) -> Comman
 }
 
 /// A gRPC frame with a Protocol Buffers message, whose fields 1, 2 and so on are these.
-fn message(fields: &[&str]) -> Bytes {
+pub(crate) fn message(fields: &[&str]) -> Bytes {
     const LENGTH_DELIMITED: u8 = 2;
     const UNCOMPRESSED: u8 = 0;
     let mut message = Vec::new();

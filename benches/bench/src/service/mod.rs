@@ -1,8 +1,10 @@
 //! The servers that users run, as three processes under the load of network clients, beside etcd.
 
-mod etcd;
+pub(crate) mod config;
+pub(crate) mod etcd;
 pub(crate) mod http;
-mod own;
+pub(crate) mod http2;
+pub(crate) mod own;
 pub(crate) mod servers;
 
 use std::path::PathBuf;
@@ -46,6 +48,12 @@ pub struct ServiceOptions {
     /// The program of etcd, version 3.4 or later.
     #[arg(long, default_value = "etcd", value_name = "PROGRAM")]
     etcd: PathBuf,
+    /// Run `kv` and `sqlite` on one port, with the transport `grpc`. They need the feature of that name.
+    #[arg(long)]
+    one_port: bool,
+    /// Let the clients of `kv` and `sqlite` share one HTTP/2 connection. The servers need the feature `grpc`.
+    #[arg(long)]
+    http2: bool,
     /// The election timeout of all servers.
     #[arg(long, default_value = "1s")]
     election_timeout: HumanDuration,
@@ -161,6 +169,7 @@ impl ServiceOptions {
             let plan = Plan {
                 program,
                 election_timeout: self.election_timeout.0,
+                has_one_port: self.one_port,
                 value: "v".repeat(self.payload as usize),
             };
             plans.push((server, plan));
@@ -174,8 +183,14 @@ impl ServiceOptions {
 
     async fn run(&self, server: Server, plan: &Plan) -> Result<Vec<Row>, Failure> {
         match server {
-            Server::Kv => self.load(Own::start(Api::Kv, plan).await?).await,
-            Server::Sqlite => self.load(Own::start(Api::Sql, plan).await?).await,
+            Server::Kv => {
+                self.load(Own::start(Api::Kv, plan, self.http2).await?)
+                    .await
+            }
+            Server::Sqlite => {
+                self.load(Own::start(Api::Sql, plan, self.http2).await?)
+                    .await
+            }
             Server::Etcd => self.load(Etcd::start(plan).await?).await,
         }
     }

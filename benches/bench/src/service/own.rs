@@ -1,15 +1,16 @@
-//! The programs `kv` and `sqlite`, with a connection for each client.
+//! The programs `kv` and `sqlite`, with a connection for each client, or with one of HTTP/2 for all.
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
+use hyper::Request;
 use raft_admin::failure::{Failure, OrFail};
 
 use super::http::{Connection, get, metric};
-use super::servers::{Call, Member, Plan, Servers, Store, key_name};
+use super::servers::{Call, Member, Plan, Servers, Store, in_time, key_name};
+use super::{config, http2};
 use crate::load::Counts;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,21 +25,26 @@ pub(super) struct Own {
     leader: SocketAddr,
     value: String,
     idle: Mutex<Vec<Connection>>,
+    /// Carries all requests, if the clients speak HTTP/2.
+    shared: Option<http2::Connection>,
 }
 
 impl Own {
-    pub(super) async fn start(api: Api, plan: &Plan) -> Result<Self, Failure> {
-        let mut servers = Servers::start(|own, all, directory| command(plan, own, all, directory))?;
-        let leads = async |address| {
-            let page = get(address, METRICS).await?;
-            Ok(metric(page.body(), "raft_is_leader")? == 1)
+    pub(super) async fn start(api: Api, plan: &Plan, is_http2: bool) -> Result<Self, Failure> {
+        let (servers, leader) = start_servers(plan).await?;
+        let shared = if is_http2 {
+            Some(http2::Connection::open(leader).await?)
+        } else {
+            None
         };
+
         let own = Self {
             api,
-            leader: servers.leader(leads).await?,
             servers,
+            leader,
             value: plan.value.clone(),
             idle: Mutex::default(),
+            shared,
         };
         if api == Api::Sql {
             let table = r#"[["CREATE TABLE t(k INTEGER PRIMARY KEY, v TEXT)"]]"#;
@@ -47,8 +53,12 @@ impl Own {
         Ok(own)
     }
 
-    /// Returns the body of a successful response.
-    async fn send(&self, method: &str, path: &str, body: String) -> Result<Bytes, Failure> {
+    /// Returns the size of a successful response's body in bytes.
+    async fn send(&self, method: &str, path: &str, body: String) -> Result<usize, Failure> {
+        if let Some(shared) = &self.shared {
+            return in_time(send_http2(shared, method, path, body)).await;
+        }
+
         let idle = self.idle().pop();
         let mut connection = match idle {
             Some(connection) => connection,
@@ -61,7 +71,7 @@ impl Own {
             let text = String::from_utf8_lossy(response.body());
             return Err(Failure::new(format!("{method} {path}: {status}: {text}")));
         }
-        Ok(response.into_body())
+        Ok(response.body().len())
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
@@ -71,6 +81,10 @@ impl Own {
 
 impl Store for Own {
     async fn connect(&self, clients: u16) -> Result<(), Failure> {
+        if self.shared.is_some() {
+            return Ok(());
+        }
+
         self.idle().clear();
         for _ in 0..clients {
             let connection = Connection::open(self.leader).await?;
@@ -82,7 +96,7 @@ impl Store for Own {
     async fn call(&self, call: Call, key: u32) -> Result<(), Failure> {
         let value = &self.value;
         let path = || format!("/kv/{}", key_name(key));
-        let response = match (self.api, call) {
+        let bytes = match (self.api, call) {
             (Api::Kv, Call::Put) => self.send("PUT", &path(), value.clone()).await?,
             (Api::Kv, Call::Get) => self.send("GET", &path(), String::new()).await?,
             (Api::Sql, Call::Put) => {
@@ -94,7 +108,7 @@ impl Store for Own {
                 self.send("POST", "/query", sql).await?
             }
         };
-        if call == Call::Get && response.len() < value.len() {
+        if call == Call::Get && bytes < value.len() {
             return Err(Failure::new(format!("the value of key {key} is missing")));
         }
         Ok(())
@@ -112,32 +126,48 @@ impl Store for Own {
     }
 }
 
-const METRICS: &str = "/raft/metrics";
+pub(crate) const METRICS: &str = "/raft/metrics";
 
-/// Writes a configuration file that every release since 0.1.1 reads.
+/// Starts a cluster, and returns it with its leader's address for clients.
+pub(crate) async fn start_servers(plan: &Plan) -> Result<(Servers, SocketAddr), Failure> {
+    let mut servers = Servers::start(|own, all, directory| command(plan, own, all, directory))?;
+    let leader = servers
+        .leader(async |address| leads(address, METRICS).await)
+        .await?;
+    Ok((servers, leader))
+}
+
+/// Whether the server leads the group whose metrics are at `path`.
+pub(crate) async fn leads(address: SocketAddr, path: &str) -> Result<bool, Failure> {
+    let page = get(address, path).await?;
+    Ok(metric(page.body(), "raft_is_leader")? == 1)
+}
+
 fn command(plan: &Plan, own: Member, all: &[Member], directory: &Path) -> Result<Command, Failure> {
-    let line = |Member { id, peer, client }: &Member| {
-        format!("peers.{id} = {{ raft = '{peer}', http = '{client}' }}")
-    };
-    let peers = Vec::from_iter(all.iter().map(line)).join("\n");
-    let Member { id, peer, client } = own;
-    let election = plan.election_timeout.as_millis();
-    let stall = 10 * election;
-    let text = format!(
-        "cluster = 'bench'
-         id = {id}
-         http = '{client}'
-         {peers}
-         [raft]
-         store = 'wal'
-         transport = 'tcp'
-         listen = '{peer}'
-         directory = '{id}'
-         tuning = {{ election_timeout = '{election}ms', disk_stall_timeout = '{stall}ms' }}"
-    );
-    let file = directory.join(format!("{id}.toml"));
-    std::fs::write(&file, text).or_fail(|| format!("cannot write {}", file.display()))?;
+    let file = config::write(plan, own, all, directory)?;
     let mut command = Command::new(&plan.program);
     command.args(["serve", "--config"]).arg(file);
     Ok(command)
+}
+
+async fn send_http2(
+    connection: &http2::Connection,
+    method: &str,
+    path: &str,
+    body: String,
+) -> Result<usize, Failure> {
+    let failed = || format!("{method} {path} failed over HTTP/2, which needs the feature `grpc`");
+    let request = Request::builder()
+        .method(method)
+        .uri(format!("http://127.0.0.1{path}"));
+    let request = request.body(()).or_fail(failed)?;
+
+    let reply = connection
+        .send(request, body.into())
+        .await
+        .or_fail(failed)?;
+    if !reply.status.is_success() {
+        return Err(Failure::new(format!("{method} {path}: {}", reply.status)));
+    }
+    Ok(reply.body_bytes)
 }

@@ -15,11 +15,13 @@ use crate::load::Counts;
 use crate::usage::{TICK_MILLIS, Usage};
 
 /// The circumstances of a run.
-pub(super) struct Plan {
-    pub(super) program: PathBuf,
-    pub(super) election_timeout: Duration,
+pub(crate) struct Plan {
+    pub(crate) program: PathBuf,
+    pub(crate) election_timeout: Duration,
+    /// Whether Raft shares the clients' port, with the transport `grpc`. etcd ignores it.
+    pub(crate) has_one_port: bool,
     /// The value of every key.
-    pub(super) value: String,
+    pub(crate) value: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,15 +45,15 @@ pub(super) trait Store: Send + Sync + 'static {
 
 /// The addresses of one server.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Member {
+pub(crate) struct Member {
     pub(super) id: u16,
     pub(super) peer: SocketAddr,
-    pub(super) client: SocketAddr,
+    pub(crate) client: SocketAddr,
 }
 
 /// Dropping this value kills the processes, and removes their data.
-pub(super) struct Servers {
-    pub(super) members: Vec<Member>,
+pub(crate) struct Servers {
+    pub(crate) members: Vec<Member>,
     children: Vec<Child>,
     directory: TempDir,
 }
@@ -63,7 +65,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 impl Servers {
     /// Runs a `command` for each member. It gets that member, all members, and a directory that they share.
-    pub(super) fn start(
+    pub(crate) fn start(
         command: impl Fn(Member, &[Member], &Path) -> Result<Command, Failure>,
     ) -> Result<Self, Failure> {
         let ports = free_ports(2 * usize::from(MEMBERS))?;
@@ -103,7 +105,7 @@ impl Servers {
     }
 
     /// Waits until a member `leads`, and returns its address for clients.
-    pub(super) async fn leader(
+    pub(crate) async fn leader(
         &mut self,
         leads: impl AsyncFn(SocketAddr) -> Result<bool, Failure>,
     ) -> Result<SocketAddr, Failure> {
@@ -167,12 +169,12 @@ impl Member {
 }
 
 /// The name of a key in a key-value store.
-pub(super) fn key_name(key: u32) -> String {
+pub(crate) fn key_name(key: u32) -> String {
     format!("k{key:08}")
 }
 
 /// Keeps a server that hangs from hanging the benchmark.
-pub(super) async fn in_time<T>(
+pub(crate) async fn in_time<T>(
     request: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let answer = timeout(ANSWER_WITHIN, request).await;
