@@ -237,6 +237,84 @@ fn servers_are_measured_and_a_missing_one_is_skipped() {
     assert!(fact(&report, "servers' CPU time for a request").is_finite());
 }
 
+#[cfg(all(target_os = "linux", feature = "grpc"))]
+#[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
+fn kv_is_measured_on_one_port_with_http2() {
+    let report = report(
+        "service --only kv --one-port --http2 --clients 2 --keys 4",
+        &[],
+    );
+
+    let lines = report["lines"].as_array().unwrap();
+    let calls: Vec<&Value> = lines.iter().map(|line| &line["calls"]).collect();
+    assert_eq!(calls, ["puts", "linearizable gets"]);
+}
+
+/// Runs `bench overload` with the shortest steps, and returns the figures of its subjects.
+#[cfg(target_os = "linux")]
+fn overload(arguments: &[&str]) -> Vec<Value> {
+    let output = Command::new(env!("CARGO_BIN_EXE_bench"))
+        .args("overload --multiples 0.5,2 --seconds 1 --election-timeout 2s --json".split(' '))
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    report["subjects"].as_array().unwrap().clone()
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_slow_machine_is_offered_multiples_of_its_capacity() {
+    let place = tempfile::tempdir().unwrap();
+    let page = place.path().join("report.html");
+    let subjects = overload(&["--only", "slow", "--html", page.to_str().unwrap()]);
+
+    let capacity = subjects[0]["capacity_a_second"].as_f64().unwrap();
+    let steps = subjects[0]["steps"].as_array().unwrap();
+    let rates = Vec::from_iter(
+        steps
+            .iter()
+            .map(|step| step["due_a_second"].as_f64().unwrap()),
+    );
+    let expected = [0.5, 2.0, 0.5].map(|multiple| (multiple * capacity).round().max(1.0));
+    assert_eq!(rates, expected);
+    assert!(steps[0]["peak_memory_mib"].is_number(), "{steps:?}");
+
+    let page = std::fs::read_to_string(page).unwrap();
+    assert!(
+        page.contains("Writes in each second") && page.contains("<svg"),
+        "{page}"
+    );
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "takes long; scripts/long.sh runs it"]
+fn every_subject_is_overloaded_and_a_missing_one_is_skipped() {
+    let place = tempfile::tempdir().unwrap();
+    let missing = place.path().join("etcd");
+    let subjects = overload(&["--http1", "--etcd", missing.to_str().unwrap()]);
+
+    let names = Vec::from_iter(subjects.iter().map(|subject| &subject["subject"]));
+    let mut expected = vec![
+        "slow",
+        "slow-hosted",
+        "busy-one-port",
+        "busy-two-ports",
+        "kv",
+    ];
+    expected.retain(|name| cfg!(feature = "grpc") || *name != "busy-one-port");
+    assert_eq!(names, expected);
+    assert!(
+        subjects
+            .iter()
+            .all(|subject| subject["protocol"] == "HTTP/1.1")
+    );
+}
+
 #[cfg(all(target_os = "linux", feature = "sqlite"))]
 #[test]
 fn more_tenants_than_can_be_open_are_measured_and_survive_a_kill() {

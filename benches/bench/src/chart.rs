@@ -66,7 +66,7 @@ fn draw(svg: &mut String, ticks: &[u64], series: &Series) -> Result<(), Box<dyn 
         .bold_line_style(GREY.mix(0.25))
         .axis_style(GREY)
         .label_style(("sans-serif", 15, &GREY))
-        .x_labels(ticks.len())
+        .x_labels(ticks.len().min(LABELS_MAX))
         .x_label_formatter(&|at| ticks.get(*at).copied().map(thousands).unwrap_or_default())
         .y_label_formatter(&|value| short(*value))
         .draw()?;
@@ -93,6 +93,8 @@ pub(super) fn escape(text: &str) -> String {
     text.replace('>', "&gt;").replace('"', "&quot;")
 }
 
+/// More labels on the horizontal axis would overlap.
+const LABELS_MAX: usize = 12;
 const VALUE_MIN: f64 = 0.01;
 const GREY: RGBColor = RGBColor(124, 134, 148);
 /// Readable on the light and on the dark background.

@@ -37,6 +37,11 @@ pub(super) fn page(report: &Report) -> String {
         escape(NOT_MEASURED)
     );
 
+    document(&body)
+}
+
+/// A page with this body, and with the style.
+pub(super) fn document(body: &str) -> String {
     format!(
         "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta name=\"viewport\" content=\"width=device-width\"><title>raft-core, measured</title>\

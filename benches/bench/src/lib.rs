@@ -16,6 +16,7 @@ mod large_state;
 mod load;
 mod machine;
 mod options;
+mod overload;
 mod pauses;
 mod peers;
 mod placement;
@@ -41,6 +42,7 @@ pub use compare::CompareOptions;
 pub use groups::GroupsOptions;
 pub use large_state::KeyValues;
 pub use options::{BenchOptions, Work};
+pub use overload::OverloadOptions;
 pub use placement::PlacementOptions;
 pub use rows::WriteRows;
 pub use service::ServiceOptions;
@@ -147,6 +149,13 @@ pub fn run_service(options: &ServiceOptions) -> ExitCode {
     let mut report = Report::begin(&general);
     let measured = in_runtime(options.measure(&mut report));
     exit_code(measured.and_then(|()| publish(&report, &general)))
+}
+
+/// Offers servers more writes than they can serve, and prints the figures. It starts this program again, with the
+/// argument `overload`.
+pub fn run_overload(options: &OverloadOptions) -> ExitCode {
+    let served = options.serve();
+    served.unwrap_or_else(|| exit_code(in_runtime(options.measure())))
 }
 
 /// Measures the program `tenants` beside plain SQLite, and prints the figures. It starts this program again, with the

@@ -76,13 +76,8 @@ pub(super) const FLOOR: &str = "floor";
 
 impl Report {
     pub(super) fn begin(options: &BenchOptions) -> Self {
-        let arguments: Vec<String> = std::env::args().skip(1).collect();
-        let command = format!(
-            "cargo run --release -p raft-examples --bin bench -- {}",
-            arguments.join(" ")
-        );
         Self {
-            command: command.trim_end_matches([' ', '-']).to_owned(),
+            command: command(),
             machine: Machine::look(),
             load_average_before: load_average(),
             load_average_after: load_average(),
@@ -162,15 +157,13 @@ impl Report {
         let mut settings = lines.chain(self.facts.iter().map(|fact| fact.setting));
         let mut warnings = Vec::new();
         if !self.optimised {
-            warnings.push("NOT OPTIMISED: build it with --release.");
+            warnings.push(NOT_OPTIMISED);
         }
         if self.seconds_a_run == 0 {
             warnings.push("SMOKE TEST: for meaningful figures, set --seconds to 1 or more.");
         }
         if self.machine.temporary_files_in_memory && settings.any(Setting::is_durable) {
-            warnings.push(
-                "The nodes' data is in memory, where fsync costs nothing: set TMPDIR to a directory on a disk.",
-            );
+            warnings.push(DATA_IN_MEMORY);
         }
         warnings
     }
@@ -380,6 +373,16 @@ impl Report {
     }
 }
 
+/// The command that has started this process, as in the repository.
+pub(super) fn command() -> String {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let command = format!(
+        "cargo run --release -p raft-examples --bin bench -- {}",
+        arguments.join(" ")
+    );
+    command.trim_end_matches([' ', '-']).to_owned()
+}
+
 /// The contender to which the ratios of these lines refer.
 pub(super) fn baseline(lines: &[&Line]) -> &'static str {
     match lines.iter().any(|line| line.is_peer()) {
@@ -428,6 +431,10 @@ read or write, without send and recv; messages between nodes; fsyncs of the log,
 written to the disk, by any program, for each node and byte of payload. `noise` is the number of cores that other \
 programs used meanwhile: figures with more than 0.1 are worth little. The `baseline` copies the same writes to \
 the files of a majority, without Raft. Only raft-core counts its messages and fsyncs.";
+
+pub(super) const NOT_OPTIMISED: &str = "NOT OPTIMISED: build it with --release.";
+pub(super) const DATA_IN_MEMORY: &str =
+    "The nodes' data is in memory, where fsync costs nothing: set TMPDIR to a directory on a disk.";
 
 pub(super) const NOT_MEASURED: &str = "callers on another machine, real networks, and a disk of \
 its own for each node: all nodes share one machine.";

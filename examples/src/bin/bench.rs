@@ -4,8 +4,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, value_parser};
 use raft_bench::{
-    BenchOptions, CompareOptions, GroupsOptions, PlacementOptions, ServiceOptions, WriteRows,
-    run_compare, run_groups, run_pauses, run_placement, run_restore, run_service, run_with_rows,
+    BenchOptions, CompareOptions, GroupsOptions, OverloadOptions, PlacementOptions, ServiceOptions,
+    WriteRows, run_compare, run_groups, run_overload, run_pauses, run_placement, run_restore,
+    run_service, run_with_rows,
 };
 
 #[derive(Parser)]
@@ -40,6 +41,7 @@ enum Command {
     Groups(GroupsOptions),
     Placement(PlacementOptions),
     Service(ServiceOptions),
+    Overload(OverloadOptions),
     #[cfg(feature = "sqlite")]
     Tenants(raft_bench::TenantsOptions),
     Compare(CompareOptions),
@@ -69,6 +71,7 @@ fn main() -> ExitCode {
         Some(Command::Groups(options)) => return run_groups(&options),
         Some(Command::Placement(options)) => return run_placement(&options),
         Some(Command::Service(options)) => return run_service(&options),
+        Some(Command::Overload(options)) => return run_overload(&options),
         #[cfg(feature = "sqlite")]
         Some(Command::Tenants(options)) => return raft_bench::run_tenants(&options),
         Some(Command::Compare(options)) => return run_compare(&options),

@@ -28,6 +28,11 @@ impl Connection {
         Ok(Self(sender))
     }
 
+    /// Whether the server has closed the connection.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.is_closed()
+    }
+
     /// Sends a request, and reads the whole response.
     pub(crate) async fn send(
         &mut self,
@@ -68,13 +73,13 @@ pub(crate) async fn connect(address: SocketAddr) -> Result<TcpStream, Failure> {
 }
 
 /// Makes one request on a connection of its own.
-pub(super) async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, Failure> {
+pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, Failure> {
     let mut connection = Connection::open(address).await?;
     connection.send("GET", path, String::new()).await
 }
 
 /// The value of a whole-numbered metric on a page for Prometheus.
-pub(super) fn metric(page: &[u8], name: &str) -> Result<u64, Failure> {
+pub(crate) fn metric(page: &[u8], name: &str) -> Result<u64, Failure> {
     let page = String::from_utf8_lossy(page);
     let line = page
         .lines()

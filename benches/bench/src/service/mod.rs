@@ -7,7 +7,7 @@ pub(crate) mod http2;
 pub(crate) mod own;
 pub(crate) mod servers;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -69,7 +69,7 @@ pub struct ServiceOptions {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Server {
+pub(crate) enum Server {
     Kv,
     Etcd,
     Sqlite,
@@ -140,31 +140,21 @@ impl ServiceOptions {
 
     /// The servers whose programs run. A missing one is an error only if `--only` names it, or if all are missing.
     fn plans(&self) -> Result<Vec<(Server, Plan)>, Failure> {
-        let this = std::env::current_exe().or_fail(|| "cannot find this program".into())?;
         let mut plans = Vec::new();
         for &server in Server::value_variants() {
             let is_named = self.only.contains(&server);
             if !is_named && !self.only.is_empty() {
                 continue;
             }
-            let program = match (server, &self.programs) {
-                (Server::Etcd, _) => self.etcd.clone(),
-                (_, Some(directory)) => directory.join(server.name()),
-                (_, None) => this.with_file_name(server.name()),
-            };
 
-            if let Err(error) = Command::new(&program).arg("--version").output() {
-                let text = format!(
-                    "cannot run {} ({error}): {}",
-                    program.display(),
-                    server.advice()
-                );
-                if is_named {
-                    return Err(Failure::new(text));
+            let program = match server.program(self.programs.as_deref(), &self.etcd) {
+                Ok(program) => program,
+                Err(failure) if is_named => return Err(failure),
+                Err(failure) => {
+                    complain(format_args!("skipping {}: {failure}", server.name()));
+                    continue;
                 }
-                complain(format_args!("skipping {}: {text}", server.name()));
-                continue;
-            }
+            };
 
             let plan = Plan {
                 program,
@@ -241,6 +231,25 @@ impl ServiceOptions {
 }
 
 impl Server {
+    /// The server's program, if it runs. Ours are in `programs`, or else beside this program.
+    pub(crate) fn program(self, programs: Option<&Path>, etcd: &Path) -> Result<PathBuf, Failure> {
+        let this = std::env::current_exe().or_fail(|| "cannot find this program".into())?;
+        let program = match (self, programs) {
+            (Self::Etcd, _) => etcd.to_owned(),
+            (_, Some(directory)) => directory.join(self.name()),
+            (_, None) => this.with_file_name(self.name()),
+        };
+
+        if let Err(error) = Command::new(&program).arg("--version").output() {
+            return Err(Failure::new(format!(
+                "cannot run {} ({error}): {}",
+                program.display(),
+                self.advice()
+            )));
+        }
+        Ok(program)
+    }
+
     fn name(self) -> &'static str {
         match self {
             Self::Kv => "kv",

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::load::Counts;
-use crate::usage::{TICK_MILLIS, Usage};
+use crate::usage::{TICK_MILLIS, Usage, number};
 
 /// The circumstances of a run.
 pub(crate) struct Plan {
@@ -95,8 +95,9 @@ impl Servers {
                     .filter_map(|name| Some((name, std::env::var_os(name)?))),
             );
 
+            // The pipe ends with this process, so a server that reads it does not outlive the benchmark.
             command
-                .stdin(Stdio::null())
+                .stdin(Stdio::piped())
                 .stdout(Stdio::null())
                 .stderr(log);
             servers.children.push(command.spawn().or_fail(cannot)?);
@@ -111,16 +112,10 @@ impl Servers {
     ) -> Result<SocketAddr, Failure> {
         let deadline = Instant::now() + LED_WITHIN;
         while Instant::now() < deadline {
+            self.check_running()?;
+
             let mut answers = Vec::new();
-            for (member, child) in self.members.iter().zip(&mut self.children) {
-                if let Ok(Some(status)) = child.try_wait() {
-                    let log = read_to_string(member.log(self.directory.path())).unwrap_or_default();
-                    let last = log.lines().next_back().unwrap_or_default();
-                    return Err(Failure::new(format!(
-                        "server {} has ended ({status}): {last}",
-                        member.id
-                    )));
-                }
+            for member in &self.members {
                 // A server that does not listen yet is asked again.
                 if let Ok(is_leader) = leads(member.client).await {
                     answers.push(is_leader.then_some(member.client));
@@ -136,6 +131,31 @@ impl Servers {
         }
 
         Err(Failure::new(format!("no leader within {LED_WITHIN:?}")))
+    }
+
+    /// Fails with the last line of its log if a server has ended.
+    pub(crate) fn check_running(&mut self) -> Result<(), Failure> {
+        for (member, child) in self.members.iter().zip(&mut self.children) {
+            if let Ok(Some(status)) = child.try_wait() {
+                let log = read_to_string(member.log(self.directory.path())).unwrap_or_default();
+                let last = log.lines().next_back().unwrap_or_default();
+                return Err(Failure::new(format!(
+                    "server {} has ended ({status}): {last}",
+                    member.id
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// The resident memory of the largest server, without that of mapped files.
+    pub(crate) fn memory_kib(&self) -> u64 {
+        self.children
+            .iter()
+            .filter_map(|child| read_to_string(format!("/proc/{}/status", child.id())).ok())
+            .map(|status| number(&status, "RssAnon"))
+            .max()
+            .unwrap_or_default()
     }
 
     /// The costs of the processes so far.
