@@ -1,4 +1,4 @@
-//! What has happened in each quarter of a second.
+//! The outcomes of the writes in each quarter of a second.
 
 use std::ops::Range;
 use std::time::Duration;

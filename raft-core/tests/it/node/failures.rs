@@ -49,21 +49,24 @@ async fn every_future_resolves_on_shutdown() {
     }
     let handle = node.clone();
     let batch = tokio::spawn(async move { handle.propose_many(vec!["a".into(); 9]).await });
-    while node.status().await.unwrap().proposals_waiting < 59 {
-        tokio::task::yield_now().await;
-    }
+    let status = succeeds(node.wait_for(|it| it.proposals_waiting == 59)).await;
+    let appended = status.raft.last.index.distance_from(status.raft.committed);
+    assert!(appended > 0 && appended < 59, "{appended}");
 
     let mut events = node.events();
     succeeds(node.shutdown()).await;
 
+    // While it tries to transfer its leadership, it may lose the leadership before it stops.
+    let mut results = soon(batch).await.unwrap();
     for proposal in proposals {
-        // While it tries to transfer its leadership, it may lose the leadership before it stops.
-        let error = soon(proposal).await.unwrap().unwrap_err();
-        assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
+        results.push(soon(proposal).await.unwrap());
     }
-    for result in soon(batch).await.unwrap() {
-        assert_eq!(result.unwrap_err().outcome(), Outcome::Unknown);
-    }
+
+    // The others have waited before the log.
+    let outcomes = results.into_iter().map(|it| it.unwrap_err().outcome());
+    let unknown = outcomes.filter(|it| *it == Outcome::Unknown);
+    assert_eq!(unknown.count() as u64, appended);
+
     for read in reads {
         assert!(soon(read).await.unwrap().is_err());
     }

@@ -35,8 +35,8 @@ const WORDS: Ring = &[
 const CORE: Ring = &["consensus"];
 /// The traits that backends and state machines implement, and their building blocks.
 const CONTRACTS: Ring = &["store", "transport", "state_machine", "checkpoint"];
-/// One replica, and the host that runs it. The check for cycles keeps the node from importing the host.
-const SHELL: Ring = &["node", "host"];
+/// One replica, the host that runs it, and the line of their callers. The check for cycles keeps the node from importing the host.
+const SHELL: Ring = &["node", "host", "waiting_line"];
 
 /// Each module, and the rings it may import besides itself. `None`: everything.
 const TABLE: &[(Ring, Option<&[Ring]>)] = &[
