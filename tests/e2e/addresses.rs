@@ -70,11 +70,17 @@ async fn a_peer_that_is_away_costs_one_line_however_long() {
         let has_it = |node: &NodeReport| node.applied >= changed.index;
         cluster.until(3, has_it).await;
 
+        let earlier = lines("").len();
         let returns = lines("reconnected to the peer").len();
         match is_killed {
             true => cluster.kill(3),
             false => cluster.stop(3).await.unwrap(),
         }
+        // A thread of its own writes the log, so the line may come late.
+        while lines("").len() == earlier {
+            cluster.put("city", "Delft").await;
+        }
+
         // Each write makes the leader dial the peer.
         for number in 0..sampled(20, 200) {
             let key = format!("key {number}");

@@ -204,7 +204,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Tells the other end why the connection ends, if it is responsible, and counts refusals.
+    /// Tells the other end why the connection ends, if it is responsible or this node stops, and counts refusals.
     pub(crate) async fn conclude(&mut self, error: &LinkError) {
         let context = self.context;
         if let Some(text) = error.other_epoch()
@@ -223,6 +223,16 @@ impl<'a> Connection<'a> {
         if let Some(refusal) = error.refusal() {
             self.refuse(self.local.group, refusal).await;
         }
+        // A node closes its inbox before it stops its transport, so a message may arrive in between.
+        if matches!(error, LinkError::Stopped) {
+            self.announce_stop();
+            self.finish().await;
+        }
+    }
+
+    fn announce_stop(&mut self) {
+        let refusal = Refusal::new(RefusalReason::Stopped, "the node has stopped");
+        self.out.put_refusal(self.local.group, &refusal);
     }
 
     /// Sends the reason and gives the other end a moment to read it. If the connection were closed with
@@ -288,9 +298,7 @@ impl Drop for Connection<'_> {
         if !self.context.tasks.are_stopped() || self.out.has_remaining() {
             return;
         }
-        let text = "the node has stopped";
-        let refusal = Refusal::new(RefusalReason::Stopped, text);
-        self.out.put_refusal(self.local.group, &refusal);
+        self.announce_stop();
         let mut nobody = task::Context::from_waker(Waker::noop());
         let mut stream = Pin::new(&mut self.stream);
         while self.out.has_remaining() {

@@ -67,6 +67,19 @@ async fn a_node_that_stops_tells_its_peers_through_the_server() {
 }
 
 #[tokio::test]
+async fn a_node_tells_its_peers_although_its_inbox_closes_before_its_transport_stops() {
+    let warnings = Warnings::collect();
+    let mut one = End::start_with(1, |config| config.answer_timeout = HumanDuration(PATIENCE));
+    let mut two = End::start(2);
+    one.reaches(&mut two, 1).await;
+
+    two.receiver.control.close();
+    one.beat(&two.peer(), 2);
+    one.told_unreachable(2).await;
+    warnings.none();
+}
+
+#[tokio::test]
 async fn a_node_tells_its_peers_although_its_runtime_ends_with_it() {
     let warnings = Warnings::collect();
     let (started, address) = oneshot::channel();
