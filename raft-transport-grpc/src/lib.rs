@@ -35,7 +35,8 @@
 //! calls within a few seconds. A proxy does not pass that request on.
 //!
 //! **Calls.** Each lane to each peer is one streaming call on a connection of its own, so a full lane does not block the
-//! others. Its messages are plain bytes. A call that is cut is made again: Raft repeats what was lost, and a snapshot resumes.
+//! others. Its messages are plain bytes. A call that is cut is made again at once, and causes no election: Raft repeats what
+//! was lost, and a snapshot resumes.
 
 mod call;
 mod dial;

@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use raft_core::id::NodeId;
 use raft_core::wire::{Frame, FrameError, FrameKind, Lane, RefusalReason};
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout, timeout_at};
+use tokio::time::{
+    Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout, timeout_at,
+};
 
 use crate::connection::{Connection, LinkError, Origin};
 use crate::context::Context;
@@ -93,12 +95,17 @@ impl Sender {
     /// Connects, and writes until the connection ends, also if nothing uses it any more.
     async fn serve(&self, address: &Address) -> Result<(), LinkError> {
         let counters = &self.context.counters;
-        let began = Instant::now();
+        let mut began = Instant::now();
         let mut link = self.dial(address).await?;
         let _open = counters.outbound_open.raise();
+        // It outlasts a cut, or a proxy's time limit would keep an unused lane connected.
+        let mut unused_ticks = 0;
 
         loop {
-            match self.write(&mut link, address).await {
+            // If each new connection had to be replaced at once, this would loop without a pause.
+            let rested = began + self.context.config.backoff_min.0;
+
+            match self.write(&mut link, address, &mut unused_ticks).await {
                 Ok(None) => return Ok(()),
                 Ok(Some((successor, since))) => {
                     self.contact.was_silent_since(since);
@@ -116,11 +123,17 @@ impl Sender {
                     counters.renewed.add(1);
                     tracing::debug!(peer = %self.peer, lane = ?self.lane, "renewed: {error}");
                     link.finish().await;
-                    // If each new connection had to be renewed at once, this would loop without a pause.
-                    let rested = began + self.context.config.backoff_min.0;
                     // Continue in either case.
                     let _ = timeout_at(rested, self.queue.readdressed(address.version)).await;
                     return Ok(());
+                }
+                Err(error) if error.is_cut() => {
+                    tracing::debug!(peer = %self.peer, lane = ?self.lane, "dialing again: {error}");
+                    drop(link);
+                    sleep_until(rested).await;
+
+                    began = Instant::now();
+                    link = self.dial_after_cut(address).await?;
                 }
                 Err(error) => {
                     link.conclude(&error).await;
@@ -143,6 +156,18 @@ impl Sender {
         dialed.inspect_err(|_| self.context.counters.dials_failed.add(1))
     }
 
+    /// Replaces a call that a proxy may have cut. The node hears of it only if this dial fails or hangs, because a follower
+    /// campaigns at once when its leader is unreachable (rule 405). Raft notices lost messages by itself.
+    async fn dial_after_cut(&self, address: &Address) -> Result<Connection<'_>, LinkError> {
+        let mut dial = Box::pin(self.dial(address));
+        if let Ok(dialed) = timeout(self.context.config.answer_timeout.0, &mut dial).await {
+            return dialed;
+        }
+
+        self.context.inbox.unreachable(self.peer);
+        dial.await
+    }
+
     /// Makes a connection that does not depend on the existing one.
     fn dial_again<'a>(&'a self, address: &'a Address) -> Dial<'a> {
         self.context.streams.abandon(self.peer);
@@ -155,6 +180,7 @@ impl Sender {
         &'a self,
         link: &mut Connection<'_>,
         address: &'a Address,
+        unused_ticks: &mut u32,
     ) -> Result<Option<Successor<'a>>, LinkError> {
         let (config, version) = (&self.context.config, address.version);
         let keepalive = config.keepalive.0;
@@ -168,7 +194,6 @@ impl Sender {
         tokio::pin!(idle, due, stale);
 
         let mut silence = Silence::new(&self.contact, config.answer_timeout.0);
-        let mut unused_ticks = 0;
         let mut batch = Batch::default();
         let group = link.local.group;
 
@@ -199,7 +224,7 @@ impl Sender {
                     if !self.queue.take(version, &mut batch, WRITE_BYTES) {
                         return Ok(None);
                     }
-                    unused_ticks = 0;
+                    *unused_ticks = 0;
                     let is_misbound = host::keep_deliverable(&self.context, link, self.peer, &mut batch);
                     let count = self.encode(link, &mut batch);
                     if self.lane == Lane::Control {
@@ -218,8 +243,8 @@ impl Sender {
                 }
                 _ = ticks.tick() => {
                     self.queue.shrink();
-                    unused_ticks += 1;
-                    if unused_ticks > UNUSED_TICKS_MAX {
+                    *unused_ticks += 1;
+                    if *unused_ticks > UNUSED_TICKS_MAX {
                         return Ok(None);
                     }
                     link.out.put_ping(group);

@@ -19,6 +19,7 @@ mod backend;
 #[path = "../tcp/conformance/chance.rs"]
 mod chance;
 mod conformance;
+mod cuts;
 #[path = "../tcp/loopback/end.rs"]
 #[expect(dead_code, reason = "only some of TCP's tests run here")]
 mod end;

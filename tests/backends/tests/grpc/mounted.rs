@@ -150,10 +150,10 @@ async fn a_body_limit_of_the_application_causes_one_warning() {
         .layer(map_request(limit));
     let two = two_on(&service, &serve_in_axum(routes));
 
-    let mut one = End::start(1);
-    for _ in 0..6 {
+    let one = End::start(1);
+    for cuts in 1..=6 {
         one.append(&two.peer(), 100_000);
-        one.told_unreachable(2).await;
+        one.counts(|stats| stats.dialed > cuts).await;
     }
     warnings.only("keep being cut");
 }

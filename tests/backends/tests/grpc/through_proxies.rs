@@ -8,13 +8,12 @@ use raft_conformance::cluster::Parts;
 use raft_core::id::Term;
 use raft_core::transport::{OutboundSnapshot, Transport};
 use raft_core::units::HumanDuration;
-use raft_test_support::{soon, succeeds};
-use tokio::io::copy_bidirectional;
-use tokio::net::TcpStream;
+use raft_test_support::soon;
 
-use crate::kind::{bind, listener, mount};
+use crate::cuts::carry;
+use crate::kind::{TransportStats, bind, listener, mount};
 use crate::proxy::Program::{Haproxy, Nginx};
-use crate::proxy::{Front, Proxy};
+use crate::proxy::{Front, Program, Proxy};
 use crate::relay::relay;
 use crate::rough::Rough;
 use crate::snapshots::{meta, on_files, outcome, state};
@@ -40,53 +39,53 @@ fn keep(proxy: Proxy) -> String {
     address
 }
 
+async fn check_large_entries(program: Program, front: Front) {
+    let warnings = Warnings::collect();
+    let mut two = End::over(2, Setup::default(), mount);
+    let proxy = Proxy::start(program, front, &two.peer().address);
+    let peer = two.peer_at(&proxy.address);
+
+    let one = patient();
+    one.beat(&peer, 1);
+    one.append(&peer, 3 << 20);
+    assert_eq!(two.round().await, 1);
+    assert!(two.bulk().await.bytes() > 3 << 20);
+    assert_eq!(one.transport.stats().dialed, 2, "{program:?}, {front:?}");
+    warnings.none();
+}
+
+async fn check_killed_node(program: Program) {
+    let warnings = Warnings::collect();
+    let mut two = End::start(2);
+
+    // The end of `process` closes the connection without a word, as the end of a process does.
+    let (listener, address) = listener();
+    let proxy = Proxy::start(program, Front::Plain, &address);
+    let mut one = patient();
+    one.beat(&two.peer_at(&proxy.address), 1);
+    let process = carry(&listener, &two).await;
+    assert_eq!(two.round().await, 1);
+
+    // The port stays bound, so that no other test gets it.
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    process.abort();
+    one.told_unreachable(2).await;
+    warnings.only("its server or proxy answers with HTTP status 50");
+}
+
 #[tokio::test]
 async fn the_lines_of_the_manual_carry_large_entries_with_any_front() {
-    let warnings = Warnings::collect();
     for program in [Nginx, Haproxy] {
         for front in [Front::Plain, Front::Tls, Front::MutualTls] {
-            let mut two = End::over(2, Setup::default(), mount);
-            let proxy = Proxy::start(program, front, &two.peer().address);
-            let peer = two.peer_at(&proxy.address);
-
-            let one = patient();
-            one.beat(&peer, 1);
-            one.append(&peer, 3 << 20);
-            assert_eq!(two.round().await, 1);
-            assert!(two.bulk().await.bytes() > 3 << 20);
-            assert_eq!(one.transport.stats().dialed, 2, "{program:?}, {front:?}");
+            check_large_entries(program, front).await;
         }
     }
-    warnings.none();
 }
 
 #[tokio::test]
 async fn a_killed_node_is_reported_without_a_timeout_although_its_proxy_answers() {
     for program in [Nginx, Haproxy] {
-        let warnings = Warnings::collect();
-        let mut two = End::start(2);
-        let node = two.transport.listen_address();
-
-        // The end of `process` closes the connection without a word, as the end of a process does.
-        let (listener, address) = listener();
-        let proxy = Proxy::start(program, Front::Plain, &address);
-        let peer = two.peer_at(&proxy.address);
-        let mut one = patient();
-        one.beat(&peer, 1);
-        let (mut from_proxy, _) = succeeds(listener.accept()).await;
-        let mut to_node = succeeds(TcpStream::connect(node)).await;
-        let process =
-            tokio::spawn(async move { copy_bidirectional(&mut from_proxy, &mut to_node).await });
-        assert_eq!(two.round().await, 1);
-
-        process.abort();
-        one.told_unreachable(2).await;
-
-        // The port stays bound, so that no other test gets it.
-        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-        one.beat(&peer, 2);
-        one.told_unreachable(2).await;
-        warnings.only("its server or proxy answers with HTTP status 50");
+        check_killed_node(program).await;
     }
 }
 
@@ -102,7 +101,9 @@ async fn calls_move_to_the_new_workers_of_a_reloaded_proxy() {
         assert_eq!(two.round().await, 1);
 
         proxy.reload();
-        let stats = one.counts(|stats| stats.outbound_open == 0).await;
+        // A call that is cut is made again at once, and a renewed one for the next message.
+        let has_ended = |stats: &TransportStats| stats.outbound_open == 0 || stats.dialed == 2;
+        let stats = one.counts(has_ended).await;
         assert!(program == Haproxy || stats.renewed == 1, "{stats:?}");
 
         one.beat(&peer, 2);
@@ -117,10 +118,10 @@ async fn a_limit_that_keeps_cutting_calls_causes_one_warning() {
     let two = End::start(2);
     let proxy = Proxy::cutting(&two.peer().address, "1m");
 
-    let mut one = patient();
-    for _ in 0..6 {
+    let one = patient();
+    for cuts in 1..=6 {
         one.append(&two.peer_at(&proxy.address), 4 << 20);
-        one.told_unreachable(2).await;
+        one.counts(|stats| stats.dialed > cuts).await;
     }
     warnings.only("keep being cut");
 }
