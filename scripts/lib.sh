@@ -169,10 +169,12 @@ need_promtool() {
   command -v promtool >/dev/null || fail "promtool is missing: install Prometheus, and put promtool on the PATH"
 }
 
-# The tests of the transport `grpc` use nginx and HAProxy.
+# The tests of the transport `grpc` use these proxies. Debian's Caddy is too old to inherit a socket, and Go cannot install Traefik.
 need_proxies() {
   need_server nginx
   need_server haproxy
+  need_tool traefik 3.7.1 traefik false
+  need_tool caddy 2.11.2 caddy go_install github.com/caddyserver/caddy/v2/cmd/caddy 2.11.2
 }
 
 # need_server PROGRAM: unpacks it like promtool, and installs only the libraries that it needs.

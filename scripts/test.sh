@@ -66,6 +66,9 @@ fi
 if ! command -v nginx >/dev/null || ! command -v haproxy >/dev/null; then
   skipped+=(--skip through_proxies::)
   left_out+=$'\nLeft out: the tests through proxies, because nginx or haproxy is missing (Debian: apt-get install nginx haproxy).'
+elif ! command -v traefik >/dev/null || ! command -v caddy >/dev/null; then
+  skipped+=(--skip traefik_and_caddy::)
+  left_out+=$'\nLeft out: the tests through Traefik and Caddy, because one of them is missing (conda-forge has both).'
 fi
 echo "$left_out"
 

@@ -43,6 +43,9 @@ jobs:
       - uses: actions/setup-node@v4 # Lints the web UI.
         with:
           node-version: 22
+      - uses: mamba-org/setup-micromamba@v2 # Installs Traefik and Caddy from conda-forge.
+        with:
+          init-shell: none
       - uses: actions/cache@v4
         with:
           path: |

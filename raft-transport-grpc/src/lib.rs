@@ -30,6 +30,12 @@
 //! [`handshake_timeout`](TransportConfig::handshake_timeout), and a further one ends the oldest. Callers are not counted by their
 //! IP address, which may be a proxy's. Limiting the connections is your server's job.
 //!
+//! **Load.** A mounted transport is only as prompt as your server, and late heartbeats cause elections. They wait behind busy
+//! handlers on the server's runtime. Behind a proxy that puts all calls on one connection, such as Traefik or Caddy, they also wait
+//! behind uploads that fill its flow-control window. If those uploads wait for Raft, that is a deadlock. [`GrpcTransport::bind`]
+//! has neither risk. To stay on one port, move long computations to `spawn_blocking`, and make the server's window for a connection
+//! larger than that for a stream times its limit of concurrent streams.
+//!
 //! **Stopping.** Shut the node down first, for example at the end of the server's shutdown signal. It needs the port to
 //! transfer its leadership, and its calls end with it. If the server stops first, peers that are connected directly end their
 //! calls within a few seconds. A proxy does not pass that request on.

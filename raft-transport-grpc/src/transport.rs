@@ -23,7 +23,8 @@ pub struct GrpcTransport {
 
 impl GrpcTransport {
     /// A transport that takes the calls of `service`, which your server serves at `listen` (`host:port`). Behind a proxy,
-    /// set [`advertise`](TransportConfig::advertise) to the proxy's address.
+    /// set [`advertise`](TransportConfig::advertise) to the proxy's address. Load on that server can cause elections: see
+    /// the [crate's documentation](crate).
     ///
     /// The node's start fails if the certificate belongs to a different node, or if a different transport is running on `service`.
     ///

@@ -157,6 +157,10 @@ impl Embedded {
     ///
     /// If the transport `grpc` shares the HTTP port, its calls are among these routes. A server of your own must then take HTTP/2,
     /// put no timeout or body limit around them, and run until [`Embedded::shutdown`] has returned.
+    ///
+    /// On such a server, **load can cause elections**. Heartbeats wait behind busy handlers on its runtime. Behind a proxy that
+    /// puts all calls on one connection, they also wait behind uploads that fill its flow-control window. So use
+    /// [`Embedded::http_server`], which prevents both, or give Raft a port of its own with `raft.listen`.
     pub fn router(&self) -> Router {
         Router::new()
             .fallback(respond)

@@ -1,19 +1,24 @@
-//! Runs nginx or HAProxy on loopback, with the configuration from the manual.
+//! Runs a proxy on loopback, with the configuration from the manual.
 
 use std::fs;
-use std::net::TcpListener;
+use std::io::{Write as _, read_to_string};
+use std::net::{TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::process::{Child, Command};
+use std::time::Instant;
 
 use raft_core::id::NodeId;
 use tempfile::TempDir;
 
+use crate::PATIENCE;
 use crate::authority::{Authority, any_cluster};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Program {
     Nginx,
     Haproxy,
+    Traefik,
+    Caddy,
 }
 
 /// The TLS that the proxy requires of its clients.
@@ -24,7 +29,7 @@ pub(crate) enum Front {
     MutualTls,
 }
 
-/// A proxy before one node. It inherits its socket, so it needs no free port and no wait.
+/// A proxy before one node. It inherits its socket, so it needs no free port.
 pub(crate) struct Proxy {
     pub(crate) address: String,
     program: Program,
@@ -68,12 +73,17 @@ impl Proxy {
         )
         .unwrap();
 
-        let config = match program {
-            Program::Nginx => nginx_config(front, &address),
-            Program::Haproxy => haproxy_config(front),
+        let (file, config) = match program {
+            Program::Nginx => ("config", nginx_config(front, &address)),
+            Program::Haproxy => ("config", haproxy_config(front)),
+            Program::Traefik => {
+                fs::write(directory.path().join("static.yml"), traefik_config()).unwrap();
+                ("routes.yml", traefik_routes(front))
+            }
+            Program::Caddy => ("Caddyfile", caddy_config(front)),
         };
         let config = replace(&config, "10.0.0.1:8001", node).replace("/etc/proxy/", "");
-        fs::write(directory.path().join("config"), change(config)).unwrap();
+        fs::write(directory.path().join(file), change(config)).unwrap();
 
         let mut proxy = Self {
             address,
@@ -83,37 +93,56 @@ impl Proxy {
             processes: Vec::new(),
         };
         proxy.spawn();
+        if program == Program::Traefik {
+            proxy.wait_for_routes();
+        }
         proxy
     }
 
     fn spawn(&mut self) {
-        let mut command = Command::new(self.program.name());
-        match self.program {
-            Program::Nginx => {
-                command
-                    .env("NGINX", "0;")
-                    .args(["-e", "error.log", "-p", ".", "-c", "config"])
+        let script = match self.program {
+            Program::Nginx => "NGINX='0;' exec nginx -e error.log -p . -c config",
+            Program::Haproxy => "exec haproxy -db -f config",
+            // It takes a socket only as systemd passes one.
+            Program::Traefik => {
+                "LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=node-1 exec traefik --configFile=static.yml 3<&0"
             }
-            Program::Haproxy => command.args(["-db", "-f", "config"]),
+            Program::Caddy => "XDG_CONFIG_HOME=. XDG_DATA_HOME=. exec caddy run",
         };
 
         let socket = OwnedFd::from(self.socket.try_clone().unwrap());
-        let process = command.current_dir(&self.directory).stdin(socket).spawn();
-        self.processes.push(
-            process
-                .expect("nginx or haproxy is missing: install both, or skip `through_proxies::`"),
-        );
+        let process = Command::new("sh")
+            .args(["-c", script])
+            .current_dir(&self.directory)
+            .stdin(socket)
+            .spawn();
+        self.processes.push(process.unwrap());
     }
 
-    /// Replaces the proxy's workers. It must have served a call, or it may not handle signals yet.
+    /// Traefik answers 404 until it has read its routes.
+    fn wait_for_routes(&self) {
+        let began = Instant::now();
+        loop {
+            let mut stream = TcpStream::connect(&self.address).unwrap();
+            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n").unwrap();
+
+            let response = read_to_string(stream).unwrap();
+            if response.starts_with("HTTP/1.0 418") {
+                return;
+            }
+            assert!(began.elapsed() < PATIENCE, "{response}");
+        }
+    }
+
+    /// Replaces the workers of nginx or HAProxy. It must have served a call, or it may not handle signals yet.
     pub(crate) fn reload(&mut self) {
         let current = self.processes.last().unwrap();
-        match self.program {
-            Program::Nginx => signal(current, "HUP"),
-            Program::Haproxy => {
-                signal(current, "USR1");
-                self.spawn();
-            }
+        if self.program == Program::Nginx {
+            signal(current, "HUP");
+        } else {
+            signal(current, "USR1");
+            self.spawn();
         }
     }
 }
@@ -121,33 +150,26 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // nginx has to end its workers, and misses a signal that comes while it starts.
+            // nginx has to end its workers, and misses a signal that comes while it starts. Others may wait for their calls.
+            let is_nginx = self.program == Program::Nginx;
             while process.try_wait().unwrap().is_none() {
-                signal(process, "TERM");
+                signal(process, if is_nginx { "TERM" } else { "KILL" });
             }
         }
     }
 }
 
-impl Program {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Nginx => "nginx",
-            Self::Haproxy => "haproxy",
-        }
-    }
+/// The block of the manual that begins with this text, without its language.
+fn manual(beginning: &str) -> String {
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/proxies.md"
+    );
+    let page = fs::read_to_string(page).unwrap();
 
-    fn manual(self) -> String {
-        let page = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../../docs/reference/proxies.md"
-        );
-        let page = fs::read_to_string(page).unwrap();
-        let block = page
-            .split("```")
-            .find_map(|block| block.strip_prefix(self.name()));
-        block.unwrap().to_owned()
-    }
+    let block = page.split("```").find(|it| it.starts_with(beginning));
+    let (_, lines) = block.unwrap().split_once('\n').unwrap();
+    lines.to_owned()
 }
 
 fn nginx_config(front: Front, address: &str) -> String {
@@ -157,7 +179,7 @@ fn nginx_config(front: Front, address: &str) -> String {
         Front::MutualTls => "ssl http2; ssl_verify_client on; ssl_client_certificate nodes.pem",
     };
     let server = replace(
-        &Program::Nginx.manual(),
+        &manual("nginx"),
         "8443 ssl http2",
         &format!("{address} {options}"),
     );
@@ -175,8 +197,35 @@ fn haproxy_config(front: Front) -> String {
         Front::Tls => format!("fd@0 {tls}"),
         Front::MutualTls => format!("fd@0 {tls} verify required ca-file nodes.pem"),
     };
-    let section = replace(&Program::Haproxy.manual(), &format!(":8443 {tls}"), &bind);
+    let section = replace(&manual("haproxy"), &format!(":8443 {tls}"), &bind);
     format!("global\n maxconn 100\n nbthread 1\n hard-stop-after 200ms\n{section}")
+}
+
+fn traefik_config() -> String {
+    let config = manual("yaml\nentryPoints").replace("/etc/proxy/", "");
+    // Without the inherited socket, it would bind this address.
+    replace(&config, ":8443", "127.0.0.1:0") + "global: { checkNewVersion: false }"
+}
+
+fn traefik_routes(front: Front) -> String {
+    let routes = manual("yaml\ntls");
+    let routes = match front {
+        Front::Plain => replace(&routes, "      tls: {}\n", ""),
+        Front::Tls => routes,
+        Front::MutualTls => panic!("only nginx and HAProxy are set up for {front:?}"),
+    };
+    routes + "    ready: { rule: Path(`/ready`), service: noop@internal }"
+}
+
+fn caddy_config(front: Front) -> String {
+    let bind = "{\n bind fd/0 {\n protocols h1 h2 h2c\n }\n";
+    let site = replace(&manual("caddyfile"), "{\n", bind);
+    let site = match front {
+        Front::Plain => replace(&site, "https://", "http://").replace("tls ", "# tls "),
+        Front::Tls => site,
+        Front::MutualTls => panic!("only nginx and HAProxy are set up for {front:?}"),
+    };
+    format!("{{\n admin off\n auto_https off\n log {{\n level error\n }}\n}}\n{site}")
 }
 
 fn replace(config: &str, from: &str, to: &str) -> String {

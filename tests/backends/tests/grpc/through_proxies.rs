@@ -1,7 +1,8 @@
-//! The transport through real proxies. Needs `nginx` and `haproxy`.
+//! The transport through real proxies. Needs `nginx` and `haproxy`, and one module needs `traefik` and `caddy`.
 
 use std::future::pending;
 use std::io::Cursor;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_conformance::cluster::Parts;
@@ -9,10 +10,12 @@ use raft_core::id::Term;
 use raft_core::transport::{OutboundSnapshot, Transport};
 use raft_core::units::HumanDuration;
 use raft_test_support::soon;
+use tokio::net::TcpSocket;
+use tokio::time::interval;
 
 use crate::cuts::carry;
-use crate::kind::{TransportStats, bind, listener, mount};
-use crate::proxy::Program::{Haproxy, Nginx};
+use crate::kind::{TransportStats, bind, mount};
+use crate::proxy::Program::{Caddy, Haproxy, Nginx, Traefik};
 use crate::proxy::{Front, Program, Proxy};
 use crate::relay::relay;
 use crate::rough::Rough;
@@ -39,6 +42,13 @@ fn keep(proxy: Proxy) -> String {
     address
 }
 
+fn shared_port(address: &str) -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseport(true).unwrap();
+    socket.bind(address.parse().unwrap()).unwrap();
+    socket
+}
+
 async fn check_large_entries(program: Program, front: Front) {
     let warnings = Warnings::collect();
     let mut two = End::over(2, Setup::default(), mount);
@@ -58,17 +68,33 @@ async fn check_killed_node(program: Program) {
     let warnings = Warnings::collect();
     let mut two = End::start(2);
 
-    // The end of `process` closes the connection without a word, as the end of a process does.
-    let (listener, address) = listener();
+    // The port stays bound, so that no other test gets it.
+    let port = shared_port("127.0.0.1:0");
+    let address = port.local_addr().unwrap().to_string();
+    let listener = shared_port(&address).listen(8).unwrap();
+
     let proxy = Proxy::start(program, Front::Plain, &address);
     let mut one = patient();
-    one.beat(&two.peer_at(&proxy.address), 1);
+    let peer = two.peer_at(&proxy.address);
+    one.beat(&peer, 1);
     let process = carry(&listener, &two).await;
     assert_eq!(two.round().await, 1);
 
-    // The port stays bound, so that no other test gets it.
-    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    // This closes the port and the connection without a word, as the end of a process does.
+    drop(listener);
     process.abort();
+
+    // These end a call only when more of its request arrives.
+    if matches!(program, Traefik | Caddy) {
+        let mut beats = interval(Duration::from_millis(10));
+        soon(async {
+            while one.transport.stats().dials_failed == 0 {
+                one.beat(&peer, 2);
+                beats.tick().await;
+            }
+        })
+        .await;
+    }
     one.told_unreachable(2).await;
     warnings.only("its server or proxy answers with HTTP status 50");
 }
@@ -152,6 +178,24 @@ async fn a_snapshot_resumes_after_each_cut() {
 
     assert_eq!(two.snapshots.list().unwrap().len(), 1);
     assert!(one.transport.stats().snapshots_resumed + two.transport.stats().snapshots_resumed > 0);
+}
+
+mod traefik_and_caddy {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_lines_of_the_manual_carry_large_entries() {
+        for program in [Traefik, Caddy] {
+            check_large_entries(program, Front::Tls).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_killed_node_is_reported_after_the_next_message() {
+        for program in [Traefik, Caddy] {
+            check_killed_node(program).await;
+        }
+    }
 }
 
 mod nginx {
