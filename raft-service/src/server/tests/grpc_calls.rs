@@ -19,6 +19,9 @@ use super::application::Application;
 use super::{Cluster, DEADLINE, Tickets, until};
 use crate::{Groups, IdempotencyKey, Problem, Service};
 
+/// More than Hyper's client takes by default.
+const LONG_ERROR_BYTES: usize = 100_000;
+
 /// A method, as the generated code of tonic wraps it.
 struct Method<F>(F);
 
@@ -65,6 +68,7 @@ async fn draw(
 
     match request.get_ref().as_str() {
         "" => {}
+        "long error" => return Err(Status::invalid_argument("x".repeat(LONG_ERROR_BYTES))),
         "twice" => {
             queue.execute(()).await?;
             key = IdempotencyKey::new("");
@@ -122,6 +126,7 @@ async fn start(keys: &str) -> (Cluster, Vec<Application>) {
 
 async fn client(cluster: &Cluster, id: usize) -> tonic::client::Grpc<Channel> {
     let endpoint = Channel::from_shared(format!("http://{}", cluster.addresses(id)[1])).unwrap();
+    let endpoint = endpoint.http2_max_header_list_size(1 << 20);
     let mut client = tonic::client::Grpc::new(endpoint.connect().await.unwrap());
     client.ready().await.unwrap();
     client
@@ -133,6 +138,13 @@ fn request<T>(message: T, metadata: &[(&'static str, &str)]) -> Request<T> {
         request.metadata_mut().insert(*name, value.parse().unwrap());
     }
     request
+}
+
+async fn call(cluster: &Cluster, id: usize, path: &str, text: &str) -> Result<String, Status> {
+    let request = request(text.to_owned(), &[]);
+    let mut client = client(cluster, id).await;
+    let response = client.unary(request, path.parse().unwrap(), ProstCodec::default());
+    response.await.map(Response::into_inner)
 }
 
 #[tokio::test]
@@ -195,6 +207,25 @@ async fn a_stream_to_any_host_runs_in_both_directions_beyond_the_body_limit_and_
             replies.message().await.unwrap_err().code(),
             Code::OutOfRange
         );
+    }
+}
+
+#[tokio::test]
+async fn a_long_error_reaches_its_client_and_ends_no_stream_of_a_different_one() {
+    let (cluster, _applications) = start("").await;
+    for id in [1, 2] {
+        let (messages, mut sent) = mpsc::unbounded_channel();
+        let request = request(poll_fn(move |context| sent.poll_recv(context)), &[]);
+        let path = "/test.Queue/Echo".parse().unwrap();
+        let mut bystander = client(&cluster, id).await;
+        let response = bystander.streaming(request, path, ProstCodec::<String, String>::default());
+        let mut replies = response.await.unwrap().into_inner();
+
+        let failed = call(&cluster, id, "/test.Queue/Draw", "long error").await;
+        assert_eq!(failed.unwrap_err().message().len(), LONG_ERROR_BYTES);
+
+        messages.send("still here".to_owned()).unwrap();
+        assert_eq!(replies.message().await.unwrap().unwrap(), "still here");
     }
 }
 

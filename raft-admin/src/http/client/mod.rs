@@ -3,6 +3,11 @@
 //! Each server has a pooled client of its own. One for all would have a single idle timeout, and could not tell apart
 //! the nodes behind one host name.
 
+#[cfg(feature = "http2")]
+mod lease;
+#[cfg(all(test, feature = "http2"))]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
@@ -23,6 +28,8 @@ use hyper_util::rt::TokioExecutor;
 use raft_core::id::ClusterId;
 use raft_transport_stream::tls::{Credentials, TlsError, https_client};
 
+#[cfg(feature = "http2")]
+use self::lease::Spares;
 use super::connector::{Connector, Trust, host_and_port};
 use super::server::KEEP_ALIVE;
 
@@ -32,6 +39,9 @@ pub struct HttpClient {
     trust: Trust,
     /// The servers that have answered their last request.
     pools: Arc<Mutex<BTreeMap<Origin, Pool>>>,
+    /// For gRPC calls. Each of these pools has one connection.
+    #[cfg(feature = "http2")]
+    spares: Spares<Origin, Pool>,
 }
 
 /// The open connections to one server.
@@ -130,6 +140,9 @@ impl RequestError {
 
 /// The longest time for which an idle connection is used again, also if its server tells nothing.
 const REUSE_MAX: Duration = Duration::from_secs(10);
+/// The headers or trailers of a gRPC response, which hold its error message. The caller of a forwarded call has its own limit.
+#[cfg(feature = "http2")]
+const RESPONSE_HEADER_BYTES_MAX: u32 = 16 << 20;
 
 impl HttpClient {
     /// A client for plain HTTP.
@@ -142,7 +155,7 @@ impl HttpClient {
     pub fn of_node(credentials: Arc<Credentials>, cluster: ClusterId) -> Self {
         Self {
             trust: Trust::Node(credentials, cluster),
-            pools: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -155,7 +168,7 @@ impl HttpClient {
         let config = https_client(authorities, own)?;
         Ok(Self {
             trust: Trust::Fixed(Arc::new(config)),
-            pools: Arc::default(),
+            ..Self::default()
         })
     }
 
@@ -195,6 +208,12 @@ impl HttpClient {
             chosen: chosen.map(|ConnectTo(address)| *address),
             is_http2,
         };
+        #[cfg(feature = "http2")]
+        if is_http2 {
+            let answer = self.call(origin, request).await;
+            return answer.map_err(|error| RequestError::of(&url, &error));
+        }
+
         let known = self.pools().get(&origin).cloned();
         let repetition = known.as_ref().and_then(|_| repetition(&request));
         let answer = match (self.exchange(&origin, known, request).await, repetition) {
@@ -204,6 +223,18 @@ impl HttpClient {
             (answer, _) => answer,
         };
         answer.map_err(|error| RequestError::of(&url, &error))
+    }
+
+    /// Makes a gRPC call on a connection that carries no other call meanwhile (rule 406).
+    #[cfg(feature = "http2")]
+    async fn call(&self, origin: Origin, request: Request) -> Result<Response, legacy::Error> {
+        let spare = self.spares.take(&origin);
+        let pool = spare.unwrap_or_else(|| self.new_pool(&origin, REUSE_MAX));
+        let lease = self.spares.lease(origin, pool.clone());
+
+        let request = request.map(|body| lease.hold_during(body));
+        let response = pool.send(request).await?;
+        Ok(response.map(|body| lease.hold_during(Body::new(body))))
     }
 
     /// Sends the request through this pool, or a new one.
@@ -241,10 +272,11 @@ impl HttpClient {
         if reuse.is_zero() {
             builder.pool_max_idle_per_host(0);
         }
-        // The largest window for the connection, so that a client that does not read holds up only its own call.
+        // `h2` derives from the connection's window how many small frames may be unread. The stream's window bounds the bytes.
         #[cfg(feature = "http2")]
         builder
             .http2_only(origin.is_http2)
+            .http2_max_header_list_size(RESPONSE_HEADER_BYTES_MAX)
             .http2_initial_stream_window_size(256 << 10)
             .http2_initial_connection_window_size(u32::MAX / 2);
 
