@@ -238,7 +238,7 @@ async fn respond(
     request: Request,
 ) -> Response {
     #[cfg(feature = "grpc")]
-    let request = with_both_addresses(request);
+    let request = with_address_from_tonic(request);
 
     // Only a server of a different kind passes these calls on.
     if let Some(answer) = peers.at(request.uri().path()) {
@@ -254,22 +254,15 @@ async fn respond(
     }
 }
 
-/// axum and tonic each have a type for the client's address. The permissions read the first, and tonic's handlers the second.
+/// tonic's server has a type of its own for the client's address, and the permissions read that of axum.
 #[cfg(feature = "grpc")]
-fn with_both_addresses(mut request: Request) -> Request {
+fn with_address_from_tonic(mut request: Request) -> Request {
     use axum::extract::ConnectInfo;
     use tonic::transport::server::TcpConnectInfo;
 
     let extensions = request.extensions_mut();
-    let of_axum = extensions.get().map(|ConnectInfo(address)| *address);
-    let of_tonic = extensions.get().and_then(TcpConnectInfo::remote_addr);
-
-    if let Some(address) = of_axum.or(of_tonic) {
-        extensions.insert(ConnectInfo(address));
-        extensions.get_or_insert(TcpConnectInfo {
-            local_addr: None,
-            remote_addr: Some(address),
-        });
+    if let Some(address) = extensions.get().and_then(TcpConnectInfo::remote_addr) {
+        extensions.get_or_insert(ConnectInfo(address));
     }
     request
 }

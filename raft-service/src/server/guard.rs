@@ -136,6 +136,8 @@ async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Ne
         forwarded_within = request.headers().contains_key(HOPS).then_some(host);
         host.replicas.admin().receive(&mut request);
     }
+    #[cfg(feature = "grpc")]
+    copy_address_for_tonic(&mut request);
 
     let record = match &guard.hashing {
         Hashing::Off => RequestRecord::default(),
@@ -157,6 +159,22 @@ async fn guarded(State(guard): State<Arc<Guard>>, mut request: Request, next: Ne
         lone.state.add_to(&mut answer);
     }
     answer
+}
+
+/// tonic's handlers read the client's address from a type of their own. That of a forwarded call is known only once it is received.
+#[cfg(feature = "grpc")]
+fn copy_address_for_tonic(request: &mut Request) {
+    use axum::extract::ConnectInfo;
+    use tonic::transport::server::TcpConnectInfo;
+
+    let extensions = request.extensions_mut();
+    if let Some(&ConnectInfo(address)) = extensions.get() {
+        let of_tonic = extensions.get_or_insert(TcpConnectInfo {
+            local_addr: None,
+            remote_addr: None,
+        });
+        of_tonic.remote_addr = Some(address);
+    }
 }
 
 impl Guard {

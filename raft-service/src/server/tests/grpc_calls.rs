@@ -1,24 +1,33 @@
 //! A tonic service among the routes, on a host with the replica and on one without.
 
+use std::convert::Infallible;
+use std::future::ready;
 use std::process::Command;
 use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{self, StatusCode};
 use axum::response::IntoResponse;
 use axum::routing::post;
 use futures_util::StreamExt as _;
 use futures_util::stream::poll_fn;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tonic::body::Body;
+use tonic::codegen::BoxFuture;
+use tonic::server::NamedService;
+use tonic::service::Routes;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::application::Application;
 use super::{Cluster, DEADLINE, Tickets, until};
-use crate::{Groups, IdempotencyKey, Problem, Service};
+use crate::{Group, Groups, IdempotencyKey, Problem, Service};
 
+const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// More than Hyper's client takes by default.
 const LONG_ERROR_BYTES: usize = 100_000;
 
@@ -38,6 +47,32 @@ impl<F: FnMut(R) -> W, R, W: Future<Output = Result<T, Status>>, T> tower_servic
 
     fn call(&mut self, request: R) -> W {
         self.0(request)
+    }
+}
+
+/// Has the name of gRPC's health service, and responds with the client's address.
+#[derive(Clone)]
+struct Health;
+
+impl NamedService for Health {
+    const NAME: &str = "grpc.health.v1.Health";
+}
+
+impl tower_service::Service<http::Request<Body>> for Health {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let check = |request: Request<String>| {
+            ready(Ok(Response::new(format!("{:?}", request.remote_addr()))))
+        };
+        let mut server = tonic::server::Grpc::new(ProstCodec::<String, String>::default());
+        Box::pin(async move { Ok(server.unary(Method(check), request).await) })
     }
 }
 
@@ -68,6 +103,7 @@ async fn draw(
 
     match request.get_ref().as_str() {
         "" => {}
+        "address" => return Ok(Response::new(format!("{:?}", request.remote_addr()))),
         "long error" => return Err(Status::invalid_argument("x".repeat(LONG_ERROR_BYTES))),
         "twice" => {
             queue.execute(()).await?;
@@ -227,6 +263,47 @@ async fn a_long_error_reaches_its_client_and_ends_no_stream_of_a_different_one()
         messages.send("still here".to_owned()).unwrap();
         assert_eq!(replies.message().await.unwrap().unwrap(), "still here");
     }
+}
+
+/// Makes a call whose response is the client's address.
+async fn check_address(cluster: &Cluster, id: usize, path: &str) {
+    let http = &cluster.addresses(id)[1];
+    let socket = TcpStream::connect(http).await.unwrap();
+    let own = socket.local_addr().ok();
+
+    let mut socket = Some(TokioIo::new(socket));
+    let connector = Method(move |_| ready(socket.take().ok_or(Status::unavailable("closed"))));
+    let endpoint = Channel::from_shared(format!("http://{http}")).unwrap();
+    let channel = endpoint.connect_with_connector(connector).await.unwrap();
+    let mut client = tonic::client::Grpc::new(channel);
+    client.ready().await.unwrap();
+
+    let request = request("address".to_owned(), &[]);
+    let seen = client.unary::<_, String, _>(request, path.parse().unwrap(), ProstCodec::default());
+    assert_eq!(seen.await.unwrap().into_inner(), format!("{own:?}"));
+}
+
+#[tokio::test]
+async fn a_handler_sees_the_address_of_the_client_at_any_host() {
+    let (cluster, _applications) = start("").await;
+    for id in [1, 2] {
+        check_address(&cluster, id, "/test.Queue/Draw").await;
+    }
+}
+
+#[tokio::test]
+async fn a_handler_sees_the_address_of_the_client_in_a_service_that_is_not_embedded() {
+    let cluster = Cluster::with_certificates(1);
+    cluster.configure(1, 1, "grpc", "");
+    let group = Group::in_memory(Tickets::default);
+    let service = Service::one_group("test-calls", group, Routes::new(Health).into_axum_router());
+
+    let file = cluster.file(1);
+    let checked = async {
+        until(async || TcpStream::connect(&cluster.addresses(1)[1]).await.is_ok()).await;
+        check_address(&cluster, 1, HEALTH_CHECK).await;
+    };
+    service.serve(&file, checked).await.unwrap();
 }
 
 #[tokio::test]
