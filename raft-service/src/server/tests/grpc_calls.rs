@@ -25,7 +25,7 @@ use tonic_prost::ProstCodec;
 
 use super::application::Application;
 use super::{Cluster, DEADLINE, Tickets, until};
-use crate::{Group, Groups, IdempotencyKey, Problem, Service};
+use crate::{Group, Groups, IdempotencyKey, Problem, Right, Service};
 
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// More than Hyper's client takes by default.
@@ -304,6 +304,60 @@ async fn a_handler_sees_the_address_of_the_client_in_a_service_that_is_not_embed
         check_address(&cluster, 1, HEALTH_CHECK).await;
     };
     service.serve(&file, checked).await.unwrap();
+}
+
+/// Evaluates an expression, which must be on this page of the guide.
+macro_rules! from_guide {
+    ($page:literal, $($code:tt)+) => {{
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/build/", $page);
+        let page = String::from_iter(std::fs::read_to_string(path).unwrap().split_whitespace());
+        let code = String::from_iter(stringify!($($code)+).split_whitespace());
+        assert!(page.contains(&code), "{path} lacks {code}");
+        $($code)+
+    }};
+}
+
+#[tokio::test]
+async fn the_routes_of_the_guide_reject_unknown_paths_and_leave_the_health_check_open() {
+    use axum::extract::Request;
+
+    let server = Health;
+    let routes = from_guide!(
+        "embedding.md",
+        Routes::new(server).into_axum_router().reset_fallback()
+    );
+    let service = Service::one_group("test-calls", Group::in_memory(Tickets::default), routes);
+    let service = from_guide!(
+        "handle.md",
+        service.permission(|request: &Request| {
+            if request.uri().path().starts_with("/grpc.health.v1.Health/") {
+                None
+            } else if request.method().is_safe() {
+                Some(Right::Read)
+            } else {
+                Some(Right::Write)
+            }
+        })
+    );
+
+    let cluster = Cluster::with_certificates(1);
+    cluster.configure(1, 1, "grpc", "");
+    let _application = cluster.embed(1, service).await;
+    assert_eq!(cluster.send(1, "GET", "/healthz").await.0, 404);
+    let unknown = call(&cluster, 1, "/test.Other/Draw", "").await;
+    assert_eq!(unknown.unwrap_err().code(), Code::Unimplemented);
+
+    // A client behind a proxy has no permission.
+    for (path, error) in [
+        (HEALTH_CHECK, None),
+        ("/test.Other/Draw", Some(Code::PermissionDenied)),
+    ] {
+        let request = request(String::new(), &[("via", "2 proxy")]);
+        let mut client = client(&cluster, 1).await;
+        let response =
+            client.unary::<_, String, _>(request, path.parse().unwrap(), ProstCodec::default());
+        assert_eq!(response.await.err().map(|it| it.code()), error);
+    }
 }
 
 #[tokio::test]
