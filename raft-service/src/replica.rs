@@ -325,7 +325,8 @@ impl NamedRequests<'_> {
         };
 
         // A node of 0.1.4 has stored the anonymous hash, and so has any node that was asked at its own address.
-        for hash in [hash].into_iter().chain(name.anonymous_hash) {
+        let hashes = [[Some(hash), name.anonymous_hash], name.alternative_hashes];
+        for &hash in hashes.as_flattened().iter().flatten() {
             let command = command.clone();
             let call =
                 execute_named_from(proposer, name.key, hash, command, limits, latest, left());

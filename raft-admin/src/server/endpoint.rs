@@ -24,6 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::access::Access;
+use super::older_peers::OlderPeers;
 use super::options::AdminOptions;
 use super::reservations::Reservations;
 use super::urls::{Location, Urls};
@@ -46,6 +47,7 @@ pub(crate) struct Endpoint {
     pub(super) migration_failures: MigrationFailures,
     /// The URLs of the other nodes' APIs.
     pub(super) urls: Urls,
+    pub(super) older_peers: OlderPeers,
     /// The transport of a lone node, if it takes the addresses that others announce.
     transport: Option<Weak<dyn Transport>>,
     /// The hosts with which this one has no working Raft link. Empty on a lone node.
@@ -100,6 +102,7 @@ impl Endpoint {
             engine: options.engine.clone(),
             migration_failures: options.migration_failures.clone().unwrap_or_default(),
             urls: Urls::new(id, options.url.clone(), options.others.clone()),
+            older_peers: options.older_peers.clone(),
             transport: options.transport.clone(),
             links_down: watch::Sender::default(),
             measuring: Arc::default(),

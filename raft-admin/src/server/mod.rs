@@ -43,6 +43,7 @@ mod host_state;
 mod last_backups;
 mod locate;
 mod metrics;
+mod older_peers;
 mod options;
 mod recoveries;
 mod replica;
@@ -59,6 +60,8 @@ pub use access::Admission;
 pub use access::{Access, AccessConfig, Certificates, CurrentAccess, NeedsTls, Right, Tokens};
 pub use fence::Fence;
 pub use host_admin::HostAdmin;
+#[doc(hidden)]
+pub use older_peers::OlderPeers;
 pub use options::AdminOptions;
 pub use raft_cluster::api::{
     ChangeRequest, Changed, EventReport, FaultCount, GroupList, GroupReport, GroupVerdict,

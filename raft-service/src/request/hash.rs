@@ -6,14 +6,22 @@ use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName};
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use raft_admin::server::OlderPeers;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64, xxh3_64_with_seed};
 
 /// The hash of a request's method, path, query and headers, and of as much of its body as the handler has read.
 #[derive(Clone)]
-pub(super) struct RequestHash(Arc<Mutex<Xxh3Default>>);
+pub(super) struct RequestHash(Arc<Mutex<Hashers>>);
+
+struct Hashers {
+    /// Its hash is stored with the key.
+    stored: Xxh3Default,
+    /// Its hash may have been stored by a different node. `None` if all releases agree about this request.
+    alternative: Option<Box<Xxh3Default>>,
+}
 
 /// Hashes a body as it passes, so that an upload is not buffered.
 struct HashedBody {
@@ -21,21 +29,32 @@ struct HashedBody {
     hash: RequestHash,
 }
 
-impl RequestHash {
-    pub(super) fn attach(request: &mut Request) -> Self {
-        let uri = request.uri();
-        let mut hasher = Xxh3Default::new();
-        for part in [
-            request.method().as_str(),
-            uri.path(),
-            uri.query().unwrap_or_default(),
-        ] {
-            hasher.update(part.as_bytes());
-            hasher.update(b"\n");
-        }
-        hasher.update(&hash_of_headers(request.headers()).to_le_bytes());
+/// Traefik's name for its own machine. Releases up to 0.1.6 include it in the hash.
+const FORWARDED_SERVER: HeaderName = HeaderName::from_static("x-forwarded-server");
 
-        let hash = Self(Arc::new(Mutex::new(hasher)));
+impl RequestHash {
+    pub(super) fn attach(request: &mut Request, older_peers: &OlderPeers) -> Self {
+        let headers = request.headers();
+        let current = hasher_of(request, varies_between_attempts);
+        let former = headers.contains_key(FORWARDED_SERVER).then(|| {
+            hasher_of(request, |name| {
+                FORWARDED_SERVER != name && varies_between_attempts(name)
+            })
+        });
+
+        let hashers = match former {
+            // The retry may go to an older node, which tries only its own hash.
+            Some(former) if older_peers.are_running() => Hashers {
+                stored: former,
+                alternative: Some(Box::new(current)),
+            },
+            former => Hashers {
+                stored: current,
+                alternative: former.map(Box::new),
+            },
+        };
+
+        let hash = Self(Arc::new(Mutex::new(hashers)));
         *request.body_mut() = Body::new(HashedBody {
             body: std::mem::take(request.body_mut()),
             hash: hash.clone(),
@@ -43,11 +62,26 @@ impl RequestHash {
         hash
     }
 
-    pub(super) fn get(&self) -> u64 {
-        self.hasher().digest()
+    pub(super) fn stored(&self) -> u64 {
+        self.hashers().stored.digest()
     }
 
-    fn hasher(&self) -> MutexGuard<'_, Xxh3Default> {
+    pub(super) fn alternative(&self) -> Option<u64> {
+        self.hashers()
+            .alternative
+            .as_deref()
+            .map(Xxh3Default::digest)
+    }
+
+    fn update(&self, data: &[u8]) {
+        let mut hashers = self.hashers();
+        hashers.stored.update(data);
+        if let Some(alternative) = &mut hashers.alternative {
+            alternative.update(data);
+        }
+    }
+
+    fn hashers(&self) -> MutexGuard<'_, Hashers> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -64,7 +98,7 @@ impl http_body::Body for HashedBody {
         if let Some(Ok(frame)) = &next
             && let Some(data) = frame.data_ref()
         {
-            self.hash.hasher().update(data);
+            self.hash.update(data);
         }
         Poll::Ready(next)
     }
@@ -78,11 +112,28 @@ impl http_body::Body for HashedBody {
     }
 }
 
+/// A hasher that has taken everything before the body.
+fn hasher_of(request: &Request, is_ignored: fn(&str) -> bool) -> Xxh3Default {
+    let uri = request.uri();
+    let mut hasher = Xxh3Default::new();
+    for part in [
+        request.method().as_str(),
+        uri.path(),
+        uri.query().unwrap_or_default(),
+    ] {
+        hasher.update(part.as_bytes());
+        hasher.update(b"\n");
+    }
+
+    hasher.update(&hash_of_headers(request.headers(), is_ignored).to_le_bytes());
+    hasher
+}
+
 /// Does not depend on the order of the headers.
-fn hash_of_headers(headers: &HeaderMap) -> u64 {
+fn hash_of_headers(headers: &HeaderMap, is_ignored: fn(&str) -> bool) -> u64 {
     headers
         .iter()
-        .filter(|(name, _)| !varies_between_attempts(name.as_str()))
+        .filter(|(name, _)| !is_ignored(name.as_str()))
         .map(|(name, value)| xxh3_64_with_seed(value.as_bytes(), xxh3_64(name.as_ref())))
         .fold(0, u64::wrapping_add)
 }
@@ -93,7 +144,7 @@ fn hash_of_headers(headers: &HeaderMap) -> u64 {
 /// which is worse than rejecting a retry. `asker.rs` takes the site from those that name it.
 fn varies_between_attempts(name: &str) -> bool {
     const PREFIXES: [&str; 4] = ["raft-", "x-b3-", "x-datadog-", "x-envoy-"];
-    const NAMES: [&str; 32] = [
+    const NAMES: [&str; 33] = [
         "b3",
         "baggage",
         "cf-ray",
@@ -124,6 +175,7 @@ fn varies_between_attempts(name: &str) -> bool {
         "x-forwarded-host",
         "x-forwarded-port",
         "x-forwarded-proto",
+        "x-forwarded-server",
         "x-real-ip",
         "x-request-id",
     ];
@@ -139,6 +191,20 @@ mod tests {
         let mut retry = HeaderMap::new();
         retry.insert("grpc-timeout", "950m".parse().unwrap());
         retry.insert("grpc-previous-rpc-attempts", 1.into());
-        assert_eq!(hash_of_headers(&retry), hash_of_headers(&HeaderMap::new()));
+        assert_eq!(hash_of_headers(&retry, varies_between_attempts), 0);
+    }
+
+    #[test]
+    fn a_request_through_traefik_also_has_the_hash_of_earlier_releases() {
+        let request = Request::post("/a").header(FORWARDED_SERVER, "edge-1");
+        let mut request = request.body(Body::empty()).unwrap();
+        let hash = RequestHash::attach(&mut request, &OlderPeers::default());
+        hash.update(b"tea");
+
+        let with_headers =
+            |sum: u64| xxh3_64(&[b"POST\n/a\n\n", &sum.to_le_bytes()[..], b"tea"].concat());
+        let of_server = xxh3_64_with_seed(b"edge-1", xxh3_64(b"x-forwarded-server"));
+        assert_eq!(hash.stored(), with_headers(0));
+        assert_eq!(hash.alternative(), Some(with_headers(of_server)));
     }
 }

@@ -14,6 +14,8 @@ pub(crate) struct Name {
     pub(crate) request_hash: Option<u64>,
     /// The hash of the request without its site and its certificate. `None` if it has neither.
     pub(crate) anonymous_hash: Option<u64>,
+    /// Those two hashes as a different release computes them. `None` where they do not differ.
+    pub(crate) alternative_hashes: [Option<u64>; 2],
 }
 
 impl Name {
@@ -22,6 +24,7 @@ impl Name {
             key,
             request_hash: None,
             anonymous_hash: None,
+            alternative_hashes: [None; 2],
         }
     }
 
@@ -32,12 +35,26 @@ impl Name {
         Self::new(u128::from(random.hash_one(0)) << 64 | u128::from(random.hash_one(1)))
     }
 
-    pub(super) fn of_request(key: u128, anonymous_hash: u64, asker: Option<u64>) -> Self {
-        let with_asker = asker.map(|it| xxh3_64_with_seed(&it.to_le_bytes(), anonymous_hash));
+    pub(super) fn of_request(
+        key: u128,
+        stored: u64,
+        alternative: Option<u64>,
+        asker: Option<u64>,
+    ) -> Self {
+        let hashes = |anonymous: u64| match asker {
+            Some(asker) => [
+                Some(xxh3_64_with_seed(&asker.to_le_bytes(), anonymous)),
+                Some(anonymous),
+            ],
+            None => [Some(anonymous), None],
+        };
+
+        let [request_hash, anonymous_hash] = hashes(stored);
         Self {
             key,
-            request_hash: with_asker.or(Some(anonymous_hash)),
-            anonymous_hash: asker.map(|_| anonymous_hash),
+            request_hash,
+            anonymous_hash,
+            alternative_hashes: alternative.map(hashes).unwrap_or_default(),
         }
     }
 }

@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock};
 use axum::Router;
 use raft_admin::cluster::DirectoryOptions;
 use raft_admin::http::{Credentials, HttpClient, HttpLimits, HttpServer, PeerRoute};
-use raft_admin::server::{Access, AdminOptions, CurrentAccess, HostAdmin, Right, router};
+use raft_admin::server::{
+    Access, AdminOptions, CurrentAccess, HostAdmin, OlderPeers, Right, router,
+};
 use raft_core::id::ClusterId;
 use raft_core::{Host, Membership, Transport};
 use tokio::net::TcpListener;
@@ -31,6 +33,7 @@ pub(super) struct Api {
     access: CurrentAccess,
     limits: watch::Sender<HttpLimits>,
     pub(super) peers: PeerRoute,
+    older_peers: OlderPeers,
     /// Known once the application is open.
     engine: OnceLock<Engine>,
 }
@@ -55,6 +58,7 @@ impl Api {
             access: CurrentAccess::new(access_of(parts, config)),
             limits,
             peers,
+            older_peers: OlderPeers::default(),
             engine: OnceLock::new(),
         }
     }
@@ -97,10 +101,12 @@ impl Api {
             .transport(transport);
         // Only a node that was given no initial members asks.
         let options = options.join(config.joins_at());
-        let admin = router(replica.node().clone(), (parts.admin)(options));
+        let options = (parts.admin)(options).older_peers(self.older_peers.clone());
+        let admin = router(replica.node().clone(), options);
         let access = self.access_to_routes(parts, config);
         let permission = Arc::clone(&parts.permission);
-        let routes = replica.guard_with(routes, access, permission, hashing(parts, config));
+        let hashing = hashing(parts, config, &self.older_peers);
+        let routes = replica.guard_with(routes, access, permission, hashing);
         routes.nest("/raft", admin)
     }
 
@@ -116,7 +122,9 @@ impl Api {
         let options = self.admin_options(parts, config);
         let options = options.state_bytes(move |group| state_bytes(&data_directory, group));
         // Last, because the application may return entirely new options.
-        let options = (parts.admin)(options).directory(directory);
+        let options = (parts.admin)(options)
+            .directory(directory)
+            .older_peers(self.older_peers.clone());
         let admin = HostAdmin::new(host.clone(), options);
         Replicas::new(host, admin, listed(config), parts.sessions)
     }
@@ -132,7 +140,8 @@ impl Api {
     ) -> Router {
         let access = self.access_to_routes(parts, config);
         let host = (replicas, Arc::clone(tuning));
-        let routes = guard_host(routes, host, access, parts, hashing(parts, config));
+        let hashing = hashing(parts, config, &self.older_peers);
+        let routes = guard_host(routes, host, access, parts, hashing);
         let commands = replicas
             .admin()
             .guard(remote_routes(replicas.clone()), Right::Operate);
@@ -207,7 +216,7 @@ fn listed(config: &ServiceConfig) -> Result<Membership, String> {
     Membership::of_voters(all).map_err(|error| error.to_string())
 }
 
-fn hashing(parts: &Parts, config: &ServiceConfig) -> Hashing {
+fn hashing(parts: &Parts, config: &ServiceConfig, older_peers: &OlderPeers) -> Hashing {
     if !parts.hashes_requests {
         return Hashing::Off;
     }
@@ -220,5 +229,8 @@ fn hashing(parts: &Parts, config: &ServiceConfig) -> Hashing {
         .flat_map(|node| [&node.http, &node.raft])
         .map(|address| name_in_address(&address.to_string()).to_owned())
         .collect();
-    Hashing::On { node_names }
+    Hashing::On {
+        node_names,
+        older_peers: older_peers.clone(),
+    }
 }

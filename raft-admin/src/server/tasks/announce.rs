@@ -44,6 +44,8 @@ pub(crate) struct Announcement {
     /// Between hosts: the recovery epochs of the sender's recovered groups.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     recovered: BTreeMap<u64, u64>,
+    /// The sender's version of this library. Absent up to 0.1.6.
+    library: Option<String>,
 }
 
 /// The pause between two rounds while the URL of a member is unknown, this node is new or it seems to be given up, and
@@ -80,6 +82,7 @@ impl Announcer<'_> {
             recovery_epoch: None,
             address: None,
             recovered: BTreeMap::new(),
+            library: Some(env!("CARGO_PKG_VERSION").to_owned()),
         };
         let Self::Replica(api) = self else {
             own.recovered.clone_from(&self.recoveries.announced());
@@ -101,6 +104,10 @@ impl Announcer<'_> {
     }
 
     async fn record(self, mut news: Announcement) {
+        if news.library.is_none() {
+            self.older_peers.note();
+        }
+
         match self {
             Self::Replica(api) => record_of_group(api, news).await,
             Self::Host(admin) => {

@@ -11,8 +11,10 @@ use axum::routing::post;
 use axum::{Json, Router};
 use raft_admin::http::{ClientCertificate, HttpClient};
 use raft_core::TypedAdapter;
+use raft_core::id::ClusterId;
 use raft_core::sessions::{NamedLimits, Sessions};
 use raft_test_support::{Cluster as Fixture, cluster_test, known_leader};
+use serde_json::json;
 use tokio::time::interval;
 use tower_service::Service as _;
 
@@ -114,6 +116,61 @@ async fn a_forwarded_retry_is_the_same_request() {
         .await;
     }
     assert_eq!(answers, vec![(200, answers[0].1.clone()); 3]);
+}
+
+#[tokio::test]
+async fn a_retry_through_a_second_traefik_is_recognised_unless_an_older_node_must_agree() {
+    let add = async |groups: State<Groups<Counter>>, key: IdempotencyKey, _body: String| {
+        let group = groups.get_or_create("orders").await?;
+        group.execute_keyed(key, unique_amount()).await.map(Json)
+    };
+    // One of the hosts has no replica, and sends its commands to the other.
+    let cluster = Cluster::with_elections(2, "placement.replicas = 1\nopen = true");
+    let mut applications = Vec::new();
+    for id in 1..=2 {
+        let groups = Groups::in_memory(|_| Counter(0)).with_timeout(DEADLINE);
+        let routes = Router::new()
+            .route("/", post(add))
+            .with_state(groups.clone());
+        let service = Service::many_groups("test-counters", groups, routes);
+        applications.push(cluster.embed(id, service).await);
+    }
+
+    let order = async |id, key: &str, traefik: &str| {
+        let url = format!("http://{}/", cluster.addresses(id)[1]);
+        let headers = [
+            (KEY.0, key),
+            ("x-forwarded-host", "acme.example"),
+            ("x-forwarded-server", traefik),
+        ];
+        let mut answer = (0, String::new());
+        until(async || {
+            let sent = HttpClient::new().send(request(&url, &headers, "tea")).await;
+            answer = read(sent.unwrap()).await;
+            answer.0 < 500
+        })
+        .await;
+        answer
+    };
+
+    let first = order(1, "1", "edge-1").await;
+    assert_eq!(first.0, 200);
+    assert_eq!(order(2, "1", "edge-2").await, first);
+
+    // Only host 1 hears a host of 0.1.6, and then stores the hash that such a host computes.
+    let news =
+        json!({"from": 3, "cluster": ClusterId::from_name("orders").to_string(), "known": {}});
+    let announcement = Request::post(format!("http://{}/raft/nodes", cluster.addresses(1)[1]))
+        .header("content-type", "application/json")
+        .body(Body::from(news.to_string()));
+    let heard = HttpClient::new().send(announcement.unwrap()).await;
+    assert_eq!(heard.unwrap().status(), 200);
+
+    let second = order(1, "2", "edge-1").await;
+    assert_eq!(second.0, 200);
+    assert_eq!(code(order(2, "2", "edge-2").await), "422 refused");
+    assert_eq!(order(2, "2", "edge-1").await, second);
+    assert_eq!(order(1, "1", "edge-2").await, first);
 }
 
 #[cluster_test(start_paused = true)]
