@@ -52,7 +52,9 @@ async fn serve(config: PathBuf) -> Result<(), Failure> {
     });
     tokio::spawn(jobs.while_leader(expire_leases));
 
-    let routes = Routes::new(QueueServer::new(Api(jobs.clone()))).into_axum_router();
+    let routes = Routes::new(QueueServer::new(Api(jobs.clone())))
+        .into_axum_router()
+        .reset_fallback();
     let service = Service::one_group("job-queue", jobs, routes).version(env!("CARGO_PKG_VERSION"));
     let raft = service.start(config).await?;
 

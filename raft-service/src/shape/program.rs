@@ -403,7 +403,7 @@ impl Program {
         }
     }
 
-    /// Whether its shape was read with the names inside `ByName`, and its variants were tried.
+    /// Whether this program's shape was read with the names inside `ByName`, and its variants were tried.
     pub(super) fn was_tried(&self) -> bool {
         self.is_unshifted || self.shifted.is_some()
     }
