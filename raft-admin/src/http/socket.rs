@@ -32,7 +32,6 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
 pub(super) struct WriteLimit<S> {
     stream: S,
     within: Duration,
-    offers_vectors: bool,
     /// Set while a write waits.
     deadline: Option<Pin<Box<Sleep>>>,
 }
@@ -42,16 +41,8 @@ impl<S: Unpin> WriteLimit<S> {
         Self {
             stream,
             within,
-            offers_vectors: true,
             deadline: None,
         }
-    }
-
-    /// Advises its user against vectored writes.
-    #[cfg(feature = "http2")]
-    pub(super) fn without_vectors(mut self) -> Self {
-        self.offers_vectors = false;
-        self
     }
 
     fn write<T>(
@@ -101,7 +92,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteLimit<S> {
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.offers_vectors && self.stream.is_write_vectored()
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -15,37 +15,22 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use h2::Reason;
-use h2::server::{Builder, SendResponse};
-use tokio::io::BufWriter;
+use h2::server::SendResponse;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
-use super::receive::request_of;
 use super::send::send;
+use super::wire::Wire;
 use crate::http::capacity::{self, FIRST_REQUEST_WITHIN, Place};
 use crate::http::connector::Stream;
 use crate::http::limits::HttpLimits;
 use crate::http::peers::{Answer, PeerProof};
 use crate::http::shared::{Client, Shared};
-use crate::http::socket::WriteLimit;
 
-/// The bytes of one request that may wait for its handler.
-const STREAM_WINDOW: u32 = 1 << 20;
-/// Several handlers that do not read leave room for the other streams.
-const CONNECTION_WINDOW: u32 = 16 * STREAM_WINDOW;
-const FRAME_BYTES_MAX: u32 = 128 << 10;
-const HEADER_BYTES_MAX: u32 = 64 << 10;
-const SEND_BUFFER_BYTES: usize = 128 << 10;
-/// Joins a frame of the usual size with its header.
-const WRITE_BUFFER_BYTES: usize = 32 << 10;
-/// Clients assume this many streams until they know the limit.
-const STREAMS_MIN: usize = 100;
 /// The calls of the transport on one connection whose callers have not proved their identity yet.
 const UNPROVEN_CALLS_MAX: usize = 32;
-
-type Wire = h2::server::Connection<WriteLimit<BufWriter<Box<dyn Stream>>>, Bytes>;
 
 struct Connection<'a> {
     server: &'a Arc<Shared>,
@@ -83,22 +68,7 @@ pub(in crate::http) async fn serve(
     place: Place,
 ) -> io::Result<()> {
     let limits = server.limits.borrow().clone();
-    // With vectored writes, `h2` makes a system call for each body of 256 bytes or more. Without them, it collects those below 1 KiB.
-    let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
-    let stream = WriteLimit::new(stream, limits.unread_timeout.0).without_vectors();
-
-    let streams_max = limits.connections_max.max(STREAMS_MIN);
-    let handshake = Builder::new()
-        .initial_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .max_header_list_size(HEADER_BYTES_MAX)
-        .max_send_buffer_size(SEND_BUFFER_BYTES)
-        .max_concurrent_streams(streams_max.try_into().unwrap_or(u32::MAX))
-        // All requests of a connection may time out together while this process is paused.
-        .max_pending_accept_reset_streams(streams_max)
-        .handshake(stream);
-
+    let handshake = Wire::handshake(stream, &limits, Arc::clone(&server.rejections));
     let wire = tokio::select! {
         biased;
         never = place.move_up() => match never {},
@@ -143,8 +113,8 @@ impl Connection<'_> {
                 biased;
                 Some(_) = self.requests.join_next() => self.collect_responses().await,
                 Some(_) = self.calls.join_next() => {}
-                accepted = wire.accept() => match accepted.transpose()? {
-                    Some((request, reply)) => self.begin(request_of(request, &server.rejections), reply, is_stopping),
+                accepted = wire.accept() => match accepted? {
+                    Some((request, reply)) => self.begin(request, reply, is_stopping),
                     None => return Ok(()),
                 },
                 never = &mut moves_up => match never {},
@@ -208,20 +178,20 @@ impl Connection<'_> {
         self.idle_since = Instant::now();
 
         if self.has_asked || self.place.is_none() {
-            wire.graceful_shutdown();
+            wire.frames.graceful_shutdown();
         } else {
-            wire.abrupt_shutdown(Reason::NO_ERROR);
+            wire.frames.abrupt_shutdown(Reason::NO_ERROR);
         }
     }
 
     /// The last responses may still be on their way to a slow client.
     async fn flush(&self, mut wire: Wire) -> Result<(), h2::Error> {
-        if !self.is_regular() || !wire.has_streams() {
+        if !self.is_regular() || !wire.frames.has_streams() {
             return Ok(());
         }
 
         let rest = async {
-            while let Some((_, mut reply)) = wire.accept().await.transpose()? {
+            while let Some((_, mut reply)) = wire.accept().await? {
                 reply.send_reset(Reason::REFUSED_STREAM);
             }
             Ok(())

@@ -4,10 +4,12 @@
 
 mod connection;
 mod exchange;
+mod inbox;
 mod receive;
 mod send;
 #[cfg(test)]
 mod tests;
+mod wire;
 
 use std::io;
 use std::time::Duration;

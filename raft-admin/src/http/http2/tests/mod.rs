@@ -1,5 +1,7 @@
 //! The limits of the server, as an HTTP/2 client meets them.
 
+mod uploads;
+
 use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -46,6 +48,10 @@ fn endless(held: impl Send + 'static) -> Body {
 impl Server {
     /// It has one place for clients.
     async fn start(change: impl FnOnce(&mut HttpLimits)) -> Self {
+        Self::with_routes(Router::new(), change).await
+    }
+
+    async fn with_routes(routes: Router, change: impl FnOnce(&mut HttpLimits)) -> Self {
         let mut limits = HttpLimits {
             connections_max: 1,
             idle_timeout: HOUR,
@@ -71,7 +77,7 @@ impl Server {
                 Ok::<_, Problem>("last")
             }))
         };
-        let router = Router::new()
+        let router = routes
             .route("/endless", any(async || endless(())))
             .route("/large", any(async || vec![0; 1 << 20]))
             .route("/until-stop", any(until_stop))
