@@ -31,6 +31,8 @@ pub(super) const FIRST_REQUEST_WITHIN: Duration = Duration::from_secs(1);
 
 /// The number of connections beyond `connections_max`.
 const RESERVE: usize = 32;
+/// The number of connections beyond a reserve that is stuck. Only peers are served on them.
+const SURPLUS: usize = 32;
 /// The time for which a connection may stay in a reserve that overflows.
 const GRACE: Duration = Duration::from_millis(250);
 /// The longest wait of a node's request. The node may hold the very connection that this server's clients wait for.
@@ -50,12 +52,15 @@ pub(super) struct Capacity {
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
     for_cluster: Arc<Semaphore>,
     overflow: Notify,
+    /// The time since which no new connection has found room in the reserve.
+    overflows_since: Mutex<Option<Instant>>,
 }
 
 /// The place of one connection, or of a further request on it.
 pub(super) struct Place {
     capacity: Arc<Capacity>,
     since: Instant,
+    began_as_surplus: bool,
     is_regular: watch::Sender<bool>,
     /// Held for as long as the connection is served within the reserve.
     for_cluster: Mutex<Option<OwnedSemaphorePermit>>,
@@ -82,14 +87,32 @@ impl Capacity {
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
             overflow: Notify::new(),
+            overflows_since: Mutex::new(None),
         })
     }
 
-    /// Waits until one more connection fits.
-    pub(super) async fn make_room(&self) {
+    /// Waits until one more connection fits, and counts it.
+    ///
+    /// The connections in the reserve leave only when the application's runtime gets to them. If it does not, a port with its own
+    /// runtime takes a surplus, because a peer may be among the next connections.
+    pub(super) async fn make_room(self: &Arc<Self>, takes_surplus: bool) -> Place {
+        let mut overflows_since = self.overflows_since.lock().await;
         let mut in_reserve = self.in_reserve.subscribe();
-        while *in_reserve.borrow_and_update() >= RESERVE {
+
+        loop {
+            let count = *in_reserve.borrow_and_update();
+            if count < RESERVE {
+                *overflows_since = None;
+                return self.enter();
+            }
             self.overflow.notify_waiters();
+
+            let is_stuck = overflows_since.get_or_insert_with(Instant::now).elapsed() > 2 * GRACE;
+            if takes_surplus && is_stuck && count < RESERVE + SURPLUS {
+                let mut place = self.enter();
+                place.began_as_surplus = true;
+                return place;
+            }
             let _ = timeout(RECHECK_EVERY, in_reserve.changed()).await;
         }
     }
@@ -104,6 +127,7 @@ impl Capacity {
         Place {
             capacity: Arc::clone(self),
             since: Instant::now(),
+            began_as_surplus: false,
             is_regular: watch::Sender::new(is_regular),
             for_cluster: Mutex::new(None),
         }
@@ -151,6 +175,11 @@ impl Place {
         *self.is_regular.borrow()
     }
 
+    /// Whether the connection must not wait for the application's runtime.
+    pub(super) fn is_surplus(&self) -> bool {
+        self.began_as_surplus && !self.is_regular()
+    }
+
     /// Moves the connection out of the reserve when its turn comes. Run this beside the connection.
     pub(super) async fn move_up(&self) -> Infallible {
         if !self.is_regular() {
@@ -171,6 +200,10 @@ impl Place {
 
     /// Waits until a request may be served.
     pub(super) async fn admit(&self, caller: Caller) -> Result<(), Full> {
+        if self.is_surplus() {
+            return Err(Full);
+        }
+
         let within_reserve = async {
             match caller {
                 Caller::Probe => Ok(()),
@@ -249,7 +282,8 @@ pub(super) fn full() -> Response {
     )
 }
 
-/// The response of a port that is still open only for the peers.
+/// The response on a connection that is still open only for a peer.
+#[cfg(feature = "http2")]
 pub(super) fn stopping() -> Response {
     unhandled("this node is stopping: use a different node")
 }

@@ -68,10 +68,20 @@ pub(super) fn has_messages(headers: &HeaderMap) -> bool {
 
 /// The trailers of a call whose response has failed half way.
 pub(super) fn trailers_after(error: &axum::Error) -> HeaderMap {
+    trailers_of(&interrupted(error))
+}
+
+pub(super) fn trailers_of(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::new();
     // It cannot fail, because the message is percent-encoded.
-    let _ = interrupted(error).add_header(&mut trailers);
+    let _ = status.add_header(&mut trailers);
     trailers
+}
+
+/// The status of a call that this node ends, and a different one may serve. Clients reconnect only after `UNAVAILABLE`. It has no
+/// `raft-code`, as after a lost connection, because the handler may have acted.
+pub(super) fn ended_because(reason: &str) -> Status {
+    Status::unavailable(format!("{reason}; the call may have had an effect"))
 }
 
 fn interrupted(error: &axum::Error) -> Status {

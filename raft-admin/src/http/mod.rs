@@ -44,6 +44,7 @@ pub mod grpc;
 mod http2;
 mod limits;
 mod peers;
+mod port_runtime;
 mod preconditions;
 mod retry;
 mod server;

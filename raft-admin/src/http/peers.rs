@@ -1,22 +1,28 @@
 //! The Raft transport on the port of an HTTP server.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::extract::Request;
 use axum::response::Response;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::erased::boxed;
 
-/// The route of a server on which other nodes call the transport. No limit or middleware applies to it, and it outlasts the
-/// server's stop, because the node still has to transfer its leadership then.
+/// The route of a server on which other nodes call the transport. No limit or middleware applies to it, and its calls outlast the
+/// server's stop, because the node still runs then.
 #[derive(Clone, Default)]
-pub struct PeerRoute(Arc<Mutex<Option<Mount>>>);
+pub struct PeerRoute {
+    mount: Arc<Mutex<Option<Mount>>>,
+    /// It stays set while the node restarts.
+    was_mounted: Arc<AtomicBool>,
+}
 
-/// Keeps a transport on its route. When this is dropped, a server that has stopped closes its port.
+/// Keeps a transport on its route. When this is dropped, a server that has stopped closes the connections of the peers.
 #[derive(Debug)]
 pub struct Mounted(PeerRoute);
 
@@ -32,6 +38,7 @@ pub(super) type Answer = Arc<dyn Fn(Request, PeerProof) -> Response + Send + Syn
 struct Mount {
     path: &'static str,
     answer: Answer,
+    before_close: Option<BoxFuture<'static, ()>>,
     stopped_servers: JoinSet<()>,
     closing: CancellationToken,
 }
@@ -43,9 +50,11 @@ impl PeerRoute {
         path: &'static str,
         answer: impl Fn(Request, PeerProof) -> Response + Send + Sync + 'static,
     ) -> Mounted {
+        self.was_mounted.store(true, Ordering::Relaxed);
         *self.lock() = Some(Mount {
             path,
             answer: Arc::new(answer),
+            before_close: None,
             stopped_servers: JoinSet::new(),
             closing: CancellationToken::new(),
         });
@@ -59,8 +68,27 @@ impl PeerRoute {
         Some(Arc::clone(&mount.answer))
     }
 
-    pub(super) fn is_mounted(&self) -> bool {
-        self.lock().is_some()
+    /// Lets a server that is told to stop go on until `work` has ended, because no peer can connect afterwards. Does nothing
+    /// unless a transport is mounted.
+    pub fn before_close(&self, work: BoxFuture<'static, ()>) {
+        if let Some(mount) = self.lock().as_mut() {
+            mount.before_close = Some(work);
+        }
+    }
+
+    pub(super) async fn prepare_close(&self) {
+        let work = self
+            .lock()
+            .as_mut()
+            .and_then(|mount| mount.before_close.take());
+        if let Some(work) = work {
+            work.await;
+        }
+    }
+
+    /// Whether a transport shares the port.
+    pub(super) fn is_used(&self) -> bool {
+        self.was_mounted.load(Ordering::Relaxed)
     }
 
     /// Runs the rest of a server, which must end soon after its token is cancelled.
@@ -76,7 +104,7 @@ impl PeerRoute {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Mount>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.mount.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -87,7 +115,7 @@ impl fmt::Debug for PeerRoute {
 }
 
 impl Mounted {
-    /// As dropping it, but waits until the last frames are sent, and the port can be bound again.
+    /// As dropping it, but waits until the last frames are sent.
     pub async fn close(self) {
         let mount = self.0.lock().take();
         if let Some(mut mount) = mount {

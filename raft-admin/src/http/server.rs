@@ -19,23 +19,24 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use raft_transport_stream::tls::Credentials;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::body::respond;
 use super::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Full, Place};
-use super::connector::ALPN_HTTP2;
+use super::connector::{ALPN_HTTP2, Stream};
+#[cfg(feature = "http2")]
+use super::http2;
 use super::limits::HttpLimits;
 use super::peers::PeerRoute;
+use super::port_runtime::{self, PortRuntime};
 use super::shared::{Client, Shared};
 use super::socket::{self, WriteLimit};
 use super::trusted::WhileTrusted;
-#[cfg(feature = "http2")]
-use super::{connector::Stream, http2};
 use crate::erased::boxed;
 
 /// Serves an axum [`Router`]. See the [module](super) for an example.
@@ -50,6 +51,7 @@ pub struct HttpServer {
 /// The rest of a connection after its protocol is known.
 enum Next {
     Close,
+    Http1(Box<dyn Stream>, Client),
     #[cfg(feature = "http2")]
     Http2(Box<dyn Stream>, Client),
 }
@@ -59,7 +61,9 @@ const HANDSHAKE: u8 = 22;
 /// The pause after the system has refused to accept a connection, most likely because it has no file
 /// descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// The time for the frames by which a transport tells its peers that it has stopped in order.
+/// The connections that can wait for a listener of Tokio, with a margin. The bound lets a stop end while more keep arriving.
+const BACKLOG: usize = 1024;
+/// The time for the frames by which clients and peers learn that their calls have ended.
 const LAST_FRAMES_WITHIN: Duration = Duration::from_millis(250);
 
 impl HttpServer {
@@ -102,66 +106,127 @@ impl HttpServer {
         self
     }
 
-    /// Serves until `stop` is ready. Running requests then have the [`HttpLimits::stop_timeout`] to finish. If
+    /// Serves until `stop` is ready, and closes the port. Running requests then have the [`HttpLimits::stop_timeout`] to finish. If
     /// the future is dropped, all connections are closed at once.
-    pub async fn serve(self, router: Router, stop: impl Future<Output = ()>) {
-        let follow_files = async {
-            match &self.tls {
-                Some(credentials) => Arc::clone(credentials).follow_files().await,
-                None => std::future::pending().await,
-            }
+    pub async fn serve(mut self, router: Router, stop: impl Future<Output = ()>) {
+        let port = self.start_port_runtime();
+        let tls = self.tls.clone();
+        let peers = self.peers.clone();
+        let shared = Shared::new(router, self.peers, self.tls, self.limits, port.is_some());
+
+        let (tell, told) = oneshot::channel();
+        let listens = listen(self.listener, shared, told);
+        let listens = match &port {
+            Some(port) => port
+                .handle
+                .spawn(listens)
+                .map(Result::unwrap_or_default)
+                .boxed(),
+            None => listens.boxed(),
         };
 
-        let shared = Shared::new(router, self.peers, self.tls.clone(), self.limits);
-        let mut open = JoinSet::new();
-        tokio::select! {
-            () = stop => {}
-            () = follow_files => {}
-            () = accept(&self.listener, &shared, &mut open) => {}
+        let stops = async {
+            tokio::select! {
+                () = stop => {}
+                () = follow_files(tls) => {}
+            }
+            peers.prepare_close().await;
+            drop(tell);
+        };
+        let ((), of_peers) = tokio::join!(stops, listens);
+
+        peers.keep_serving(|closing| async move {
+            closing.cancelled().await;
+            finish(of_peers, LAST_FRAMES_WITHIN).await;
+            drop(port);
+        });
+    }
+
+    /// `None` if the port stays on the application's runtime.
+    fn start_port_runtime(&mut self) -> Option<PortRuntime> {
+        if !self.peers.is_used() {
+            return None;
         }
 
-        Box::pin(drain(self.listener, shared, open)).await;
+        let started = PortRuntime::take_over(&mut self.listener);
+        if let Err(error) = &started {
+            tracing::warn!(%error, "cannot start the threads of the HTTP port, so busy handlers can delay Raft");
+        }
+        started.ok()
     }
 }
 
-/// Lets the running requests finish.
-async fn drain(listener: TcpListener, shared: Arc<Shared>, mut open: JoinSet<()>) {
-    // Clients that have connected already get an answer.
-    while let Some(Ok((stream, address))) = listener.accept().now_or_never() {
-        shared.serve(stream, address, &mut open);
+/// It never ends.
+async fn follow_files(tls: Option<Arc<Credentials>>) {
+    match tls {
+        Some(credentials) => credentials.follow_files().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Serves until the sender of `stop` is dropped, and lets the running requests finish. Returns the connections that are left.
+async fn listen(
+    listener: TcpListener,
+    shared: Arc<Shared>,
+    mut stop: oneshot::Receiver<()>,
+) -> JoinSet<()> {
+    let mut open = JoinSet::new();
+    loop {
+        let (stream, address) = tokio::select! {
+            biased;
+            _ = &mut stop => break,
+            Some(_) = open.join_next() => continue,
+            accepted = accept(&listener) => accepted,
+        };
+
+        tokio::select! {
+            biased;
+            place = shared.capacity.make_room(shared.has_port_runtime) => {
+                shared.serve(stream, address, place, &mut open);
+            }
+            _ = &mut stop => {
+                shared.serve(stream, address, shared.capacity.enter(), &mut open);
+                break;
+            }
+        }
     }
 
-    let within = shared.limits.borrow().stop_timeout.0;
-    if !shared.peers.is_mounted() {
-        drop(listener);
-        shared.stopping.send_replace(true);
-        return finish(open, within).await;
+    // Clients move to a different node only if this one refuses their connections.
+    for (stream, address) in close(listener) {
+        shared.serve(stream, address, shared.capacity.enter(), &mut open);
     }
-
-    // The requests need the peers, so the port stays open for those.
-    let no_routes = Router::new().fallback(async || capacity::stopping());
-    let for_peers = Shared::new(
-        no_routes,
-        shared.peers.clone(),
-        shared.tls.clone(),
-        shared.limits.clone(),
-    );
-    for_peers.stopping.send_replace(true);
     shared.stopping.send_replace(true);
 
-    tokio::select! {
-        _ = timeout(within, shared.capacity.emptied()) => {}
-        () = accept(&listener, &for_peers, &mut open) => {} // It never ends.
-    }
+    let within = shared.limits.borrow().stop_timeout.0;
+    let _ = timeout(within, shared.capacity.emptied()).await;
     shared.overdue.cancel();
+    let _ = timeout(LAST_FRAMES_WITHIN, shared.capacity.emptied()).await;
+    open
+}
 
-    shared.peers.keep_serving(|closing| async move {
-        closing
-            .run_until_cancelled(accept(&listener, &for_peers, &mut open))
-            .await;
-        drop(listener);
-        finish(open, LAST_FRAMES_WITHIN).await;
-    });
+async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
+            Err(error) => tracing::warn!(%error, "cannot accept an HTTP connection"),
+        }
+        sleep(ACCEPT_PAUSE).await;
+    }
+}
+
+/// Closes the port, and returns the clients that have connected already.
+fn close(listener: TcpListener) -> Vec<(TcpStream, SocketAddr)> {
+    // Tokio may not have learnt of the latest ones.
+    let Ok(listener) = listener.into_std() else {
+        return Vec::new();
+    };
+
+    let next = || {
+        let (stream, address) = listener.accept().ok()?;
+        stream.set_nonblocking(true).ok()?;
+        Some((TcpStream::from_std(stream).ok()?, address))
+    };
+    std::iter::from_fn(next).take(BACKLOG).collect()
 }
 
 /// Aborts the connections that have not ended `within` this time.
@@ -170,29 +235,15 @@ async fn finish(mut open: JoinSet<()>, within: Duration) {
     let _ = timeout(within, ended).await;
 }
 
-async fn accept(listener: &TcpListener, shared: &Arc<Shared>, open: &mut JoinSet<()>) {
-    loop {
-        let accepted = tokio::select! {
-            Some(_) = open.join_next() => continue,
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept an HTTP connection");
-                sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        shared.capacity.make_room().await;
-        shared.serve(stream, address, open);
-    }
-}
-
 impl Shared {
-    fn serve(self: &Arc<Self>, stream: TcpStream, address: SocketAddr, open: &mut JoinSet<()>) {
+    fn serve(
+        self: &Arc<Self>,
+        stream: TcpStream,
+        address: SocketAddr,
+        place: Place,
+        open: &mut JoinSet<()>,
+    ) {
         let shared = Arc::clone(self);
-        let place = self.capacity.enter();
         open.spawn(boxed(async move {
             if let Err(error) = shared.connected(stream, address, place).await {
                 tracing::debug!(%address, %error, "an HTTP connection failed");
@@ -201,7 +252,7 @@ impl Shared {
     }
 
     async fn connected(
-        self: &Arc<Self>,
+        self: Arc<Self>,
         stream: TcpStream,
         address: SocketAddr,
         place: Place,
@@ -214,17 +265,22 @@ impl Shared {
 
         match next {
             Next::Close => Ok(()),
+            // It only gets a rejection.
+            Next::Http1(stream, client) if place.is_surplus() => {
+                Box::pin(self.converse(stream, &client, &place)).await
+            }
+            Next::Http1(stream, client) => self.serve_http1(stream, client, place).await,
             #[cfg(feature = "http2")]
             Next::Http2(stream, client) => {
-                Box::pin(http2::serve(self, stream, client, place)).await
+                Box::pin(http2::serve(&self, stream, client, place)).await
             }
         }
     }
 
-    /// Finds out which protocol the client speaks, and serves it if that is HTTP/1.1.
+    /// Finds out which protocol the client speaks.
     async fn negotiate(
-        self: &Arc<Self>,
-        stream: TcpStream,
+        &self,
+        mut stream: TcpStream,
         address: SocketAddr,
         place: &Place,
     ) -> io::Result<Next> {
@@ -243,8 +299,8 @@ impl Shared {
                 },
                 () = self.gives_up_on(place) => return Ok(Next::Close),
             }
-            self.converse(stream, &client, place).await?;
-            return Ok(Next::Close);
+            self.prepare_http1(&mut stream, place)?;
+            return Ok(Next::Http1(Box::new(stream), client));
         };
 
         let within = self.limits.borrow().handshake_timeout.0;
@@ -254,7 +310,7 @@ impl Shared {
             () = place.must_give_way() => return Ok(Next::Close),
             () = self.overdue.cancelled() => return Ok(Next::Close),
         };
-        let Some(stream) = secured.map_err(|_| io::ErrorKind::TimedOut)?? else {
+        let Some(mut stream) = secured.map_err(|_| io::ErrorKind::TimedOut)?? else {
             return Ok(Next::Close);
         };
 
@@ -272,15 +328,50 @@ impl Shared {
             let stream = WhileTrusted::new(stream, distrusted);
             return Ok(Next::Http2(Box::new(stream), client));
         }
-        self.converse(WhileTrusted::new(stream, distrusted), &client, place)
-            .await?;
-        Ok(Next::Close)
+
+        self.prepare_http1(stream.get_mut().0, place)?;
+        let stream = WhileTrusted::new(stream, distrusted);
+        Ok(Next::Http1(Box::new(stream), client))
+    }
+
+    fn prepare_http1(&self, stream: &mut TcpStream, place: &Place) -> io::Result<()> {
+        if self.has_port_runtime && !place.is_surplus() {
+            port_runtime::move_to(&self.application, stream)?;
+        }
+        Ok(())
+    }
+
+    /// Serves the whole connection on the application's runtime, so that its requests need no change of thread.
+    async fn serve_http1(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        client: Client,
+        place: Place,
+    ) -> io::Result<()> {
+        let elsewhere = self.has_port_runtime.then(|| self.application.clone());
+        let served = Box::pin(async move {
+            tokio::select! {
+                biased;
+                never = place.move_up() => match never {},
+                ended = self.converse(stream, &client, &place) => ended,
+            }
+        });
+
+        match elsewhere {
+            Some(application) => {
+                // Unlike a handle, it aborts the task when it is dropped.
+                let mut task = JoinSet::new();
+                task.spawn_on(served, &application);
+                task.join_next().await.unwrap_or(Ok(Ok(())))?
+            }
+            None => served.await,
+        }
     }
 
     /// Serves the requests of a connection, one after the other.
     async fn converse(
         self: &Arc<Self>,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        stream: Box<dyn Stream>,
         client: &Client,
         place: &Place,
     ) -> io::Result<()> {

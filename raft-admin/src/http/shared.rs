@@ -9,6 +9,7 @@ use axum::extract::{ConnectInfo, FromRequestParts, Request};
 use axum::http::request::Parts;
 use futures_util::FutureExt as _;
 use raft_transport_stream::tls::{ClientCertificate, Credentials};
+use tokio::runtime::Handle;
 #[cfg(feature = "http2")]
 use tokio::sync::Semaphore;
 use tokio::sync::watch;
@@ -23,6 +24,10 @@ use super::streams::Streams;
 
 pub(super) struct Shared {
     pub(super) router: Router,
+    /// The runtime of the handlers.
+    pub(super) application: Handle,
+    /// Whether connections begin on a [runtime of the port](super::port_runtime).
+    pub(super) has_port_runtime: bool,
     pub(super) peers: PeerRoute,
     pub(super) budget: Arc<Budget>,
     pub(super) tls: Option<Arc<Credentials>>,
@@ -53,11 +58,14 @@ impl Shared {
         peers: PeerRoute,
         tls: Option<Arc<Credentials>>,
         limits: watch::Receiver<HttpLimits>,
+        has_port_runtime: bool,
     ) -> Arc<Self> {
         let stopping = watch::Sender::new(false);
         Arc::new(Self {
             // Without a state, axum would build a handler and its layers again for each request.
             router: router.with_state(()),
+            application: Handle::current(),
+            has_port_runtime,
             peers,
             budget: Budget::new(limits.clone()),
             tls,

@@ -10,6 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
+use super::connector::Stream;
+
 /// The interval of the probes that find out whether a silent machine still exists, and their number.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
 const PROBES: u32 = 3;
@@ -28,16 +30,15 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// A stream whose writes fail if the other end has taken nothing for a time.
-#[derive(Debug)]
-pub(super) struct WriteLimit<S> {
-    stream: S,
+pub(super) struct WriteLimit {
+    stream: Box<dyn Stream>,
     within: Duration,
     /// Set while a write waits.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S: Unpin> WriteLimit<S> {
-    pub(super) fn new(stream: S, within: Duration) -> Self {
+impl WriteLimit {
+    pub(super) fn new(stream: Box<dyn Stream>, within: Duration) -> Self {
         Self {
             stream,
             within,
@@ -48,7 +49,7 @@ impl<S: Unpin> WriteLimit<S> {
     fn write<T>(
         &mut self,
         context: &mut Context<'_>,
-        write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<T>>,
+        write: impl FnOnce(Pin<&mut Box<dyn Stream>>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let written = write(Pin::new(&mut self.stream), context);
         if written.is_ready() {
@@ -62,7 +63,7 @@ impl<S: Unpin> WriteLimit<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for WriteLimit<S> {
+impl AsyncRead for WriteLimit {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -72,7 +73,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WriteLimit<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for WriteLimit<S> {
+impl AsyncWrite for WriteLimit {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

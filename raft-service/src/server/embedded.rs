@@ -169,7 +169,8 @@ impl Embedded {
 
     /// An HTTP server with `https` and `[limits]` of the file. With a different server, those are your task.
     ///
-    /// If the transport `grpc` shares the port, that stays open for the other nodes after the server's stop, until the service stops.
+    /// If the transport `grpc` shares the port, the server's stop begins with a transfer of the leaderships. The connections of the other
+    /// nodes then stay open until the service stops.
     pub fn http_server(&self, listener: TcpListener) -> HttpServer {
         self.api.http_server(listener)
     }

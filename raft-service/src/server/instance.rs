@@ -7,7 +7,7 @@ use raft_admin::reload::{Reloaded, reload};
 use raft_core::consensus::TransferTarget;
 use raft_core::id::{GroupId, RecoveryEpoch};
 use raft_core::internal::cluster::StateRepair;
-use raft_core::{Config, Node, StopReason};
+use raft_core::{Config, Node, ReadMode, StopReason};
 
 use super::repair::{End, corrupt_state_or, corrupt_stores_or};
 use super::tuning::Tuning;
@@ -16,6 +16,7 @@ use crate::replicas::Replicas;
 use crate::service::Parts;
 use crate::shape::{Everybody, Exchange};
 
+#[derive(Clone)]
 pub(super) enum Instance {
     Node(Node),
     Host(Replicas, Arc<Tuning>),
@@ -79,6 +80,18 @@ impl Instance {
         match self {
             Self::Node(node) => drop(node.transfer_leadership(TransferTarget::Best).await),
             Self::Host(replicas, _) => drop(replicas.host().drain().await),
+        }
+    }
+
+    /// As [`Self::hand_over`]. A lone node then waits for the first entry of its successor, which has connected by then.
+    pub(super) async fn hand_over_and_follow(&self) {
+        let Self::Node(node) = self else {
+            return self.hand_over().await;
+        };
+
+        if node.transfer_leadership(TransferTarget::Best).await.is_ok() {
+            // The stop goes on in either case.
+            let _ = node.read_barrier(ReadMode::Linearizable).await;
         }
     }
 

@@ -262,6 +262,9 @@ impl<'a> Runtime<'a> {
             started => started?,
         };
         announce(parts, config);
+        lasting
+            .port
+            .hand_over_before_close(instance.clone(), config);
 
         let reload = Reload {
             read: &|| Ok(self.read(lasting.path)?.config),

@@ -6,9 +6,14 @@ use raft_admin::failure::Failure;
 use raft_admin::http::{Mounted, PeerRoute};
 use raft_backends::{BackendConfig, BindError, TransportName};
 use raft_core::Transport;
+use tokio::time::timeout;
 
+use super::instance::Instance;
 use crate::config::ServiceConfig;
 use crate::service::Parts;
+
+/// In election timeouts: two for the transfer of a leadership, and one for the successor's first entry.
+const HAND_OVER_TIMEOUTS: u32 = 3;
 
 pub(super) struct Opened {
     pub(super) transport: Box<dyn Transport>,
@@ -65,7 +70,17 @@ impl SharedPort {
         })
     }
 
-    /// Call it when the node has stopped. A server that has stopped before then frees its port.
+    /// Transfers the leaderships before the server closes a shared port. A peer dials a lane only when it has something to send, so a
+    /// leader behind a closed port would miss forwarded commands, and could not follow its successor.
+    pub(super) fn hand_over_before_close(&self, instance: Instance, config: &ServiceConfig) {
+        let within = HAND_OVER_TIMEOUTS * config.raft.tuning.election_timeout;
+        self.route.before_close(Box::pin(async move {
+            // The shutdown makes the transfers that are left.
+            let _ = timeout(within, instance.hand_over_and_follow()).await;
+        }));
+    }
+
+    /// Call it when the node has stopped. A server that has stopped before then closes the connections of the peers.
     pub(super) async fn close(&mut self) {
         if let Some(mounted) = self.mounted.take() {
             mounted.close().await;

@@ -21,7 +21,7 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
-use super::send::send;
+use super::send::Reply;
 use super::wire::Wire;
 use crate::http::capacity::{self, FIRST_REQUEST_WITHIN, Place};
 use crate::http::connector::Stream;
@@ -108,7 +108,6 @@ impl Connection<'_> {
             }
 
             let due = self.due(is_stopping);
-            let is_draining = is_stopping && !self.requests.is_empty();
             tokio::select! {
                 biased;
                 Some(_) = self.requests.join_next() => self.collect_responses().await,
@@ -120,7 +119,6 @@ impl Connection<'_> {
                 never = &mut moves_up => match never {},
                 _ = proofs.changed() => {}
                 () = &mut stops, if !is_stopping => is_stopping = true,
-                () = server.overdue.cancelled(), if is_draining => self.requests.shutdown().await,
                 () = due.wait(server) => {
                     if self.closing_since.is_some() {
                         return self.flush(wire).await;
@@ -227,14 +225,20 @@ impl Connection<'_> {
             place,
             loan,
             router: self.server.router.clone(),
+            overdue: self.server.overdue.clone(),
             buffers: self.server.budget.buffers(),
             idle_timeout: self.limits.idle_timeout.0,
             unread_timeout: self.limits.unread_timeout.0,
         };
-        self.requests.spawn(exchange.run(request, reply));
+        self.requests
+            .spawn_on(exchange.run(request, reply), &self.server.application);
     }
 
     fn place_for_request(&self) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
+        if self.place.as_ref().is_some_and(|own| own.is_surplus()) {
+            return None;
+        }
+
         if let Some(own) = &self.place
             && let Ok(loan) = Arc::clone(&self.loan).try_acquire_owned()
         {
@@ -249,8 +253,10 @@ impl Connection<'_> {
         }
 
         let response = answer(request, PeerProof(self.proven_calls.clone()));
-        self.calls
-            .spawn(send(reply, response, self.limits.unread_timeout.0));
+        let unread_timeout = self.limits.unread_timeout.0;
+        self.calls.spawn(async move {
+            Reply::new(reply).send(response, unread_timeout).await;
+        });
     }
 
     fn reject(&mut self, request: Request, mut reply: SendResponse<Bytes>, rejection: Response) {
@@ -260,7 +266,7 @@ impl Connection<'_> {
 
         while self.rejections.try_join_next().is_some() {}
         self.rejections.spawn(async move {
-            exchange::reject(request, reply, rejection).await;
+            exchange::reject(request, &mut Reply::new(reply), rejection).await;
             drop(permit);
         });
     }

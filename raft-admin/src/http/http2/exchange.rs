@@ -8,15 +8,16 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::http::Method;
 use axum::http::header::EXPECT;
-use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
-use super::send::{send, unless_reset};
+use super::send::Reply;
 use crate::http::buffers::Buffers;
 use crate::http::capacity::{self, Caller, Place};
 use crate::http::{body, grpc};
@@ -29,6 +30,7 @@ pub(super) struct Exchange {
     /// Set if the place is that of the connection.
     pub(super) loan: Option<OwnedSemaphorePermit>,
     pub(super) router: Router,
+    pub(super) overdue: CancellationToken,
     pub(super) buffers: Buffers,
     pub(super) idle_timeout: Duration,
     pub(super) unread_timeout: Duration,
@@ -36,14 +38,27 @@ pub(super) struct Exchange {
 
 impl Exchange {
     pub(super) async fn run(self, request: Request, reply: SendResponse<Bytes>) {
-        if self.place.is_regular() {
-            self.serve(request, reply).await;
-        } else {
-            Box::pin(self.run_in_reserve(request, reply)).await;
+        let mut reply = Reply::new(reply);
+        let is_call = grpc::is_call(&request);
+        let overdue = self.overdue.clone();
+
+        let served = async {
+            if self.place.is_regular() {
+                self.serve(request, &mut reply).await;
+            } else {
+                Box::pin(self.run_in_reserve(request, &mut reply)).await;
+            }
+        };
+
+        // Any other stream is reset.
+        if overdue.run_until_cancelled(served).await.is_none() && is_call {
+            reply.end_call(grpc::ended_because(
+                "this node has stopped: use a different node",
+            ));
         }
     }
 
-    async fn run_in_reserve(self, request: Request, mut reply: SendResponse<Bytes>) {
+    async fn run_in_reserve(self, request: Request, reply: &mut Reply) {
         let place = Arc::clone(&self.place);
         let is_borrowed = self.loan.is_some();
         let moves_up = async {
@@ -57,7 +72,7 @@ impl Exchange {
 
         let served = async {
             let caller = Caller::of(&request);
-            let admitted = unless_reset(&mut reply, pin!(place.admit(caller))).await;
+            let admitted = reply.unless_reset(pin!(place.admit(caller))).await;
             match (admitted, caller) {
                 // Any client can send a probe, and must not occupy the reserve by leaving the response unread.
                 (Some(Ok(())), Caller::Probe) => {
@@ -80,31 +95,28 @@ impl Exchange {
         }
     }
 
-    async fn serve(self, mut request: Request, mut reply: SendResponse<Bytes>) {
+    async fn serve(self, mut request: Request, reply: &mut Reply) {
         // A client can end a rejected stream without losing its connection, so an unwanted body costs little.
         if request.headers_mut().remove(EXPECT).is_some() {
-            let mut proceed = Response::new(());
-            *proceed.status_mut() = StatusCode::CONTINUE;
-            // A failure of the stream shows again below.
-            let _ = reply.send_informational(proceed);
+            reply.send_continue();
         }
 
         let response = if grpc::is_call(&request) {
             let work = grpc::respond(self.router, request, self.buffers, self.idle_timeout);
-            unless_reset(&mut reply, Box::pin(work)).await
+            reply.unless_reset(Box::pin(work)).await
         } else {
             let work = body::respond(self.router, request, self.buffers, self.idle_timeout);
-            unless_reset(&mut reply, Box::pin(work)).await
+            reply.unless_reset(Box::pin(work)).await
         };
 
         if let Some(response) = response {
-            send(reply, response, self.unread_timeout).await;
+            reply.send(response, self.unread_timeout).await;
         }
     }
 }
 
 /// Answers a request that no handler gets.
-pub(super) async fn reject(request: Request, reply: SendResponse<Bytes>, mut rejection: Response) {
+pub(super) async fn reject(request: Request, reply: &mut Reply, mut rejection: Response) {
     if grpc::is_call(&request) {
         rejection = grpc::complete(rejection);
     } else if request.method() == Method::HEAD {
@@ -112,5 +124,5 @@ pub(super) async fn reject(request: Request, reply: SendResponse<Bytes>, mut rej
     }
     drop(request);
 
-    let _ = timeout(NOTICE_WITHIN, send(reply, rejection, NOTICE_WITHIN)).await;
+    let _ = timeout(NOTICE_WITHIN, reply.send(rejection, NOTICE_WITHIN)).await;
 }

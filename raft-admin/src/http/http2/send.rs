@@ -6,13 +6,14 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::{CONNECTION, DATE, TE, TRANSFER_ENCODING, UPGRADE};
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, SendStream};
 use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
+use tonic::Status;
 
 use crate::api::now;
 use crate::http::grpc;
@@ -27,45 +28,74 @@ const OF_CONNECTION: [HeaderName; 6] = [
     UPGRADE,
 ];
 
-/// The result of `work`, which is cancelled if the client resets the stream first.
-pub(super) async fn unless_reset<T>(
-    reply: &mut SendResponse<Bytes>,
-    work: impl Future<Output = T> + Unpin,
-) -> Option<T> {
-    tokio::select! {
-        biased;
-        done = work => Some(done),
-        _ = poll_fn(|context| reply.poll_reset(context)) => None,
-    }
+/// The way back to the client of a stream.
+pub(super) struct Reply {
+    head: SendResponse<Bytes>,
+    /// Set once the head of a response with a body is sent.
+    body: Option<BodySender>,
 }
 
-/// Resets the stream if the body fails, or the client takes nothing of it for `unread_timeout`.
-pub(super) async fn send(
-    mut reply: SendResponse<Bytes>,
-    response: Response,
-    unread_timeout: Duration,
-) {
-    let (mut head, body) = response.into_parts();
-    complete_headers(&mut head.headers);
-    let is_grpc = grpc::has_messages(&head.headers);
+impl Reply {
+    pub(super) fn new(head: SendResponse<Bytes>) -> Self {
+        Self { head, body: None }
+    }
 
-    let is_empty = body.is_end_stream();
-    let sent = match reply.send_response(Response::from_parts(head, ()), is_empty) {
-        Ok(_) if is_empty => Ok(()),
-        Ok(stream) => {
-            let sender = BodySender {
-                stream,
-                is_grpc,
-                unread_timeout,
-            };
-            sender.send(body).await
+    /// The result of `work`, which is cancelled if the client resets the stream first.
+    pub(super) async fn unless_reset<T>(
+        &mut self,
+        work: impl Future<Output = T> + Unpin,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            _ = poll_fn(|context| self.head.poll_reset(context)) => None,
         }
-        Err(error) => Err(error),
-    };
+    }
 
-    if let Err(error) = sent {
-        tracing::debug!(%error, "an HTTP/2 stream failed");
-        reply.send_reset(Reason::INTERNAL_ERROR);
+    pub(super) fn send_continue(&mut self) {
+        let mut proceed = Response::new(());
+        *proceed.status_mut() = StatusCode::CONTINUE;
+        // A failure of the stream shows again in the response.
+        let _ = self.head.send_informational(proceed);
+    }
+
+    /// Resets the stream if the body fails, or the client takes nothing of it for `unread_timeout`.
+    pub(super) async fn send(&mut self, response: Response, unread_timeout: Duration) {
+        let (mut head, body) = response.into_parts();
+        complete_headers(&mut head.headers);
+        let is_grpc = grpc::has_messages(&head.headers);
+
+        let is_empty = body.is_end_stream();
+        let sent = match self
+            .head
+            .send_response(Response::from_parts(head, ()), is_empty)
+        {
+            Ok(_) if is_empty => Ok(()),
+            Ok(stream) => {
+                let sender = BodySender {
+                    stream,
+                    is_grpc,
+                    unread_timeout,
+                };
+                self.body.insert(sender).send(body).await
+            }
+            Err(error) => Err(error),
+        };
+
+        if let Err(error) = sent {
+            tracing::debug!(%error, "an HTTP/2 stream failed");
+            self.head.send_reset(Reason::INTERNAL_ERROR);
+        }
+    }
+
+    /// Ends a gRPC call, whether or not its response has begun.
+    pub(super) fn end_call(mut self, status: Status) {
+        // Either fails only if the client has left.
+        if let Some(body) = &mut self.body {
+            let _ = body.stream.send_trailers(grpc::trailers_of(&status));
+        } else {
+            let _ = self.head.send_response(status.into_http(), true);
+        }
     }
 }
 
@@ -87,7 +117,7 @@ struct BodySender {
 }
 
 impl BodySender {
-    async fn send(mut self, mut body: Body) -> Result<(), h2::Error> {
+    async fn send(&mut self, mut body: Body) -> Result<(), h2::Error> {
         loop {
             let read = poll_fn(|context| Pin::new(&mut body).poll_frame(context));
             let next = tokio::select! {

@@ -56,7 +56,7 @@ pub(super) struct Wire {
 /// It offers no vectored writes, with which `h2` makes a system call for each body of 256 bytes or more. Without them, `h2`
 /// collects those below 1 KiB.
 pub(super) struct InTurns {
-    stream: WriteLimit<BufWriter<Box<dyn Stream>>>,
+    stream: WriteLimit,
     turn: Arc<AtomicUsize>,
 }
 
@@ -71,7 +71,7 @@ impl Wire {
         let turn = Arc::new(AtomicUsize::new(TURN_BYTES));
         let stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
         let stream = InTurns {
-            stream: WriteLimit::new(stream, limits.unread_timeout.0),
+            stream: WriteLimit::new(Box::new(stream), limits.unread_timeout.0),
             turn: Arc::clone(&turn),
         };
 

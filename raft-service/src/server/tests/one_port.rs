@@ -7,7 +7,8 @@ use axum::Router;
 use axum::body::Body;
 use axum::routing::{get, post};
 use raft_admin::http::Streams;
-use raft_core::StateMachineError;
+use raft_core::consensus::TransferTarget;
+use raft_core::{Node, StateMachineError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -126,21 +127,39 @@ async fn begin(cluster: &Cluster, request: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn a_node_that_stops_takes_peers_until_its_requests_have_ended_and_does_not_wait_for_the_peers()
- {
+async fn a_node_that_stops_finishes_its_requests_and_does_not_wait_for_the_peers() {
     let (cluster, [one, two]) = start_pair("limits.stop_timeout = '1h'").await;
     let mut client = begin(&cluster, "POST /at-stop").await;
-    two.stop().await;
-
     let stopped = tokio::spawn(one.stop());
-    until(async || cluster.send(1, "GET", "/").await.1.contains("is stopping")).await;
-    let two = Running::start(&cluster, 2);
 
     let mut response = String::new();
     client.read_to_string(&mut response).await.unwrap();
     assert!(response.contains("ticket 2"), "{response}");
     stopped.await.unwrap();
-    assert!(TcpStream::connect(&cluster.addresses(1)[1]).await.is_err());
+    two.stop().await;
+}
+
+#[tokio::test]
+async fn a_leader_that_stops_hands_over_and_closes_its_port_while_a_stream_is_open() {
+    let (cluster, [one, two]) = start_pair("limits.stop_timeout = '1h'").await;
+    let first = one.tickets.node().await.unwrap();
+    let second = two.tickets.node().await.unwrap();
+    let leads =
+        async |node: &Node| node.status().await.unwrap().raft.leadership.leader == Some(node.id());
+    until(async || {
+        let _ = second.transfer_leadership(TransferTarget::Best).await;
+        leads(&first).await
+    })
+    .await;
+
+    let client = begin(&cluster, "GET /endless").await;
+    let stopped = tokio::spawn(one.stop());
+    until(async || TcpStream::connect(&cluster.addresses(1)[1]).await.is_err()).await;
+    until(async || leads(&second).await).await;
+    assert_eq!(two.draw().await, 2);
+
+    drop(client);
+    stopped.await.unwrap();
     two.stop().await;
 }
 

@@ -1,5 +1,8 @@
 //! The limits of the server, as an HTTP/2 client meets them.
 
+#[cfg(feature = "certs")]
+mod busy;
+mod calls;
 mod uploads;
 
 use std::future::pending;
@@ -45,6 +48,25 @@ fn endless(held: impl Send + 'static) -> Body {
     }))
 }
 
+/// A transport at `/lane`.
+fn mount() -> (PeerRoute, Mounted) {
+    let peers = PeerRoute::default();
+    let mounted = peers.mount("/lane", |call, proof| {
+        if call.uri().query() == Some("echo") {
+            let proven = proof.confirm();
+            return Response::new(Body::from_stream(once(async move {
+                let _proven = proven;
+                to_bytes(call.into_body(), 9).await
+            })));
+        }
+
+        let is_peer = call.uri().query() == Some("peer");
+        Response::new(endless(is_peer.then(|| proof.confirm())))
+    });
+
+    (peers, mounted)
+}
+
 impl Server {
     /// It has one place for clients.
     async fn start(change: impl FnOnce(&mut HttpLimits)) -> Self {
@@ -83,20 +105,7 @@ impl Server {
             .route("/until-stop", any(until_stop))
             .fallback(describe);
 
-        let peers = PeerRoute::default();
-        let mounted = peers.mount("/lane", |call, proof| {
-            if call.uri().query() == Some("echo") {
-                let proven = proof.confirm();
-                return Response::new(Body::from_stream(once(async move {
-                    let _proven = proven;
-                    to_bytes(call.into_body(), 9).await
-                })));
-            }
-
-            let is_peer = call.uri().query() == Some("peer");
-            Response::new(endless(is_peer.then(|| proof.confirm())))
-        });
-
+        let (peers, mounted) = mount();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let server = HttpServer::new(listener).limits(limits).peers(peers);
@@ -255,8 +264,13 @@ fn stop_clock() -> impl Sized {
 #[tokio::test]
 async fn a_client_may_go_on_sending_after_an_early_response() {
     let _clock = stop_clock();
-    let server = Server::start(|_| ()).await;
-    let (mut upload, mut response) = begin_upload(server.address, "/").await;
+
+    // A port with a transport would have a clock of its own.
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(HttpServer::new(listener).serve(Router::new(), pending()));
+
+    let (mut upload, mut response) = begin_upload(address, "/").await;
     while response.data().await.is_some() {}
 
     // It has room again only when the server has read most of this.
