@@ -67,6 +67,7 @@ pub use raft_transport_stream::tls::{ClientCertificate, Credentials, TlsConfig, 
 pub use retry::Retry;
 pub use server::HttpServer;
 pub use shared::OpenConnections;
+pub(crate) use streams::StreamCounts;
 pub use streams::{OpenStream, Streams, TooManyStreams};
 
 #[cfg(doc)]

@@ -20,7 +20,7 @@ use super::buffers::Budget;
 use super::capacity::{Capacity, FIRST_REQUEST_WITHIN, Place};
 use super::limits::HttpLimits;
 use super::peers::PeerRoute;
-use super::streams::Streams;
+use super::streams::{StreamCounts, Streams};
 
 pub(super) struct Shared {
     pub(super) router: Router,
@@ -117,6 +117,11 @@ impl OpenConnections {
         // The server holds one itself, and each connection holds one.
         let holders = self.0.strong_count();
         holders.checked_sub(1).map(|open| open as u64)
+    }
+
+    /// `None` if the server has ended, or is of a different kind.
+    pub(crate) fn streams(&self) -> Option<StreamCounts> {
+        Some(self.0.upgrade()?.streams.counts())
     }
 }
 

@@ -32,7 +32,7 @@ use crate::api::{About, EventReport, MigrationFailures, Problem, now};
 use crate::erased::{boxed, spawn_blocking};
 use crate::health::TLS_REJECTED;
 use crate::http::watchdog::{SUSPECT_ANSWERS_WITHIN, Silence, silence, while_alive};
-use crate::http::{ConnectTo, HttpClient, OpenConnections};
+use crate::http::{ConnectTo, HttpClient, OpenConnections, StreamCounts};
 
 /// Describes this process, and reaches the admin APIs of the other ones.
 pub(crate) struct Endpoint {
@@ -172,6 +172,11 @@ impl Endpoint {
     /// The number of open connections to the HTTP server, if that is known.
     pub(super) fn clients(&self) -> Option<u64> {
         self.connections.get().and_then(OpenConnections::count)
+    }
+
+    /// The streams of the HTTP server, if they are known.
+    pub(super) fn streams(&self) -> Option<StreamCounts> {
+        self.connections.get().and_then(OpenConnections::streams)
     }
 
     /// Passes a request on to the admin API of another node, and waits as long as that node is alive.

@@ -110,6 +110,7 @@ async fn every_metric_that_is_used_exists_and_measures() {
     assert_eq!(value(&metrics, "raft_leader_changes_total"), 1.0);
     assert_eq!(value(&metrics, "raft_certificate_expires_soon"), 0.0);
     assert_eq!(value(&metrics, "raft_client_connections"), 1.0);
+    assert_eq!(value(&metrics, "raft_client_streams_rejected_total"), 0.0);
     assert!(value(&metrics, "raft_store_bytes") >= 1.0);
 }
 

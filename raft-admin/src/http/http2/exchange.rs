@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::send::Reply;
 use crate::http::buffers::Buffers;
 use crate::http::capacity::{self, Caller, Place};
+use crate::http::streams::Streams;
 use crate::http::{body, grpc};
 
 /// The time that a client has to notice a rejection, or the end of its connection.
@@ -102,7 +103,20 @@ impl Exchange {
         }
 
         let response = if grpc::is_call(&request) {
-            let work = grpc::respond(self.router, request, self.buffers, self.idle_timeout);
+            let streams = request
+                .extensions()
+                .get()
+                .map(Streams::for_call)
+                .unwrap_or_default();
+            reply.streams = Some(streams.clone());
+
+            let work = grpc::respond(
+                self.router,
+                request,
+                self.buffers,
+                streams,
+                self.idle_timeout,
+            );
             reply.unless_reset(Box::pin(work)).await
         } else {
             let work = body::respond(self.router, request, self.buffers, self.idle_timeout);

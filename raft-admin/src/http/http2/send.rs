@@ -17,6 +17,7 @@ use tonic::Status;
 
 use crate::api::now;
 use crate::http::grpc;
+use crate::http::streams::{OpenStream, Streams};
 
 /// A handler may set these, and HTTP/2 forbids them.
 const OF_CONNECTION: [HeaderName; 6] = [
@@ -33,11 +34,17 @@ pub(super) struct Reply {
     head: SendResponse<Bytes>,
     /// Set once the head of a response with a body is sent.
     body: Option<BodySender>,
+    /// Set for the gRPC call of a client.
+    pub(super) streams: Option<Streams>,
 }
 
 impl Reply {
     pub(super) fn new(head: SendResponse<Bytes>) -> Self {
-        Self { head, body: None }
+        Self {
+            head,
+            body: None,
+            streams: None,
+        }
     }
 
     /// The result of `work`, which is cancelled if the client resets the stream first.
@@ -59,7 +66,8 @@ impl Reply {
         let _ = self.head.send_informational(proceed);
     }
 
-    /// Resets the stream if the body fails, or the client takes nothing of it for `unread_timeout`.
+    /// Resets the stream if the body fails, or the client takes nothing of it for `unread_timeout`. A gRPC call that can count among the
+    /// streams waits for any time.
     pub(super) async fn send(&mut self, response: Response, unread_timeout: Duration) {
         let (mut head, body) = response.into_parts();
         complete_headers(&mut head.headers);
@@ -76,6 +84,8 @@ impl Reply {
                     stream,
                     is_grpc,
                     unread_timeout,
+                    streams: self.streams.take().filter(|_| is_grpc),
+                    open: None,
                 };
                 self.body.insert(sender).send(body).await
             }
@@ -114,6 +124,9 @@ struct BodySender {
     stream: SendStream<Bytes>,
     is_grpc: bool,
     unread_timeout: Duration,
+    streams: Option<Streams>,
+    /// Set once the client has taken nothing for `unread_timeout`.
+    open: Option<OpenStream>,
 }
 
 impl BodySender {
@@ -160,10 +173,27 @@ impl BodySender {
             if room > 0 {
                 self.stream.send_data(part.split_to(room), false)?;
             } else {
-                let more = poll_fn(|context| self.stream.poll_capacity(context));
-                let more = timeout(self.unread_timeout, more).await;
-                more.ok().flatten().ok_or(Reason::CANCEL)??;
+                self.wait_for_room().await?;
             }
         }
+    }
+
+    async fn wait_for_room(&mut self) -> Result<(), h2::Error> {
+        let more = poll_fn(|context| self.stream.poll_capacity(context));
+        if let Ok(more) = timeout(self.unread_timeout, more).await {
+            return more.ok_or(Reason::CANCEL)?.map(drop);
+        }
+
+        // A gRPC client opens its window in steps of up to megabytes, so one that reads steadily may be silent for hours.
+        self.open = self
+            .streams
+            .as_ref()
+            .and_then(|streams| streams.begin().ok());
+        if self.open.is_none() {
+            return Err(Reason::CANCEL.into());
+        }
+
+        let more = poll_fn(|context| self.stream.poll_capacity(context)).await;
+        more.ok_or(Reason::CANCEL)?.map(drop)
     }
 }

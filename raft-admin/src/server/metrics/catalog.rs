@@ -60,6 +60,7 @@ pub(super) async fn measure(api: &Api) -> Result<Vec<Metric>, StopReason> {
         ),
         of_tls(api),
         of_connections(status.peer_connections, api.clients()),
+        of_streams(api),
         of_sessions(&status),
         of_counters(&status),
         of_latencies(&status.latencies),
@@ -201,6 +202,25 @@ pub(super) fn of_tls(api: &Endpoint) -> Vec<Metric> {
             "raft_certificate_expires_soon",
             "Whether the certificate of the node's API is due for renewal.",
             certificate.map(|_| flag(days_of_old_certificate(certificate).is_some())),
+        ),
+    ]
+}
+
+pub(super) fn of_streams(endpoint: &Endpoint) -> Vec<Metric> {
+    let Some(streams) = endpoint.streams() else {
+        return Vec::new();
+    };
+
+    vec![
+        gauge(
+            "raft_client_streams",
+            "Open streams of the HTTP server, such as watches and streaming gRPC calls.",
+            number(streams.open),
+        ),
+        counter(
+            "raft_client_streams_rejected_total",
+            "Streams that were rejected or ended because their limit was reached.",
+            streams.rejected,
         ),
     ]
 }

@@ -5,7 +5,7 @@ use raft_core::node::StopReason;
 
 use super::catalog::{
     Metric, Value, counter, flag, gauge, info, metric, number, of_backups, of_connections, of_disk,
-    of_latencies, of_tls,
+    of_latencies, of_streams, of_tls,
 };
 use super::cluster;
 use crate::api::{HostVerdict, name, state_name};
@@ -29,6 +29,7 @@ pub(super) async fn measure(api: &HostShared) -> Result<Vec<Metric>, StopReason>
         of_disk(status.disk_is_full, status.disk_free, stored_bytes),
         of_tls(api),
         of_connections(status.peer_connections, api.clients()),
+        of_streams(api),
         of_groups(&status.counters),
         of_host(&status.counters),
         of_latencies(&status.latencies),

@@ -1,5 +1,9 @@
 //! Gives a gRPC call the server's limits, and its errors the form that its client understands.
 
+mod framing;
+mod status;
+mod streaming;
+
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,8 +22,13 @@ use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 use tower_service::Service as _;
 
+use self::framing::Framing;
+use self::status::interrupted;
+pub(super) use self::status::{ended_because, trailers_after, trailers_of};
+use self::streaming::{Counted, Direction};
 use super::body::paused;
 use super::buffers::Buffers;
+use super::streams::Streams;
 use crate::api::Problem;
 
 /// Whether a request is a gRPC call. One of gRPC-Web is an ordinary request.
@@ -66,52 +75,38 @@ pub(super) fn has_messages(headers: &HeaderMap) -> bool {
         .is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
 }
 
-/// The trailers of a call whose response has failed half way.
-pub(super) fn trailers_after(error: &axum::Error) -> HeaderMap {
-    trailers_of(&interrupted(error))
-}
-
-pub(super) fn trailers_of(status: &Status) -> HeaderMap {
-    let mut trailers = HeaderMap::new();
-    // It cannot fail, because the message is percent-encoded.
-    let _ = status.add_header(&mut trailers);
-    trailers
-}
-
-/// The status of a call that this node ends, and a different one may serve. Clients reconnect only after `UNAVAILABLE`. It has no
-/// `raft-code`, as after a lost connection, because the handler may have acted.
-pub(super) fn ended_because(reason: &str) -> Status {
-    Status::unavailable(format!("{reason}; the call may have had an effect"))
-}
-
-fn interrupted(error: &axum::Error) -> Status {
-    Problem::new(StatusCode::BAD_GATEWAY, "unknown", error).into()
-}
-
 /// Answers a call. Its current message counts against `buffers`. It may pause for `idle_timeout`, and once its response has
 /// begun, for any time between two messages.
 pub(super) async fn respond(
     mut router: Router,
     mut request: Request,
     buffers: Buffers,
+    streams: Streams,
     idle_timeout: Duration,
 ) -> Response {
     let has_response = Arc::new(AtomicBool::new(false));
     request.extensions_mut().insert(buffers.clone());
+    request.extensions_mut().insert(streams.clone());
     let request = request.map(|body| {
-        Body::new(Messages {
+        let messages = Messages {
             body,
             framing: Framing::default(),
             buffers: buffers.clone(),
             has_response: Arc::clone(&has_response),
             idle_timeout,
             pause: None,
-        })
+        };
+        Body::new(Counted::new(messages, Direction::Request, streams.clone()))
     });
 
     let Ok(response) = router.call(request).await;
     has_response.store(true, Ordering::Relaxed);
-    complete(response)
+
+    let response = complete(response);
+    if !has_messages(response.headers()) {
+        return response;
+    }
+    response.map(|body| Body::new(Counted::new(body, Direction::Response, streams)))
 }
 
 /// The body of a call. tonic passes a [`Status`] among its errors on to the handler.
@@ -124,18 +119,6 @@ struct Messages {
     /// Set while a read waits.
     pause: Option<Pin<Box<Sleep>>>,
 }
-
-/// The position within a sequence of messages, each of which follows a flag and its length.
-#[derive(Default)]
-struct Framing {
-    /// The bytes of the incomplete message that have arrived, with its prefix.
-    arrived: usize,
-    /// The last four bytes of its prefix that have arrived.
-    length: u32,
-    has_whole_message: bool,
-}
-
-const PREFIX_BYTES: usize = 5;
 
 impl Messages {
     /// Becomes ready when the client has paused for too long.
@@ -197,34 +180,6 @@ impl HttpBody for Messages {
     }
 }
 
-impl Framing {
-    fn is_between_messages(&self) -> bool {
-        self.arrived == 0
-    }
-
-    fn advance(&mut self, mut bytes: &[u8]) {
-        while let Some(first) = bytes.first() {
-            let taken = if self.arrived < PREFIX_BYTES {
-                self.length = self.length << 8 | u32::from(*first);
-                1
-            } else {
-                bytes.len().min(self.total_bytes() - self.arrived)
-            };
-            self.arrived += taken;
-            bytes = bytes.split_at(taken).1;
-
-            if self.arrived == self.total_bytes() {
-                self.arrived = 0;
-                self.has_whole_message = true;
-            }
-        }
-    }
-
-    fn total_bytes(&self) -> usize {
-        PREFIX_BYTES.saturating_add(self.length as usize)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use axum::body::to_bytes;
@@ -264,6 +219,7 @@ mod tests {
             router,
             Request::post(path).body(body).unwrap(),
             buffers,
+            Streams::default(),
             IDLE,
         )
         .await
