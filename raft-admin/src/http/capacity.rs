@@ -5,7 +5,7 @@
 //! - A request of a different node or of an operator is served there too. Otherwise two hosts whose connections are all taken
 //!   by clients would wait for each other.
 //! - Any other request waits for a regular place. It is rejected if the reserve overflows, because a probe may be queued
-//!   behind it.
+//!   behind it. During an [overload](super::overload), it is rejected at once.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -20,6 +20,7 @@ use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::HttpLimits;
+use super::overload::Overload;
 use crate::api::Problem;
 
 /// The request header that counts the nodes which have forwarded a request.
@@ -51,6 +52,7 @@ pub(super) struct Capacity {
     turn: Mutex<()>,
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
     for_cluster: Arc<Semaphore>,
+    overload: Overload,
     overflow: Notify,
     /// The time since which no new connection has found room in the reserve.
     overflows_since: Mutex<Option<Instant>>,
@@ -65,6 +67,9 @@ pub(super) struct Place {
     /// Held for as long as the connection is served within the reserve.
     for_cluster: Mutex<Option<OwnedSemaphorePermit>>,
 }
+
+/// A request without a response. If this is dropped, its client has given up.
+pub(super) struct Unanswered<'a>(Option<&'a Capacity>);
 
 /// The sender of a request, by its own account. That affects only the order of service.
 #[derive(Clone, Copy)]
@@ -86,6 +91,7 @@ impl Capacity {
             in_reserve: watch::Sender::new(0),
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
+            overload: Overload::default(),
             overflow: Notify::new(),
             overflows_since: Mutex::new(None),
         })
@@ -135,7 +141,12 @@ impl Capacity {
 
     /// Counts a further request of an HTTP/2 connection. `None` unless half of the reserve stays free for new connections.
     #[cfg(feature = "http2")]
-    pub(super) fn enter_stream(self: &Arc<Self>) -> Option<Place> {
+    pub(super) fn enter_stream(self: &Arc<Self>, caller: Caller) -> Option<Place> {
+        // A client that has reached its limit of streams queues the further ones itself, where the server cannot reject them.
+        if matches!(caller, Caller::Client) && self.is_nearly_full() && self.overload.is_current() {
+            return None;
+        }
+
         let has_room = *self.in_reserve.borrow() < RESERVE / 2;
         has_room.then(|| self.enter())
     }
@@ -160,8 +171,22 @@ impl Capacity {
         let _ = in_reserve.wait_for(|count| *count > 0).await;
     }
 
+    fn connections_max(&self) -> usize {
+        self.limits.borrow().connections_max.max(1)
+    }
+
+    fn is_full(&self) -> bool {
+        let connections_max = self.connections_max();
+        *self.regular.borrow() >= connections_max
+    }
+
+    fn is_nearly_full(&self) -> bool {
+        let connections_max = self.connections_max();
+        *self.regular.borrow() >= connections_max - connections_max / 8
+    }
+
     fn take_regular_place(&self) -> bool {
-        let connections_max = self.limits.borrow().connections_max.max(1);
+        let connections_max = self.connections_max();
         self.regular.send_if_modified(|count| {
             let has_room = *count < connections_max;
             *count += usize::from(has_room);
@@ -204,15 +229,17 @@ impl Place {
             return Err(Full);
         }
 
+        let capacity = &self.capacity;
         let within_reserve = async {
             match caller {
                 Caller::Probe => Ok(()),
                 Caller::Cluster => {
-                    let permit = Arc::clone(&self.capacity.for_cluster).acquire_owned();
+                    let permit = Arc::clone(&capacity.for_cluster).acquire_owned();
                     let permit = timeout(CLUSTER_WAIT_MAX, permit).await.map_err(|_| Full)?;
                     *self.for_cluster.lock().await = permit.ok();
                     Ok(())
                 }
+                Caller::Client if capacity.is_full() && capacity.overload.is_current() => Err(Full),
                 Caller::Client => pending().await,
             }
         };
@@ -221,8 +248,16 @@ impl Place {
             biased;
             () = self.becomes_regular() => Ok(()),
             admitted = within_reserve => admitted,
-            () = self.evicted() => Err(Full),
+            () = self.evicted() => {
+                capacity.overload.note_eviction();
+                Err(Full)
+            }
         }
+    }
+
+    /// Begins the wait of a request for its response.
+    pub(super) fn begin_request(&self) -> Unanswered<'_> {
+        Unanswered(Some(&self.capacity))
     }
 
     /// Waits until a connection that has sent no request yet must make room for others.
@@ -260,6 +295,20 @@ impl Drop for Place {
     }
 }
 
+impl Unanswered<'_> {
+    pub(super) fn answer(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(capacity) = self.0.filter(|capacity| capacity.is_nearly_full()) {
+            capacity.overload.note_departure();
+        }
+    }
+}
+
 impl Caller {
     pub(super) fn of<B>(request: &Request<B>) -> Self {
         let path = request.uri().path();
@@ -291,4 +340,91 @@ pub(super) fn stopping() -> Response {
 fn unhandled(text: &str) -> Response {
     let headers = [(UNHANDLED, "true"), (RETRY_AFTER, "1")];
     (headers, Problem::unavailable(&text)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::http::overload::DEPARTURES_MIN;
+
+    /// A server with 16 places, of which this many are taken.
+    fn server(taken: usize) -> (Arc<Capacity>, Vec<Place>) {
+        let limits = HttpLimits {
+            connections_max: 16,
+            ..HttpLimits::default()
+        };
+        let capacity = Capacity::new(watch::channel(limits).1);
+        let places = (0..taken).map(|_| capacity.enter()).collect();
+        (capacity, places)
+    }
+
+    fn give_up(place: &Place, clients: usize) {
+        for _ in 0..clients {
+            drop(place.begin_request());
+        }
+    }
+
+    /// Whether a new connection's request is admitted. `None` if it waits.
+    fn admits(capacity: &Arc<Capacity>, caller: Caller) -> Option<bool> {
+        let admitted = capacity.enter().admit(caller).now_or_never();
+        admitted.map(|admitted| admitted.is_ok())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_wait_unless_many_others_have_just_given_up() {
+        let (capacity, places) = server(16);
+        for _ in 0..3 {
+            give_up(&places[0], DEPARTURES_MIN - 1);
+            places[0].begin_request().answer();
+            assert_eq!(admits(&capacity, Caller::Client), None);
+            advance(Duration::from_secs(1)).await;
+        }
+
+        give_up(&places[0], DEPARTURES_MIN);
+        assert_eq!(admits(&capacity, Caller::Client), Some(false));
+        assert_eq!(admits(&capacity, Caller::Probe), Some(true));
+        assert_eq!(admits(&capacity, Caller::Cluster), Some(true));
+
+        advance(Duration::from_secs(1)).await;
+        assert_eq!(admits(&capacity, Caller::Client), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_that_leave_a_server_with_room_are_no_overload() {
+        let (capacity, mut places) = server(8);
+        give_up(&places[0], DEPARTURES_MIN);
+
+        places.extend((0..8).map(|_| capacity.enter()));
+        assert_eq!(admits(&capacity, Caller::Client), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_eviction_renews_an_overload_and_does_not_begin_one() {
+        for (departures, admitted) in [(0, None), (DEPARTURES_MIN, Some(false))] {
+            let (capacity, mut places) = server(16 + RESERVE);
+            give_up(&places[0], departures);
+            advance(Duration::from_secs(1)).await;
+
+            let waiting = places.pop().unwrap();
+            let evicted = async move { waiting.admit(Caller::Client).await.is_err() };
+            let (is_evicted, _next) = tokio::join!(evicted, capacity.make_room(false));
+
+            assert!(is_evicted);
+            assert_eq!(admits(&capacity, Caller::Client), admitted);
+        }
+    }
+
+    #[cfg(feature = "http2")]
+    #[tokio::test(start_paused = true)]
+    async fn an_overload_rejects_streams_before_their_client_has_to_queue_them() {
+        let (capacity, places) = server(14);
+        assert!(capacity.enter_stream(Caller::Client).is_some());
+
+        give_up(&places[0], DEPARTURES_MIN);
+        assert!(capacity.enter_stream(Caller::Client).is_none());
+        assert!(capacity.enter_stream(Caller::Probe).is_some());
+    }
 }

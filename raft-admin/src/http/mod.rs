@@ -43,6 +43,7 @@ pub mod grpc;
 #[cfg(feature = "http2")]
 mod http2;
 mod limits;
+mod overload;
 mod peers;
 mod port_runtime;
 mod preconditions;

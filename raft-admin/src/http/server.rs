@@ -387,9 +387,12 @@ impl Shared {
 
             self.describe(&mut request, client);
 
+            // If the client has left already, hyper never polls the future.
+            let unanswered = place.begin_request();
             let answered = self.answer(request, place, limits.idle_timeout.0);
             let reusable = reusable.clone();
             answered.map(|mut answer| {
+                unanswered.answer();
                 asks_for_upgrade.store(false, Ordering::Relaxed);
                 answer.headers_mut().insert(KEEP_ALIVE, reusable);
                 Ok::<_, Infallible>(answer)

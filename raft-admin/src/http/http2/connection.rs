@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
 use super::send::Reply;
 use super::wire::Wire;
-use crate::http::capacity::{self, FIRST_REQUEST_WITHIN, Place};
+use crate::http::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
 use crate::http::connector::Stream;
 use crate::http::limits::HttpLimits;
 use crate::http::peers::{Answer, PeerProof};
@@ -217,7 +217,7 @@ impl Connection<'_> {
         if is_stopping && self.has_peer() {
             return self.reject(request, reply, capacity::stopping());
         }
-        let Some((place, loan)) = self.place_for_request() else {
+        let Some((place, loan)) = self.place_for_request(&request) else {
             return self.reject(request, reply, capacity::full());
         };
 
@@ -234,7 +234,10 @@ impl Connection<'_> {
             .spawn_on(exchange.run(request, reply), &self.server.application);
     }
 
-    fn place_for_request(&self) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
+    fn place_for_request(
+        &self,
+        request: &Request,
+    ) -> Option<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
         if self.place.as_ref().is_some_and(|own| own.is_surplus()) {
             return None;
         }
@@ -244,7 +247,9 @@ impl Connection<'_> {
         {
             return Some((Arc::clone(own), Some(loan)));
         }
-        Some((Arc::new(self.server.capacity.enter_stream()?), None))
+
+        let place = self.server.capacity.enter_stream(Caller::of(request))?;
+        Some((Arc::new(place), None))
     }
 
     fn begin_call(&mut self, answer: &Answer, request: Request, mut reply: SendResponse<Bytes>) {

@@ -102,6 +102,7 @@ impl Exchange {
             reply.send_continue();
         }
 
+        let unanswered = self.place.begin_request();
         let response = if grpc::is_call(&request) {
             let streams = request
                 .extensions()
@@ -124,6 +125,7 @@ impl Exchange {
         };
 
         if let Some(response) = response {
+            unanswered.answer();
             reply.send(response, self.unread_timeout).await;
         }
     }

@@ -53,9 +53,10 @@ impl Reply {
         work: impl Future<Output = T> + Unpin,
     ) -> Option<T> {
         tokio::select! {
+            // In this order, a request that has waited too long for the runtime costs nothing more.
             biased;
-            done = work => Some(done),
             _ = poll_fn(|context| self.head.poll_reset(context)) => None,
+            done = work => Some(done),
         }
     }
 

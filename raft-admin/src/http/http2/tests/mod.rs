@@ -18,8 +18,9 @@ use futures_util::stream::once;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use raft_core::units::HumanDuration;
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -293,4 +294,29 @@ async fn a_peer_gets_the_last_frames_of_a_transport_that_has_stopped() {
     upload.send_data("last".into(), true).unwrap();
     server.mounted.close().await;
     assert_eq!(response.data().await.unwrap().unwrap(), "last");
+}
+
+#[tokio::test]
+async fn the_handler_of_a_client_that_has_left_is_dropped() {
+    let (began, mut handlers) = mpsc::unbounded_channel();
+    let waits = any(async move || {
+        let (_alive, dropped) = oneshot::channel::<()>();
+        began.send(dropped).unwrap();
+        pending::<()>().await;
+    });
+    let routes = Router::new().route("/waits", waits);
+    let server = Server::with_routes(routes, |limits| limits.connections_max = 2).await;
+
+    let mut http1 = TcpStream::connect(server.address).await.unwrap();
+    let request = b"POST /waits HTTP/1.1\r\ncontent-length: 2\r\n\r\nab";
+    http1.write_all(request).await.unwrap();
+    let mut http2 = server.connect().await;
+    let response = http2.send("/waits", "text/plain");
+
+    let first = handlers.recv().await.unwrap();
+    let second = handlers.recv().await.unwrap();
+    drop((http1, response));
+    for dropped in [first, second] {
+        timeout(DEADLINE, dropped).await.unwrap().unwrap_err();
+    }
 }
