@@ -40,7 +40,7 @@ async fn start() -> (Cluster, Vec<Group<Sum>>) {
 }
 
 fn at(groups: &[Group<Sum>], id: u64) -> &Group<Sum> {
-    &groups[usize::try_from(id).unwrap() - 1]
+    groups.get(usize::try_from(id).unwrap() - 1).unwrap()
 }
 
 async fn subscribe(group: &Group<Sum>) -> Subscription<u64> {
@@ -118,11 +118,11 @@ async fn a_subscriber_outlasts_an_idle_group_and_an_election() {
             next = at_follower.next() => next,
         }
     };
-    assert_matches!(timeout(MINUTE / 2, either).await, Err(_));
+    timeout(MINUTE / 2, either).await.unwrap_err();
 
     cluster.network.isolate(leader);
     cluster.stop_node(leader).await;
-    assert_matches!(timeout(MINUTE / 2, at_follower.next()).await, Err(_));
+    timeout(MINUTE / 2, at_follower.next()).await.unwrap_err();
 
     succeeds(follower.execute(7)).await;
     assert_eq!(succeeds(at_follower.next()).await.1, 7);

@@ -5,7 +5,8 @@
 
 #[cfg(feature = "http2")]
 mod lease;
-#[cfg(all(test, feature = "http2"))]
+#[cfg(test)]
+#[cfg(feature = "http2")]
 mod tests;
 
 use std::collections::BTreeMap;

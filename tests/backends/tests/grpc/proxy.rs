@@ -120,6 +120,7 @@ impl Proxy {
     }
 
     /// Traefik answers 404 until it has read its routes.
+    #[expect(clippy::disallowed_methods, reason = "a process runs in real time")]
     fn wait_for_routes(&self) {
         let began = Instant::now();
         loop {
