@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::HttpLimits;
 use super::overload::Overload;
+use super::runtime_lag::RuntimeLag;
 use crate::api::Problem;
 
 /// The request header that counts the nodes which have forwarded a request.
@@ -53,6 +54,7 @@ pub(super) struct Capacity {
     /// Requests of nodes and operators may last long, so they get only half of the reserve.
     for_cluster: Arc<Semaphore>,
     overload: Overload,
+    lag: RuntimeLag,
     overflow: Notify,
     /// The time since which no new connection has found room in the reserve.
     overflows_since: Mutex<Option<Instant>>,
@@ -92,6 +94,7 @@ impl Capacity {
             turn: Mutex::new(()),
             for_cluster: Arc::new(Semaphore::new(RESERVE / 2)),
             overload: Overload::default(),
+            lag: RuntimeLag::default(),
             overflow: Notify::new(),
             overflows_since: Mutex::new(None),
         })
@@ -255,6 +258,14 @@ impl Place {
         }
     }
 
+    /// Whether a request that has a place is rejected all the same, because the handlers are [far behind](super::runtime_lag).
+    pub(super) fn sheds<B>(&self, request: &Request<B>) -> bool {
+        let is_admin = || request.uri().path().starts_with("/raft/");
+        self.capacity.lag.is_too_long()
+            && !is_admin()
+            && !matches!(Caller::of(request), Caller::Probe)
+    }
+
     /// Begins the wait of a request for its response.
     pub(super) fn begin_request(&self) -> Unanswered<'_> {
         Unanswered(Some(&self.capacity))
@@ -303,7 +314,12 @@ impl Unanswered<'_> {
 
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
-        if let Some(capacity) = self.0.filter(|capacity| capacity.is_nearly_full()) {
+        let Some(capacity) = self.0 else {
+            return;
+        };
+
+        capacity.lag.note_departure();
+        if capacity.is_nearly_full() {
             capacity.overload.note_departure();
         }
     }
@@ -328,6 +344,13 @@ impl Caller {
 pub(super) fn full() -> Response {
     unhandled(
         "all connections of this node are in use: retry with backoff, use a different node, or raise connections_max",
+    )
+}
+
+/// The response to a request that the server [sheds](Place::sheds).
+pub(super) fn busy() -> Response {
+    unhandled(
+        "the handlers of this node are overloaded: retry with backoff, or use a different node",
     )
 }
 

@@ -15,13 +15,12 @@ use raft_transport_stream::tls::Credentials;
 use raft_transport_stream::{CredentialExpiry, connect_to_any};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
-use super::socket;
+use super::socket::{self, Stream};
 use super::trusted::WhileTrusted;
 
 /// The time for a connection and its TLS handshake. A machine that is off is noticed soon.
@@ -127,10 +126,6 @@ pub(crate) fn host_and_port(url: &Uri) -> io::Result<(&str, u16)> {
     let port = url.port_u16().unwrap_or(standard);
     Ok((host.trim_matches(['[', ']']), port))
 }
-
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 impl Connection for Box<dyn Stream> {
     fn connected(&self) -> Connected {

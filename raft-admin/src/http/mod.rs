@@ -48,6 +48,7 @@ mod peers;
 mod port_runtime;
 mod preconditions;
 mod retry;
+mod runtime_lag;
 mod server;
 mod shared;
 mod socket;

@@ -21,8 +21,14 @@ pub(super) struct Overload(Mutex<Signs>);
 #[derive(Default)]
 struct Signs {
     latest: Option<Instant>,
-    departures: usize,
-    first_departure: Option<Instant>,
+    departures: Departures,
+}
+
+/// Counts the clients that have left without their response.
+#[derive(Default)]
+pub(super) struct Departures {
+    count: usize,
+    first: Option<Instant>,
 }
 
 impl Overload {
@@ -44,19 +50,26 @@ impl Overload {
     /// Notes that a client of a full server has left without its response.
     pub(super) fn note_departure(&self) {
         let mut signs = self.signs();
-        if !is_recent(signs.first_departure) {
-            signs.first_departure = Some(Instant::now());
-            signs.departures = 0;
-        }
-
-        signs.departures += 1;
-        if signs.departures >= DEPARTURES_MIN {
+        if signs.departures.add() {
             signs.latest = Some(Instant::now());
         }
     }
 
     fn signs(&self) -> MutexGuard<'_, Signs> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Departures {
+    /// Counts one. Returns whether there have just been many.
+    pub(super) fn add(&mut self) -> bool {
+        if !is_recent(self.first) {
+            self.first = Some(Instant::now());
+            self.count = 0;
+        }
+
+        self.count += 1;
+        self.count >= DEPARTURES_MIN
     }
 }
 

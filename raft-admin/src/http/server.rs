@@ -28,14 +28,14 @@ use tokio_rustls::TlsAcceptor;
 
 use super::body::respond;
 use super::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Full, Place};
-use super::connector::{ALPN_HTTP2, Stream};
+use super::connector::ALPN_HTTP2;
 #[cfg(feature = "http2")]
 use super::http2;
 use super::limits::HttpLimits;
 use super::peers::PeerRoute;
 use super::port_runtime::{self, PortRuntime};
 use super::shared::{Client, Shared};
-use super::socket::{self, WriteLimit};
+use super::socket::{self, Stream, WriteLimit};
 use super::trusted::WhileTrusted;
 use crate::erased::boxed;
 
@@ -448,6 +448,7 @@ impl Shared {
             Box::pin(place.admit(Caller::of(&request))).await
         };
         let router = match admitted {
+            Ok(()) if place.sheds(&request) => Router::new().fallback(async || capacity::busy()),
             Ok(()) => self.router.clone(),
             Err(Full) => Router::new().fallback(async || capacity::full()),
         };

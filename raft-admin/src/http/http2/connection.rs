@@ -24,10 +24,10 @@ use super::exchange::{self, Exchange, NOTICE_WITHIN};
 use super::send::Reply;
 use super::wire::Wire;
 use crate::http::capacity::{self, Caller, FIRST_REQUEST_WITHIN, Place};
-use crate::http::connector::Stream;
 use crate::http::limits::HttpLimits;
 use crate::http::peers::{Answer, PeerProof};
 use crate::http::shared::{Client, Shared};
+use crate::http::socket::Stream;
 
 /// The calls of the transport on one connection whose callers have not proved their identity yet.
 const UNPROVEN_CALLS_MAX: usize = 32;

@@ -97,6 +97,10 @@ impl Exchange {
     }
 
     async fn serve(self, mut request: Request, reply: &mut Reply) {
+        if self.place.sheds(&request) {
+            return reject(request, reply, capacity::busy()).await;
+        }
+
         // A client can end a rejected stream without losing its connection, so an unwanted body costs little.
         if request.headers_mut().remove(EXPECT).is_some() {
             reply.send_continue();

@@ -22,9 +22,8 @@ use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 use tokio::sync::Semaphore;
 
 use super::receive::request_of;
-use crate::http::connector::Stream;
 use crate::http::limits::HttpLimits;
-use crate::http::socket::WriteLimit;
+use crate::http::socket::{Stream, WriteLimit};
 
 /// The bytes of one request that may wait for its handler. Each request has a place, so `connections_max` bounds their sum.
 const STREAM_WINDOW: u32 = 1 << 20;

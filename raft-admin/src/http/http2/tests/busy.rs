@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 
 use super::{Client, DEADLINE, HOUR, body_of, mount};
 use crate::certs::{make, section};
-use crate::http::connector::Stream;
+use crate::http::socket::Stream;
 use crate::http::{Credentials, HttpLimits, HttpServer};
 
 struct Application {
