@@ -4,10 +4,11 @@
 //! each further one takes its own. A connection on which a peer has proved its identity needs none.
 
 use std::convert::Infallible;
-use std::future::pending;
+use std::future::{pending, poll_fn, ready};
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::extract::Request;
@@ -20,6 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::batching::{AfterHandlers, serve_together};
 use super::exchange::{self, Exchange, NOTICE_WITHIN};
 use super::send::Reply;
 use super::wire::Wire;
@@ -40,6 +42,8 @@ struct Connection<'a> {
     place: Option<Arc<Place>>,
     /// Held by the request that uses `place`.
     loan: Arc<Semaphore>,
+    /// The requests that have arrived together, until the connection has read all of them.
+    arrived: Vec<BoxFuture<'static, ()>>,
     requests: JoinSet<()>,
     rejections: JoinSet<()>,
     /// The calls of the transport.
@@ -82,6 +86,7 @@ pub(in crate::http) async fn serve(
         limits,
         place: Some(Arc::new(place)),
         loan: Arc::new(Semaphore::new(1)),
+        arrived: Vec::new(),
         requests: JoinSet::new(),
         rejections: JoinSet::new(),
         calls: JoinSet::new(),
@@ -101,21 +106,29 @@ impl Connection<'_> {
         let mut stops = pin!(server.stops());
         let mut is_stopping = false;
 
+        let own = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        let after_handlers = server
+            .has_port_runtime
+            .then(|| AfterHandlers::waker(server.application.clone(), own));
+
         loop {
             if self.place.is_some() && self.has_peer() && self.loan.available_permits() > 0 {
                 self.place = None;
                 moves_up = move_up(None);
             }
 
+            // A call of the transport must not wait for the handlers.
+            let waker = after_handlers.as_ref().filter(|_| self.calls.is_empty());
             let due = self.due(is_stopping);
             tokio::select! {
                 biased;
                 Some(_) = self.requests.join_next() => self.collect_responses().await,
                 Some(_) = self.calls.join_next() => {}
-                accepted = wire.accept() => match accepted? {
+                accepted = wire.accept(waker) => match accepted? {
                     Some((request, reply)) => self.begin(request, reply, is_stopping),
                     None => return Ok(()),
                 },
+                () = ready(()), if !self.arrived.is_empty() => self.start_requests(),
                 never = &mut moves_up => match never {},
                 _ = proofs.changed() => {}
                 () = &mut stops, if !is_stopping => is_stopping = true,
@@ -183,13 +196,13 @@ impl Connection<'_> {
     }
 
     /// The last responses may still be on their way to a slow client.
-    async fn flush(&self, mut wire: Wire) -> Result<(), h2::Error> {
+    async fn flush(&mut self, mut wire: Wire) -> Result<(), h2::Error> {
         if !self.is_regular() || !wire.frames.has_streams() {
             return Ok(());
         }
 
         let rest = async {
-            while let Some((_, mut reply)) = wire.accept().await? {
+            while let Some((_, mut reply)) = wire.accept(None).await? {
                 reply.send_reset(Reason::REFUSED_STREAM);
             }
             Ok(())
@@ -230,8 +243,20 @@ impl Connection<'_> {
             idle_timeout: self.limits.idle_timeout.0,
             unread_timeout: self.limits.unread_timeout.0,
         };
-        self.requests
-            .spawn_on(exchange.run(request, reply), &self.server.application);
+        self.arrived.push(Box::pin(exchange.run(request, reply)));
+    }
+
+    fn start_requests(&mut self) {
+        let application = &self.server.application;
+        if self.server.has_port_runtime && self.arrived.len() > 1 {
+            let together = serve_together(std::mem::take(&mut self.arrived));
+            self.requests.spawn_on(together, application);
+            return;
+        }
+
+        for request in self.arrived.drain(..) {
+            self.requests.spawn_on(request, application);
+        }
     }
 
     fn place_for_request(

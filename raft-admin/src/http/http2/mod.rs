@@ -2,6 +2,7 @@
 //!
 //! It uses `h2` without hyper, which neither tells when a client stops reading one stream, nor lets a server reject one.
 
+mod batching;
 mod connection;
 mod exchange;
 mod inbox;

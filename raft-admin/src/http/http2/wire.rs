@@ -10,7 +10,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use axum::extract::Request;
 use bytes::Bytes;
@@ -96,9 +96,10 @@ impl Wire {
         })
     }
 
-    /// Runs the connection until its next request. `None` at its end.
-    pub(super) async fn accept(&mut self) -> Accepted {
-        poll_fn(|context| self.poll_accept(context)).await
+    /// Runs the connection until its next request. `None` at its end. A `waker` takes the place of the task's own.
+    pub(super) async fn accept(&mut self, waker: Option<&Waker>) -> Accepted {
+        poll_fn(|own| self.poll_accept(&mut Context::from_waker(waker.unwrap_or(own.waker()))))
+            .await
     }
 
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<Accepted> {
