@@ -7,7 +7,9 @@ use std::time::Duration;
 use raft_core::sessions::{SessionLimits, Sessions};
 use raft_service::Replica;
 use raft_service::session::{LIMITS, LazySession};
-use raft_test_support::{Cluster, cluster_test, each_takes, offer, slow_machine, soon, successes};
+use raft_test_support::{
+    Cluster, cluster_test, each_takes, offer, slow_machine, soon, succeeds, successes,
+};
 use tokio::task::JoinSet;
 
 /// Three members whose machines apply 20 commands a second.
@@ -18,7 +20,11 @@ async fn start() -> Cluster {
         cluster.start_by(id, |it, _| it.builder(id, machine)).await;
     }
     cluster.bootstrapped().await;
-    cluster.leader().await;
+
+    // A leader that is slow before it has caught up hands over (rule 377).
+    for id in 1..=3 {
+        succeeds(cluster.node(id).caught_up()).await;
+    }
     cluster
 }
 

@@ -106,11 +106,13 @@ impl MachinePace {
     fn window_after_several(&mut self, batch: Batch, share: f32) -> f32 {
         let further = batch.commands - 1.0;
         let took = batch.took - self.base;
-        let each = took / further;
-        self.mean += (each - self.mean) * (further / MEAN_COMMANDS).min(1.0);
+
+        // One very long command would otherwise keep the batches so small that they take long to outweigh it.
+        let counted = took.min(2.0 * BACKLOG) / further;
+        self.mean += (counted - self.mean) * (further / MEAN_COMMANDS).min(1.0);
 
         // Batches must be long enough that their fixed time leaves most of the capacity.
-        let fixed = (self.base - each).max(0.0);
+        let fixed = (self.base - took / further).max(0.0);
         let share = share + 2.0 * fixed;
 
         let by_mean = share / self.mean.max(f32::MIN_POSITIVE);
@@ -214,7 +216,7 @@ mod tests {
         let mut machine = Machine::default();
         machine.saturate(20, |commands| commands);
         machine.apply(10, 5_000_000);
-        assert!(machine.saturate(60, |commands| commands) > 10_000);
+        assert!(machine.saturate(50, |commands| commands) > 10_000);
     }
 
     #[test]

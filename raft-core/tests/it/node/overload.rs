@@ -29,6 +29,11 @@ async fn start(
     }
     cluster.bootstrapped().await;
 
+    // A leader that is slow before it has caught up hands over (rule 377).
+    for id in 1..=3 {
+        succeeds(cluster.node(id).caught_up()).await;
+    }
+
     let leader = cluster.leader().await;
     let mut nodes = Vec::from_iter((1..=3).map(|id| cluster.node(id).clone()));
     nodes.sort_by_key(|node| node.id().get() != leader);
