@@ -102,6 +102,12 @@ impl<T> WaitingLine<T> {
     /// Takes a caller that has left, or whose deadline has passed. `None` if it is not in the line.
     pub(crate) fn give_up(&mut self, place: Place, now: Timestamp) -> Option<T> {
         let (origin, caller) = self.callers.remove(&place)?;
+        self.note_departure(origin, place, now);
+        Some(caller)
+    }
+
+    /// Learns from a caller that has given up, in the line or after its turn.
+    pub(crate) fn note_departure(&mut self, origin: Origin, place: Place, now: Timestamp) {
         while let Some(other) = self.first_ordered(origin) {
             self.ordered.remove(&(origin, other));
         }
@@ -113,7 +119,6 @@ impl<T> WaitingLine<T> {
             longest: known.map_or(waited, |it| it.longest.max(waited)),
             last_seen: now,
         });
-        Some(caller)
     }
 
     fn preferred(&self, now: Timestamp) -> Option<(&Place, &(Origin, T))> {

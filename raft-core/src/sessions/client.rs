@@ -138,7 +138,10 @@ impl<P: Proposer> SessionClient<P> {
             },
             command: command.clone(),
         };
-        match ask(&self.proposer, request, None, within).await?.1 {
+        let (_, reply) = ask(&self.proposer, request, None, within).await?;
+        ticket.answered();
+
+        match reply {
             Reply::Applied(response) => Ok(response),
             Reply::NotKept => Err(SessionError::ResponseNotKept),
             _ => Err(SessionError::NoSessions),

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Sequence;
 use crate::time::Timestamp;
-use crate::waiting_line::{Place, WaitingLine};
+use crate::waiting_line::{Origin, Place, WaitingLine};
 
 /// The client's side of the window.
 #[derive(Debug)]
@@ -34,6 +34,9 @@ struct Taken {
 pub(super) struct Ticket<'a> {
     window: &'a Window,
     sequence: u64,
+    /// Set for a caller that has waited in the line, until it has its answer. One that gives up frees its place at once, so all
+    /// callers could pass the line just before their deadline, and none would give up within it.
+    waited: Option<(Origin, Place)>,
 }
 
 /// A caller in the line, which gives up when this is dropped.
@@ -65,6 +68,7 @@ impl Window {
 
     /// Waits for a place.
     pub(super) async fn enter(&self) -> Ticket<'_> {
+        let origin = tokio::task::try_id();
         let mut waiter = {
             let mut taken = self.taken();
             if let Some(sequence) = taken.take() {
@@ -72,7 +76,7 @@ impl Window {
             }
 
             let (tell, turn) = oneshot::channel();
-            let place = taken.waiting.join(tokio::task::try_id(), tell, self.now());
+            let place = taken.waiting.join(origin, tell, self.now());
             Waiter {
                 window: self,
                 place,
@@ -81,7 +85,11 @@ impl Window {
         };
 
         let sequence = (&mut waiter.turn).await;
-        self.ticket(sequence.expect("a caller leaves the line only with a sequence"))
+        Ticket {
+            window: self,
+            sequence: sequence.expect("a caller leaves the line only with a sequence"),
+            waited: Some((origin, waiter.place)),
+        }
     }
 
     /// Passes the places that become free straight to waiting callers.
@@ -106,6 +114,7 @@ impl Window {
         Ticket {
             window: self,
             sequence,
+            waited: None,
         }
     }
 
@@ -148,6 +157,11 @@ impl Ticket<'_> {
         Sequence(self.sequence)
     }
 
+    /// Settles a command whose caller has got its answer.
+    pub(super) fn answered(mut self) {
+        self.waited = None;
+    }
+
     /// Every command below this number is settled.
     pub(super) fn acknowledged_below(&self) -> Sequence {
         Sequence(self.window.taken().floor)
@@ -156,6 +170,11 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
+        if let Some((origin, place)) = self.waited {
+            let now = self.window.now();
+            let mut taken = self.window.taken();
+            taken.waiting.note_departure(origin, place, now);
+        }
         self.window.settle(self.sequence);
     }
 }
@@ -211,7 +230,9 @@ mod tests {
         drop(first);
         assert!(window.try_enter().is_none(), "a new caller has overtaken");
         assert!(waits(&mut third));
-        assert_eq!(second.await.sequence(), Sequence(2));
+        let second = second.await;
+        assert_eq!(second.sequence(), Sequence(2));
+        second.answered();
         assert_eq!(third.await.sequence(), Sequence(3));
     }
 

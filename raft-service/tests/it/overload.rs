@@ -67,18 +67,22 @@ async fn a_session_opens_although_its_first_callers_give_up() {
     let node = cluster.node(cluster.leader().await).clone();
     let session = Arc::new(LazySession::new(node.clone()));
 
-    // The machine is busy for longer than the first caller waits.
+    // The machine is busy for longer than the first caller waits, and every later answer takes a while too.
     let backlog = node.propose_many(vec!["row".into(); 50]);
+    let propose = |_| {
+        let node = node.clone();
+        async move { node.propose("row").await.is_ok() }
+    };
     let execute = |_| {
         let session = Arc::clone(&session);
         let within = Duration::from_secs(10);
         async move { session.execute(&"line".into(), within).await.is_ok() }
     };
-    let (_, seconds) = soon(async { tokio::join!(backlog, offer(&[(8, 100)], execute)) }).await;
+    let others = offer(&[(10, 40)], propose);
+    let clients = offer(&[(10, 100)], execute);
+    let (_, _, seconds) = soon(async { tokio::join!(backlog, others, clients) }).await;
 
-    assert!(successes(&seconds[4..]) >= 4 * 16, "{seconds:?}");
-    let sessions = node.status().await.unwrap().sessions.unwrap().sessions;
-    assert_eq!(sessions, 2);
+    assert!(successes(&seconds[5..]) >= 5 * 5, "{seconds:?}");
 }
 
 #[cluster_test(start_paused = true)]

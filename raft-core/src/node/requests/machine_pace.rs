@@ -12,8 +12,8 @@ use crate::time::Timestamp;
 pub(crate) struct MachinePace {
     /// The number of its own proposals that this node may have under way.
     window: f32,
-    /// The time of a batch with one command.
-    base: f32,
+    /// The time of a batch with one command. `None` until there was one, or two of very different sizes.
+    base: Option<f32>,
     /// The mean time of each further command, over the last [`MEAN_COMMANDS`].
     mean: f32,
     last: Batch,
@@ -83,18 +83,20 @@ impl MachinePace {
             (self.last, batch)
         };
 
-        let measured = if batch.commands < 2.0 || small.commands < 1.0 {
+        let measured = if batch.commands < 2.0 {
             batch.took
-        } else if large.commands >= 2.0 * small.commands {
+        } else if small.commands >= 1.0 && large.commands >= 2.0 * small.commands {
             let each = (large.took - small.took).max(0.0) / (large.commands - small.commands);
             (small.took - each * (small.commands - 1.0)).max(0.0)
+        } else if let Some(base) = self.base {
+            base
         } else {
-            self.base
+            return;
         };
 
         // One slow command looks like a high fixed time, so that must be confirmed by the next batches.
-        let confirmed = 4.0 * self.base + 0.01;
-        self.base = measured.min(confirmed).min(batch.took);
+        let confirmed = self.base.map_or(measured, |base| 4.0 * base + 0.01);
+        self.base = Some(measured.min(confirmed).min(batch.took));
     }
 
     /// Only a larger batch can show that this time was fixed, so the window slowly widens until there is one.
@@ -105,14 +107,15 @@ impl MachinePace {
 
     fn window_after_several(&mut self, batch: Batch, share: f32) -> f32 {
         let further = batch.commands - 1.0;
-        let took = batch.took - self.base;
+        let base = self.base.unwrap_or(batch.took / batch.commands);
+        let took = batch.took - base;
 
         // One very long command would otherwise keep the batches so small that they take long to outweigh it.
         let counted = took.min(2.0 * BACKLOG) / further;
         self.mean += (counted - self.mean) * (further / MEAN_COMMANDS).min(1.0);
 
         // Batches must be long enough that their fixed time leaves most of the capacity.
-        let fixed = (self.base - took / further).max(0.0);
+        let fixed = (base - took / further).max(0.0);
         let share = share + 2.0 * fixed;
 
         let by_mean = share / self.mean.max(f32::MIN_POSITIVE);
@@ -134,7 +137,7 @@ impl Default for MachinePace {
     fn default() -> Self {
         Self {
             window: FIRST_WINDOW,
-            base: f32::INFINITY,
+            base: None,
             mean: 0.0,
             last: Batch::default(),
             began: Timestamp::ZERO,
@@ -183,6 +186,13 @@ mod tests {
             let window = Machine::default().saturate(30, |commands| commands * each);
             assert!(windows.contains(&window), "{each}: {window}");
         }
+    }
+
+    #[test]
+    fn the_time_of_a_large_first_batch_does_not_pass_for_a_fixed_one() {
+        let mut machine = Machine::default();
+        machine.apply(50, 50 * 40_000);
+        assert_eq!(machine.window(), 4);
     }
 
     #[test]
