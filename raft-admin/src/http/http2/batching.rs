@@ -86,7 +86,8 @@ mod tests {
         let waker = AfterHandlers::waker(Handle::current(), connection);
 
         let of_socket = waker.clone();
-        std::thread::spawn(|| of_socket.wake()).join().unwrap();
+        let socket = std::thread::Builder::new().spawn(|| of_socket.wake());
+        socket.unwrap().join().unwrap();
         assert_eq!(Vec::from_iter(seen.try_iter()), ["write"]);
 
         let respond = |waker: Option<Waker>| {
