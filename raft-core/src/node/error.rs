@@ -118,7 +118,7 @@ pub enum ProposeError {
         to: NodeId,
     },
     /// Too many proposals are waiting, or the leader loads a backup to which its log jumps. Also if the deadline has passed while
-    /// the command [waited for its turn](crate::Node::propose#overload). Propose the command again later.
+    /// the command [waited for its turn](crate::Node::propose). Propose the command again later.
     #[error("the node is overloaded: too many proposals are waiting; retry with backoff")]
     #[doc(alias = "backpressure")]
     Overloaded,

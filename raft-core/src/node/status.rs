@@ -24,7 +24,7 @@ pub struct Status {
     pub counters: Counters,
     /// How long the parts of the node's work have taken since it started.
     pub latencies: Latencies,
-    /// Proposals of this node that wait to be applied, in the log or [before it](super::Node::propose#overload).
+    /// Proposals of this node that wait to be applied, in the log or [before it](super::Node::propose).
     pub proposals_waiting: usize,
     /// The arrival of the oldest proposal that waits before the log.
     pub(crate) held_since: Option<Timestamp>,

@@ -112,7 +112,7 @@ impl<P: Proposer> SessionClient<P> {
     /// Has a command applied exactly once and returns the response, however often the command has to be
     /// proposed. Waits for at most `within`, including the time until [`SessionLimits::window_max`] has
     /// room for the command. Waiting callers are admitted in the order of their arrival,
-    /// [unless some give up](crate::Node::propose#overload).
+    /// [unless some give up](crate::Node::propose).
     ///
     /// If the future is dropped, or the outcome is [`Outcome::Unknown`], the command may still be applied,
     /// at most once. That is over when a later command of this session is answered.

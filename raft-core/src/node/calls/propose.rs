@@ -124,7 +124,7 @@ impl Node {
     }
 
     /// Replicates several commands together, in order. There is one result for each. Accepted commands are
-    /// in the log in the given order. In an [overload](Node::propose#overload) they wait and enter the log together, like one
+    /// in the log in the given order. In an [overload](Node::propose) they wait and enter the log together, like one
     /// long command.
     pub async fn propose_many(&self, commands: Vec<Bytes>) -> Vec<Result<Applied, ProposeError>> {
         let options = ProposeOptions::new();
