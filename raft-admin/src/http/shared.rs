@@ -28,6 +28,10 @@ pub(super) struct Shared {
     pub(super) application: Handle,
     /// Whether connections begin on a [runtime of the port](super::port_runtime).
     pub(super) has_port_runtime: bool,
+    #[cfg_attr(
+        not(feature = "http2"),
+        expect(dead_code, reason = "peers connect only by HTTP/2")
+    )]
     pub(super) peers: PeerRoute,
     pub(super) budget: Arc<Budget>,
     pub(super) tls: Option<Arc<Credentials>>,
