@@ -58,10 +58,11 @@ fn certify(id: u16, directory: &Path) -> Result<String, Failure> {
         Failure::new("one port needs certificates: build this program with `--features grpc`")
     })?;
 
+    // In a build without TLS the section has no fields. TOML reads the strings of JSON.
+    let files =
+        serde_json::to_value(files).or_fail(|| "cannot name the certificates".to_owned())?;
     Ok(format!(
-        "{{ certificate = '{}', key = '{}', authorities = '{}' }}",
-        files.certificate.display(),
-        files.key.display(),
-        files.authorities.display()
+        "{{ certificate = {}, key = {}, authorities = {} }}",
+        files["certificate"], files["key"], files["authorities"]
     ))
 }
