@@ -61,8 +61,12 @@ fn certify(id: u16, directory: &Path) -> Result<String, Failure> {
     // In a build without TLS the section has no fields. TOML reads the strings of JSON.
     let files =
         serde_json::to_value(files).or_fail(|| "cannot name the certificates".to_owned())?;
+    let path = |key: &str| files.get(key).unwrap_or(&serde_json::Value::Null);
+
     Ok(format!(
         "{{ certificate = {}, key = {}, authorities = {} }}",
-        files["certificate"], files["key"], files["authorities"]
+        path("certificate"),
+        path("key"),
+        path("authorities")
     ))
 }
