@@ -1,8 +1,8 @@
 //! Decides which waiting caller is served next (rule 399).
 //!
 //! Callers are served in the order of their arrival, until one of them gives up. That shows that the line is longer than its
-//! callers' patience. In the order of arrival each would now be served just as it gives up, and so none would succeed. Therefore the
-//! line skips those that have used more than a third of that patience. They are served when nobody else waits.
+//! callers' timeout. In the order of arrival each would now be served just as it gives up, and so none would succeed. Therefore the
+//! line skips those that have used more than a third of that timeout. They are served when nobody else waits.
 //!
 //! Two exceptions protect patient callers, such as a bulk load:
 //! - A caller that has waited longer than all that gave up is served first.
@@ -23,7 +23,7 @@ pub(crate) struct WaitingLine<T> {
     ordered: BTreeSet<(Origin, Place)>,
     next_serial: u64,
     /// `None` until a caller has given up.
-    patience: Option<Patience>,
+    timeouts: Option<Timeouts>,
 }
 
 /// Names a caller. Places are sorted by their arrival.
@@ -38,7 +38,7 @@ pub(crate) type Origin = Option<task::Id>;
 
 /// How long the callers have waited that gave up recently.
 #[derive(Clone, Copy, Debug)]
-struct Patience {
+struct Timeouts {
     shortest: Duration,
     longest: Duration,
     last_seen: Timestamp,
@@ -113,8 +113,8 @@ impl<T> WaitingLine<T> {
         }
 
         let waited = now.since(place.since);
-        let known = self.recent_patience(now);
-        self.patience = Some(Patience {
+        let known = self.recent_timeouts(now);
+        self.timeouts = Some(Timeouts {
             shortest: known.map_or(waited, |it| it.shortest.min(waited)),
             longest: known.map_or(waited, |it| it.longest.max(waited)),
             last_seen: now,
@@ -124,11 +124,11 @@ impl<T> WaitingLine<T> {
     fn preferred(&self, now: Timestamp) -> Option<(&Place, &(Origin, T))> {
         let oldest = self.callers.first_key_value()?;
         let waited = now.since(oldest.0.since);
-        let Some(patience) = self.recent_patience(now).filter(|it| waited <= it.limit()) else {
+        let Some(timeouts) = self.recent_timeouts(now).filter(|it| waited <= it.limit()) else {
             return Some(oldest);
         };
 
-        let fresh = Place::first_since(now.before(patience.shortest / 3));
+        let fresh = Place::first_since(now.before(timeouts.shortest / 3));
         let oldest_fresh = self.callers.range(fresh..).next();
         oldest_fresh.or_else(|| self.callers.last_key_value())
     }
@@ -138,14 +138,14 @@ impl<T> WaitingLine<T> {
         (*other == origin).then_some(*place)
     }
 
-    /// While the line is too long, some caller gives up within each span of that patience.
-    fn recent_patience(&self, now: Timestamp) -> Option<Patience> {
-        self.patience
+    /// While the line is too long, some caller gives up within each span of the callers' timeout.
+    fn recent_timeouts(&self, now: Timestamp) -> Option<Timeouts> {
+        self.timeouts
             .filter(|it| now.since(it.last_seen) <= it.limit())
     }
 }
 
-impl Patience {
+impl Timeouts {
     /// A caller that has waited longer is more patient than those that gave up.
     fn limit(&self) -> Duration {
         self.longest + self.longest / 4 + 2 * NOTICED_WITHIN
@@ -158,7 +158,7 @@ impl<T> Default for WaitingLine<T> {
             callers: BTreeMap::new(),
             ordered: BTreeSet::new(),
             next_serial: 0,
-            patience: None,
+            timeouts: None,
         }
     }
 }

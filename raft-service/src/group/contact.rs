@@ -14,29 +14,29 @@ pub(super) struct Contact {
     check_at: Instant,
     /// Grows only with each check, so the time in which nobody has waited does not count.
     missing_for: Duration,
-    patience: Duration,
+    timeout: Duration,
 }
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// The least patience, in time and in election timeouts. Each outlasts several elections.
-const PATIENCE_MIN: Duration = Duration::from_secs(10);
-const TIMEOUTS_MIN: u32 = 10;
+/// The lower bounds of `timeout`, as a time and in election timeouts. Each outlasts several elections.
+const TIMEOUT_MIN: Duration = Duration::from_secs(10);
+const ELECTION_TIMEOUTS_MIN: u32 = 10;
 
 impl Contact {
     /// `timeout` is that of the group's handle.
     pub(super) fn new(node: Node, timeout: Duration) -> Self {
-        let of_elections = TIMEOUTS_MIN * node.config().election_timeout;
+        let of_elections = ELECTION_TIMEOUTS_MIN * node.config().election_timeout;
         Self {
             node,
             check_at: Instant::now() + CHECK_EVERY,
             missing_for: Duration::ZERO,
-            patience: timeout.max(of_elections).max(PATIENCE_MIN),
+            timeout: timeout.max(of_elections).max(TIMEOUT_MIN),
         }
     }
 
     /// Returns when the contact has been missing for too long. If the future is dropped, the next call goes on.
     pub(super) async fn lost(&mut self) {
-        while self.missing_for < self.patience {
+        while self.missing_for < self.timeout {
             sleep_until(self.check_at).await;
             if self.gets_commands().await {
                 self.missing_for = Duration::ZERO;

@@ -28,7 +28,7 @@ struct Clients {
 }
 
 /// The time after which a client gives up.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time from the end of a burst until every write is quick again, at half of the capacity.
 const RECOVERY_MAX: Duration = Duration::from_secs(4);
 const HALF_OF_BURST: Duration = Duration::from_secs(6);
@@ -55,7 +55,7 @@ pub(crate) fn run(cluster: &mut Cluster) -> CheckResult {
         ),
     );
 
-    clients.offer(cluster, 50, PATIENCE)?;
+    clients.offer(cluster, 50, CLIENT_TIMEOUT)?;
     clients.offer(cluster, percent, HALF_OF_BURST)?;
     let served = clients.offer(cluster, percent, HALF_OF_BURST)?;
     if served < 0.8 {
@@ -68,8 +68,8 @@ pub(crate) fn run(cluster: &mut Cluster) -> CheckResult {
     clients.offer(cluster, 50, RECOVERY_MAX)?;
     has_recovered(cluster, clients.cost)?;
 
-    cluster.run_until(cluster.now + 2 * PATIENCE)?;
-    cluster.group.futures.all_end(cluster.now, PATIENCE)
+    cluster.run_until(cluster.now + 2 * CLIENT_TIMEOUT)?;
+    cluster.group.futures.all_end(cluster.now, CLIENT_TIMEOUT)
 }
 
 fn disturb(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
@@ -82,7 +82,7 @@ fn disturb(cluster: &mut Cluster, chance: &mut Chance) -> CheckResult {
         1 => cluster.request_transfer(leader, TransferTarget::Best)?,
         // Every machine pauses, as for a snapshot.
         2 => {
-            let pause = chance.duration(PATIENCE / 4, 2 * PATIENCE);
+            let pause = chance.duration(CLIENT_TIMEOUT / 4, 2 * CLIENT_TIMEOUT);
             for node in cluster.group.nodes.values_mut() {
                 node.busy_until = node.busy_until.max(cluster.now) + pause;
             }
@@ -166,7 +166,8 @@ impl Clients {
         let Some(node) = cluster.group.nodes.get(&id) else {
             return Ok(());
         };
-        let deadline = Some(node.local(cluster.now) + PATIENCE).filter(|_| self.tell_deadlines);
+        let deadline =
+            Some(node.local(cluster.now) + CLIENT_TIMEOUT).filter(|_| self.tell_deadlines);
         let conditions = Conditions {
             expected_term: None,
             forward: true,
@@ -176,7 +177,7 @@ impl Clients {
         cluster.propose(id, conditions, (vec![write], deadline))?;
         if !self.tell_deadlines {
             self.calls
-                .push_back((cluster.now + PATIENCE, id, cluster.calls));
+                .push_back((cluster.now + CLIENT_TIMEOUT, id, cluster.calls));
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::machines::{Altered, Book};
 
 /// The time after which a client of [`offer`] leaves.
-pub const CLIENT_PATIENCE: Duration = Duration::from_secs(2);
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Clients arrive in groups at this interval, because each step of the paused clock waits for all threads.
 const ARRIVALS_EVERY: Duration = Duration::from_millis(50);
 
@@ -54,7 +54,7 @@ pub async fn offer<F: Future<Output = bool> + Send + 'static>(
         for tick in 1..=20 {
             sleep_until(arrival).await;
             while started < rate * tick / 20 {
-                let call = timeout(CLIENT_PATIENCE, call(clients.len()));
+                let call = timeout(CLIENT_TIMEOUT, call(clients.len()));
                 clients.spawn(async move { (second, call.await, arrival.elapsed()) });
                 started += 1;
             }

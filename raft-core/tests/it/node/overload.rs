@@ -11,7 +11,7 @@ use raft_core::membership::Priority;
 use raft_core::node::{Node, Outcome, ProposeError, ProposeOptions, ReadMode};
 use raft_core::state_machine::Committed;
 use raft_test_support::{
-    CLIENT_PATIENCE, Cluster, assert_matches, cluster_test, each_takes, offer, slow_machine, soon,
+    CLIENT_TIMEOUT, Cluster, assert_matches, cluster_test, each_takes, offer, slow_machine, soon,
     succeeds, successes,
 };
 use tokio::time::{Instant, sleep};
@@ -129,7 +129,7 @@ async fn a_burst_on_a_fast_machine_is_not_delayed() {
 async fn one_long_command_delays_the_others_and_fails_none() {
     let cost = |batch: &[Committed]| {
         let is_long = batch.iter().any(|it| it.command == "long");
-        u32::from(is_long) * (CLIENT_PATIENCE - SECOND / 4)
+        u32::from(is_long) * (CLIENT_TIMEOUT - SECOND / 4)
     };
     let (_cluster, nodes) = start(cost).await;
 
