@@ -12,8 +12,8 @@ use crate::names::TransportName;
 use crate::provider::TransportProvider;
 use crate::sections::TlsSection;
 
-const NEEDS_CERTIFICATE: &str =
-    "needs a section [tls] with certificate, key and authorities (`raftctl certs` makes them)";
+const NEEDS_CERTIFICATE: &str = "needs a section [tls] with secret_file (`head -c 32 /dev/urandom | base64` makes a secret), or with \
+     certificate, key and authorities (`raftctl certs` makes them)";
 
 /// The reason why a transport was not bound.
 #[derive(Debug, thiserror::Error)]

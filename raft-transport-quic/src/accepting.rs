@@ -84,7 +84,10 @@ impl Accepting {
             Ok(connection) => Accepted(connection),
             // Reported as an incoming connection whose stream could not be made, so that it is counted and
             // logged.
-            Err(error) => return self.hand_out(from, Err(error)).await,
+            Err(error) => {
+                let error = self.credentials.in_terms_of_secret(error);
+                return self.hand_out(from, Err(error)).await;
+            }
         };
         drop(half_open);
         let renewals = renewals.until_expiry_of(presented(&connection.0).as_deref());

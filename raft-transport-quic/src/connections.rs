@@ -106,7 +106,8 @@ impl Connections {
         let client = self.settings.client(&self.credentials.current())?;
         let name = self.credentials.server_name(peer)?;
         let remotes = hedged(|| lookup_host(address)).await?;
-        let connection = connect(endpoint, &client, remotes, &name.to_str()).await?;
+        let connected = connect(endpoint, &client, remotes, &name.to_str()).await;
+        let connection = connected.map_err(|error| self.credentials.in_terms_of_secret(error))?;
         Ok(Lease {
             renewals: renewals.until_expiry_of(presented(&connection).as_deref()),
             connection,

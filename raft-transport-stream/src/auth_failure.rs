@@ -36,7 +36,7 @@ pub(crate) struct HandshakeFailed {
     pub(crate) reason: AuthFailure,
     /// Whether the other end has refused it.
     pub(crate) by_peer: bool,
-    text: String,
+    pub(crate) text: String,
 }
 
 /// The inner error of an [`io::Error`] if the other end has closed the connection because it has stopped.
@@ -85,6 +85,12 @@ impl HandshakeFailed {
     /// The refusal in an error of a stream, if there is one.
     pub(crate) fn within(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
+    }
+
+    /// The same refusal, in different words.
+    #[cfg(feature = "tls")]
+    pub(crate) fn with_text(&self, text: &str) -> io::Error {
+        self.reason.error(self.by_peer, text)
     }
 }
 

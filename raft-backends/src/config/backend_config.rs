@@ -43,7 +43,7 @@ pub struct BackendConfig {
     pub transport: TransportKind,
     /// The address where the node listens for the other nodes.
     pub listen: Address,
-    /// The node's certificate, and the CAs that it trusts. Required by `"tls"`, `"quic"` and `"grpc"`.
+    /// The cluster's secret, or the node's certificate and the CAs that it trusts. Required by `"tls"`, `"quic"` and `"grpc"`.
     pub tls: Option<TlsSection>,
     /// The settings of the protocol.
     pub tuning: Config,
@@ -71,16 +71,14 @@ impl BackendConfig {
         self.directory = base.join(&self.directory);
         #[cfg(any(feature = "tls", feature = "quic"))]
         if let Some(tls) = &mut self.tls {
-            let revocations = tls.revocations.as_mut();
-            let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];
-            for file in files.into_iter().chain(revocations) {
+            for file in tls.paths_mut() {
                 *file = base.join(&file);
             }
         }
     }
 
     /// The default backends, for a program that is configured by code. The transport `"tls"` needs
-    /// [certificates](BackendConfig::tls), too.
+    /// [a secret or certificates](BackendConfig::tls), too.
     pub fn new(directory: impl Into<PathBuf>, listen: Address) -> Self {
         Self {
             store: StoreKind::default(),

@@ -33,7 +33,8 @@ pub async fn connect_tls(
     let connector = TlsConnector::from(Arc::clone(&credentials.current().client));
     let name = credentials.server_name(peer)?;
 
-    let stream = connector.connect(name, stream).await.map_err(explain)?;
+    let connected = connector.connect(name, stream).await;
+    let stream = connected.map_err(|error| credentials.in_terms_of_secret(explain(error)))?;
     established(credentials, stream.into(), local, renewals)
 }
 
@@ -54,7 +55,7 @@ pub async fn accept_tls(
         Err((error, mut stream)) => {
             // An alert was sent. Closing with unread bytes in the receive buffer would discard it.
             linger(&mut stream).await;
-            Err(explain(error))
+            Err(credentials.in_terms_of_secret(explain(error)))
         }
     }
 }

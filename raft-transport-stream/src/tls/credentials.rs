@@ -17,7 +17,7 @@ use webpki::EndEntityCert;
 
 use super::config::TlsConfig;
 use super::error::TlsError;
-use super::files::{Files, Stamps, authorities};
+use super::files::{Files, Owner, Stamps, authorities};
 use super::material::{Material, provider};
 use super::names::{NamePattern, names_in};
 use crate::stats::TransportStats;
@@ -37,6 +37,8 @@ pub struct Credentials {
     /// The state of the files when they were last read with success. Locked while they are read.
     stamps: Mutex<Stamps>,
     local: OnceLock<Identity>,
+    /// Set while `stamps` is locked.
+    owner: OnceLock<Owner>,
     /// Whether files have ever passed [`Self::verify`]. From then on, new files must pass too.
     is_verified: AtomicBool,
     /// The error of the last reload, while the files differ from those in use.
@@ -49,12 +51,14 @@ impl Credentials {
     /// Reads the files. They need not pass [`Self::verify`], because an HTTPS server may have its certificate from a
     /// different CA than its clients. If they do pass, every reload must pass too.
     ///
+    /// With a secret, the certificate is that of an operator until the credentials are [given to a node](Self::issue_to).
+    ///
     /// # Errors
     /// [`TlsError`], which names the file that cannot be used.
     pub fn load(config: TlsConfig) -> Result<Arc<Self>, TlsError> {
         let provider = provider();
         let stamps = Stamps::of(&config);
-        let material = Material::new(&config, Files::read(&config)?, &provider)?;
+        let material = Material::new(&config, Files::read(&config, None)?, &provider)?;
         Ok(Arc::new(Self {
             is_verified: material.verify(&config).is_ok().into(),
             config,
@@ -63,6 +67,7 @@ impl Credentials {
             generation: watch::Sender::new(0),
             stamps: Mutex::new(stamps),
             local: OnceLock::new(),
+            owner: OnceLock::new(),
             rejection: ArcSwapOption::empty(),
             reloads: AtomicU64::new(0),
             reloads_failed: AtomicU64::new(0),
@@ -80,6 +85,31 @@ impl Credentials {
         Ok(())
     }
 
+    /// Lets the secret issue the certificate of this node. A transport and the admin API call this themselves. It has no
+    /// effect on a certificate from a file, or after the first call.
+    pub fn issue_to(&self, node: NodeId, cluster: ClusterId) {
+        if !self.config.issues_certificate() || self.owner.get().is_some() {
+            return;
+        }
+
+        let _no_reload = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
+        let owner = *self.owner.get_or_init(|| Owner { node, cluster });
+        let files = self.current().files.issued_to(owner, &self.config);
+        let material = Material::new(&self.config, files, &self.provider);
+        let material = material.expect("the same secret and CAs were usable for a different name");
+        self.current.store(Arc::new(material));
+    }
+
+    /// Whether the cluster's secret is among the credentials.
+    pub fn has_secret(&self) -> bool {
+        self.config.has_secret()
+    }
+
+    /// Whether no CA is trusted but that of the secret.
+    pub(super) fn trusts_only_secret(&self) -> bool {
+        self.config.trusts_only_secret()
+    }
+
     /// Checks that the certificate names this node of this cluster.
     ///
     /// # Errors
@@ -93,6 +123,7 @@ impl Credentials {
     /// # Errors
     /// [`TlsError::AnotherNode`] if the certificate does not name the node.
     pub fn begin(self: &Arc<Self>, local: Identity, tasks: &Tasks) -> Result<(), TlsError> {
+        self.issue_to(local.node, local.cluster);
         self.check_node(local.node, local.cluster)?;
         // Ignored, because a transport is started only once.
         let _ = self.local.set(local);
@@ -149,12 +180,18 @@ impl Credentials {
 
     fn reload_as(&self, stamps: &mut Stamps, now: Stamps) -> Result<(), TlsError> {
         let node = self.local.get().map(|local| local.node.get());
-        match Files::read(&self.config).and_then(|files| self.replace(files)) {
+        let files = Files::read(&self.config, self.owner.get().copied());
+        match files.and_then(|files| self.replace(files)) {
             Ok(()) => {
                 *stamps = now;
                 self.rejection.store(None);
                 self.reloads.fetch_add(1, Ordering::Relaxed);
-                tracing::info!(node, certificate = ?self.config.certificate, "reloaded certificates");
+                if self.config.issues_certificate() {
+                    let secrets = self.current().files.issuers.len();
+                    tracing::info!(node, secrets, "reloaded the secret");
+                } else {
+                    tracing::info!(node, certificate = ?self.config.certificate, "reloaded certificates");
+                }
                 Ok(())
             }
             Err(error) => {
@@ -255,7 +292,8 @@ impl Credentials {
         tag.as_ref().to_vec()
     }
 
-    /// The time for which this node's certificate is valid, in seconds since the Unix epoch. `None` if it cannot be read.
+    /// The time for which this node's certificate is valid, in seconds since the Unix epoch. `None` if it cannot be read,
+    /// or comes from a secret and so never expires.
     ///
     /// If an intermediate or the root CA expires first, the period ends then. It keeps its length, so that a warning
     /// in its last part comes as early for a CA as for the node's own certificate.

@@ -65,7 +65,7 @@ pub(super) fn remedy(error: &Error, authorities: &Path) -> String {
 }
 
 /// The reason why this node ended a handshake. The other end gets the corresponding alert.
-fn of_ours(error: &Error) -> AuthFailure {
+pub(super) fn of_ours(error: &Error) -> AuthFailure {
     match error {
         Error::NoCertificatesPresented => AuthFailure::NoCertificate,
         Error::InvalidCertificate(error) => of_alert(error.clone().into()),

@@ -1,22 +1,35 @@
-//! Reads the files and notices their changes.
+//! Reads the files and the secret, and notices their changes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use raft_core::id::{ClusterId, NodeId};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem};
 
 use super::config::TlsConfig;
 use super::error::{TlsError, unusable};
+use super::issuer::{HOLDER, Issuer};
+use super::names::NamePattern;
 use super::revocations::Revocations;
+use super::secret::SecretText;
 
-/// The contents of the files.
+/// The contents of the files, and what follows from the secret.
 pub(super) struct Files {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
     pub(super) authorities: Vec<CertificateDer<'static>>,
     pub(super) revocations: Arc<Revocations>,
+    /// One for each secret. Their certificates are among `authorities`.
+    pub(super) issuers: Vec<Issuer>,
+}
+
+/// The node to which a secret issues its certificate.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Owner {
+    pub(super) node: NodeId,
+    pub(super) cluster: ClusterId,
 }
 
 /// The text of a PEM file, and its path for errors.
@@ -35,15 +48,27 @@ const AUTHORITY: &str = "CA certificate";
 const LIST: &str = "certificate revocation list";
 
 impl Files {
-    pub(super) fn read(config: &TlsConfig) -> Result<Self, TlsError> {
-        let (chain, key) = (chain(&config.certificate)?, private_key(&config.key)?);
-        let (authorities, revocations) =
-            authorities(&config.authorities, config.revocations.as_deref())?;
+    /// Without an `owner`, a secret gives the certificate of a holder that is not a node.
+    pub(super) fn read(config: &TlsConfig, owner: Option<Owner>) -> Result<Self, TlsError> {
+        let issuers = issuers(config)?;
+        let (chain, key) = match issue(config, &issuers, owner) {
+            Some(issued) => issued,
+            None => (chain(&config.certificate)?, private_key(&config.key)?),
+        };
+
+        let (mut authorities, revocations) = if config.trusts_only_secret() {
+            (Vec::new(), Arc::default())
+        } else {
+            authorities(&config.authorities, config.revocations.as_deref())?
+        };
+        authorities.extend(issuers.iter().map(Issuer::authority));
+
         Ok(Self {
             chain,
             key,
             authorities,
             revocations,
+            issuers,
         })
     }
 
@@ -54,8 +79,50 @@ impl Files {
             key: self.key.clone_key(),
             authorities: self.authorities.clone(),
             revocations,
+            issuers: self.issuers.clone(),
         }
     }
+
+    /// The same, with the certificate that the secret gives `owner`. No change if the certificate is from a file.
+    pub(super) fn issued_to(&self, owner: Owner, config: &TlsConfig) -> Self {
+        let mut files = self.with(Arc::clone(&self.revocations));
+        if let Some(own) = issue(config, &self.issuers, Some(owner)) {
+            (files.chain, files.key) = own;
+        }
+        files
+    }
+}
+
+fn issuers(config: &TlsConfig) -> Result<Vec<Issuer>, TlsError> {
+    let file = config.secret_file.as_deref();
+    let text = match (&config.secret, file) {
+        (None, None) => return Ok(Vec::new()),
+        (Some(text), _) => text.clone(),
+        (None, Some(path)) => SecretText::read(path)?,
+    };
+    config.check().map_err(TlsError::Secret)?;
+
+    Ok(text.secrets(file)?.into_iter().map(Issuer::new).collect())
+}
+
+/// The chain and the key that the first secret gives. `None` if they are in files.
+fn issue(
+    config: &TlsConfig,
+    issuers: &[Issuer],
+    owner: Option<Owner>,
+) -> Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
+    let issuer = issuers.first().filter(|_| config.issues_certificate())?;
+    let (certificate, key) = match owner {
+        Some(Owner { node, cluster }) => {
+            let name = config.names.name(node, cluster);
+            // `raftctl` knows only the default pattern.
+            let usual = NamePattern::default().name(node, cluster);
+            let alias = (usual != name).then_some(usual.as_str());
+            issuer.issue(&name, alias.as_slice())
+        }
+        None => issuer.issue(HOLDER, &[]),
+    };
+    Some((vec![certificate], key))
 }
 
 impl<'a> Pem<'a> {
@@ -107,6 +174,7 @@ impl Stamps {
         Self(
             files
                 .into_iter()
+                .chain(&config.secret_file)
                 .chain(&config.revocations)
                 .map(stamp)
                 .collect(),

@@ -26,6 +26,8 @@ pub struct ClientCertificate {
     pub names: Vec<String>,
     /// The node to which the certificate belongs. `None` if it is not that of a node.
     pub node: Option<NodeName>,
+    /// Whether the client has proved the cluster's secret without being a node, as `raftctl` does.
+    pub holds_secret: bool,
 }
 
 impl Credentials {
@@ -38,12 +40,18 @@ impl Credentials {
     /// The settings for requests to other nodes of a cluster over HTTPS. The server's certificate must name
     /// any node of the cluster, or belong to no node and name the host of the URL.
     pub fn https_client(&self, cluster: ClusterId) -> ClientConfig {
+        self.https_client_of(Some(cluster))
+    }
+
+    /// As [`Self::https_client`]. Without a cluster, a node of any will do.
+    #[doc(hidden)]
+    pub fn https_client_of(&self, cluster: Option<ClusterId>) -> ClientConfig {
         let material = self.current();
         let mut client = ClientConfig::clone(&material.client);
         let verifier = HostOrNode {
             inner: Arc::clone(&material.trust),
             names: self.names().clone(),
-            cluster: Some(cluster),
+            cluster,
         };
         client
             .dangerous()
@@ -58,9 +66,17 @@ impl Credentials {
         &self,
         certificates: Option<&[CertificateDer<'_>]>,
     ) -> Option<ClientCertificate> {
-        let names = names_in(certificates?.first()?);
+        let own = certificates?.first()?;
+        let names = names_in(own);
         let node = names.iter().find_map(|name| self.names().parse(name));
-        Some(ClientCertificate { names, node })
+
+        let issuers = &self.current().files.issuers;
+        let holds_secret = node.is_none() && issuers.iter().any(|it| it.is_of_holder(own));
+        Some(ClientCertificate {
+            names,
+            node,
+            holds_secret,
+        })
     }
 }
 

@@ -59,7 +59,7 @@ impl Material {
             client: Arc::new(client(provider, trust.clone(), Some(&own), ALPN)),
             server: Arc::new(server(provider, trust.clone(), &own, ALPN)),
             https: Arc::new(server(provider, anonymous_too, &own, HTTP)),
-            validity: chain_validity(&files),
+            validity: chain_validity(&files).filter(|_| !config.issues_certificate()),
             trust,
             files,
         })

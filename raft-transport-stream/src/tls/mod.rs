@@ -16,6 +16,10 @@
 //! certificates that are trusted when it is made. The cryptography comes from `ring`. It is configured for
 //! this library alone, and the default provider of the process is neither used nor set.
 //!
+//! **One secret** can take the place of all files ([`TlsConfig::from_secret_file`]). Each node derives the same CA from
+//! it, and issues its own certificate in memory. Nothing expires, and everything else here applies. Whoever has the
+//! secret has that CA, and so can act as any node.
+//!
 //! **Certificates** can be issued by any CA. With `openssl`, for node 1 of a cluster whose name in
 //! certificates [`NamePattern::name_of`] gives:
 //!
@@ -59,12 +63,16 @@ mod error;
 mod explain;
 mod files;
 mod https;
+mod issuer;
 mod material;
 mod names;
 mod peer;
 mod revocations;
+mod secret;
+mod secret_failures;
 mod trust;
 mod verify;
+mod x509;
 
 pub use config::TlsConfig;
 pub use credentials::Credentials;

@@ -33,6 +33,8 @@ mod proxy;
 mod relay;
 #[path = "../tcp/conformance/rough.rs"]
 mod rough;
+#[path = "../tcp/secure/secret.rs"]
+mod secret;
 #[path = "../tcp/loopback/snapshots.rs"]
 mod snapshots;
 mod strangers;

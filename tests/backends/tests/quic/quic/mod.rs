@@ -40,6 +40,8 @@ mod restart;
 #[path = "../../tcp/secure/rotation.rs"]
 mod rotation;
 mod router;
+#[path = "../../tcp/secure/secret.rs"]
+mod secret;
 #[path = "../../tcp/loopback/snapshots.rs"]
 mod snapshots;
 #[path = "../../tcp/loopback/strangers.rs"]

@@ -26,6 +26,7 @@ mod messages;
 #[path = "../loopback/moving.rs"]
 mod moving;
 mod rotation;
+mod secret;
 #[path = "../loopback/silence.rs"]
 mod silence;
 #[path = "../loopback/snapshots.rs"]

@@ -1,0 +1,197 @@
+//! The text of a cluster's secret, and the rules for it.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::error::TlsError;
+
+/// One secret on each line, unchecked. There are several during a rotation.
+#[derive(Clone, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub(super) struct SecretText(pub(super) String);
+
+/// Anybody who reaches a port gets a certificate against which to test guesses. This is 128 bits in hexadecimal digits.
+const CHARACTERS_MIN: usize = 32;
+/// Room for dozens of secrets. It ends the reading of a device or of a wrong file.
+const BYTES_MAX: usize = 4096;
+const MAKE_ONE: &str = "Make one with `head -c 32 /dev/urandom | base64`";
+
+impl SecretText {
+    pub(super) fn read(path: &Path) -> Result<Self, TlsError> {
+        let mut bytes = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+            .map_err(|error| unreadable(path, &error))?;
+
+        Ok(Self(String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    /// The secrets in their order, at least one. `file` is the source of the text, if that is a file.
+    pub(super) fn secrets(&self, file: Option<&Path>) -> Result<Vec<&str>, TlsError> {
+        let invalid = |fault: &str| {
+            let place = file.map(|path| format!(" in {path:?}")).unwrap_or_default();
+            TlsError::Secret(format!("the secret{place} {fault}"))
+        };
+        if self.0.len() > BYTES_MAX {
+            let fault = format!("is longer than {BYTES_MAX} bytes. {MAKE_ONE}");
+            return Err(invalid(&fault));
+        }
+
+        let mut secrets = Vec::new();
+        for (number, line) in (1..).zip(self.0.lines()) {
+            let secret = line.trim_start_matches('\u{feff}').trim();
+            if secret.is_empty() {
+                continue;
+            }
+
+            match fault_of(secret) {
+                None => secrets.push(secret),
+                Some(fault) if number == 1 => return Err(invalid(&fault)),
+                Some(fault) => return Err(invalid(&format!("(line {number}) {fault}"))),
+            }
+        }
+
+        if secrets.is_empty() {
+            return Err(invalid(&format!("is empty. {MAKE_ONE}")));
+        }
+        Ok(secrets)
+    }
+}
+
+fn fault_of(secret: &str) -> Option<String> {
+    if secret.starts_with("-----BEGIN") {
+        return Some(
+            "is a key or a certificate in PEM. A private key needs its certificate too".into(),
+        );
+    }
+    // Otherwise a comment in the file would be a secret that others can guess.
+    if !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Some(format!(
+            "has a space, or a character that is not ASCII: write one secret on each line, in UTF-8 and without \
+             comments. {MAKE_ONE}"
+        ));
+    }
+
+    let length = secret.len();
+    (length < CHARACTERS_MIN).then(|| {
+        format!("is too short: it has {length} characters, and needs {CHARACTERS_MIN}. {MAKE_ONE}")
+    })
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> TlsError {
+    // The secret itself may have been given in place of its file. Base64 has slashes, so it may span several components.
+    let text = path.to_string_lossy();
+    let is_of_base64 = |char: char| char.is_ascii_alphanumeric() || "+/=-_".contains(char);
+    let tail = text.rsplit(|char| !is_of_base64(char)).next();
+    let may_be_secret = tail.is_some_and(|tail| {
+        let last = tail.rsplit('/').next().unwrap_or_default();
+        last.len() >= CHARACTERS_MIN || (tail.len() >= CHARACTERS_MIN && tail.ends_with('='))
+    });
+
+    TlsError::Secret(if may_be_secret {
+        format!(
+            "cannot read the secret's file: {error}. Its path looks like a secret: give the path of a file"
+        )
+    } else {
+        format!("cannot read the secret from {path:?}: {error}")
+    })
+}
+
+impl fmt::Debug for SecretText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}
+
+/// Reads a string, or a list of them. The usual error for a value of the wrong type would quote it.
+impl<'de> Deserialize<'de> for SecretText {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(untagged)]
+        enum Written {
+            One(String),
+            Several(Vec<String>),
+        }
+
+        match Written::deserialize(from) {
+            // An environment variable is read as a list only after it has failed as a string.
+            Ok(Written::One(text)) if !is_written_as_list(&text) => Ok(Self(text)),
+            Ok(Written::Several(secrets)) => Ok(Self(secrets.join("\n"))),
+            Ok(Written::One(_)) | Err(_) => Err(D::Error::custom(
+                "the secret must be a string, or a list of strings: put each in quotes",
+            )),
+        }
+    }
+}
+
+fn is_written_as_list(text: &str) -> bool {
+    let text = text.trim();
+    text.starts_with('[') && text.ends_with(']')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECRET: &str = "0123456789abcdef0123456789abcdef";
+
+    fn fault(text: &str) -> String {
+        let error = SecretText(text.into()).secrets(None).unwrap_err();
+        error.to_string()
+    }
+
+    #[test]
+    fn line_ends_white_space_and_a_byte_order_mark_make_no_difference() {
+        for (before, after) in [("", "\n"), ("\u{feff}", "\r\n"), ("\n\t", " \n\n")] {
+            let text = SecretText(format!("{before}{SECRET}{after}"));
+            assert_eq!(text.secrets(None).unwrap(), [SECRET]);
+        }
+    }
+
+    #[test]
+    fn an_unfit_secret_is_rejected_with_the_command_that_makes_one_and_is_not_shown() {
+        let short = SECRET.strip_suffix('f').unwrap();
+        for (text, expected) in [
+            (short.to_owned(), "has 31 characters, and needs 32"),
+            (format!("{SECRET}\n{short}"), "(line 2) is too short"),
+            (" \n".to_owned(), "is empty"),
+            (
+                format!("# The secret of the cluster in production\n{SECRET}"),
+                "without comments",
+            ),
+            (SECRET.replace("", "\0"), "in UTF-8"),
+            (SECRET.repeat(200), "longer than 4096 bytes"),
+        ] {
+            let error = fault(&text);
+            assert!(error.contains(expected), "{error}");
+            assert!(error.contains("/dev/urandom"), "{error}");
+            assert!(!error.contains("0123"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_private_key_is_not_taken_for_a_secret() {
+        let error = fault(&format!("-----BEGIN PRIVATE KEY-----\n{SECRET}"));
+        assert!(error.contains("needs its certificate"), "{error}");
+    }
+
+    #[test]
+    fn a_missing_file_is_named_unless_its_path_looks_like_a_secret() {
+        let place = tempfile::tempdir().unwrap();
+        let error = |name| {
+            SecretText::read(&place.path().join(name))
+                .unwrap_err()
+                .to_string()
+        };
+
+        assert!(error("run/secrets/orders").contains("run/secrets/orders"));
+        for secret in [SECRET, "0123456789abcdef01234/6789abcdef0123456789a="] {
+            assert!(!error(secret).contains("0123"), "{secret}");
+        }
+    }
+}
