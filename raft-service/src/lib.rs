@@ -133,7 +133,7 @@ pub use shape::Shape;
 
 pub use raft_admin::Raftctl;
 pub use raft_admin::failure::{Failure, OrFail};
-pub use raft_admin::server::{Access, AdminOptions, Problem, Right};
+pub use raft_admin::server::{Access, AdminOptions, Problem, Right, Tokens};
 pub use raft_admin::signals::stop_signal;
 pub use raft_core::host::GroupInfo;
 pub use raft_core::id::{GroupId, LogIndex};

@@ -43,8 +43,8 @@ pub(super) enum Trust {
     /// Only plain HTTP can be used.
     #[default]
     Nothing,
-    /// The present certificates of a node.
-    Node(Arc<Credentials>, ClusterId),
+    /// The current certificates of a node of this cluster, or of an operator who has the secret.
+    Current(Arc<Credentials>, Option<ClusterId>),
     Fixed(Arc<ClientConfig>),
 }
 
@@ -69,15 +69,19 @@ impl Service<Uri> for Connector {
 impl Connector {
     async fn connect(&self, url: &Uri) -> io::Result<Box<dyn Stream>> {
         let (host, port) = host_and_port(url)?;
-        let is_secure = url.scheme() == Some(&Scheme::HTTPS);
+        // A port with a secret takes TLS beside plain text, and only TLS proves the secret.
+        let has_secret = matches!(&self.trust, Trust::Current(own, _) if own.has_secret());
+        let is_secure = has_secret || url.scheme() == Some(&Scheme::HTTPS);
         let config = match &self.trust {
             _ if !is_secure => None,
             Trust::Nothing => {
                 return Err(invalid(
-                    "https needs the cluster's CA certificate (--ca or RAFT_CA)",
+                    "https needs the cluster's CA certificate (--ca or RAFT_CA), or its secret (--key or RAFT_TLS_SECRET)",
                 ));
             }
-            Trust::Node(credentials, cluster) => Some(credentials.https_client(*cluster).into()),
+            Trust::Current(credentials, cluster) => {
+                Some(credentials.https_client_of(*cluster).into())
+            }
             Trust::Fixed(config) => Some(Arc::clone(config)),
         };
 
@@ -94,11 +98,15 @@ impl Connector {
             Arc::make_mut(&mut config).alpn_protocols = vec![ALPN_HTTP2.to_vec()];
         }
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(config).connect(name, stream).await?;
+        let connected = TlsConnector::from(config).connect(name, stream).await;
+        let stream = connected.map_err(|error| match &self.trust {
+            Trust::Current(credentials, _) => credentials.https_in_terms_of_secret(error),
+            Trust::Fixed(_) | Trust::Nothing => error,
+        })?;
 
         let chain = stream.get_ref().1.peer_certificates();
         let distrusted = match &self.trust {
-            Trust::Node(credentials, _) => {
+            Trust::Current(credentials, _) => {
                 let chain = chain.unwrap_or_default().to_vec();
                 Arc::clone(credentials).server_distrusted(chain).boxed()
             }

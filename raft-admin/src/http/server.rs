@@ -34,7 +34,7 @@ use super::http2;
 use super::limits::HttpLimits;
 use super::peers::PeerRoute;
 use super::port_runtime::{self, PortRuntime};
-use super::shared::{Client, Shared};
+use super::shared::{Client, ServerTls, Shared};
 use super::socket::{self, Stream, WriteLimit};
 use super::trusted::WhileTrusted;
 use crate::erased::boxed;
@@ -44,7 +44,7 @@ use crate::erased::boxed;
 pub struct HttpServer {
     listener: TcpListener,
     peers: PeerRoute,
-    tls: Option<Arc<Credentials>>,
+    tls: Option<ServerTls>,
     limits: watch::Receiver<HttpLimits>,
 }
 
@@ -80,7 +80,21 @@ impl HttpServer {
     /// Serves HTTPS with these certificates, and nothing in plain text.
     #[must_use]
     pub fn tls(mut self, credentials: Arc<Credentials>) -> Self {
-        self.tls = Some(credentials);
+        self.tls = Some(ServerTls {
+            credentials,
+            takes_plain_text: false,
+        });
+        self
+    }
+
+    /// Serves HTTPS and plain HTTP on the one port, as each client chooses. With a [secret](super::TlsConfig::from_secret_file),
+    /// the nodes and `raftctl` then use mTLS, while the application's clients need no change.
+    #[must_use]
+    pub fn tls_or_plain_text(mut self, credentials: Arc<Credentials>) -> Self {
+        self.tls = Some(ServerTls {
+            credentials,
+            takes_plain_text: true,
+        });
         self
     }
 
@@ -110,7 +124,7 @@ impl HttpServer {
     /// the future is dropped, all connections are closed at once.
     pub async fn serve(mut self, router: Router, stop: impl Future<Output = ()>) {
         let port = self.start_port_runtime();
-        let tls = self.tls.clone();
+        let tls = self.tls.as_ref().map(|tls| Arc::clone(&tls.credentials));
         let peers = self.peers.clone();
         let shared = Shared::new(router, self.peers, self.tls, self.limits, port.is_some());
 
@@ -290,7 +304,12 @@ impl Shared {
             certificate: None,
         };
 
-        let Some(credentials) = &self.tls else {
+        let credentials = tokio::select! {
+            biased;
+            credentials = self.credentials_for(&stream) => credentials?,
+            () = self.gives_up_on(place) => return Ok(Next::Close),
+        };
+        let Some(credentials) = credentials else {
             #[cfg(feature = "http2")]
             tokio::select! {
                 biased;
@@ -332,6 +351,19 @@ impl Shared {
         self.prepare_http1(stream.get_mut().0, place)?;
         let stream = WhileTrusted::new(stream, distrusted);
         Ok(Next::Http1(Box::new(stream), client))
+    }
+
+    /// `None` if the connection stays in plain text.
+    async fn credentials_for(&self, stream: &TcpStream) -> io::Result<Option<&Arc<Credentials>>> {
+        let Some(tls) = &self.tls else {
+            return Ok(None);
+        };
+
+        let mut first = [0];
+        if tls.takes_plain_text {
+            stream.peek(&mut first).await?;
+        }
+        Ok((!tls.takes_plain_text || first == [HANDSHAKE]).then_some(&tls.credentials))
     }
 
     fn prepare_http1(&self, stream: &mut TcpStream, place: &Place) -> io::Result<()> {

@@ -34,7 +34,7 @@ pub(super) struct Shared {
     )]
     pub(super) peers: PeerRoute,
     pub(super) budget: Arc<Budget>,
-    pub(super) tls: Option<Arc<Credentials>>,
+    pub(super) tls: Option<ServerTls>,
     pub(super) limits: watch::Receiver<HttpLimits>,
     pub(super) capacity: Arc<Capacity>,
     /// Bounds the HTTP/2 streams that have no place, and are being rejected or discarded.
@@ -46,6 +46,17 @@ pub(super) struct Shared {
     pub(super) overdue: CancellationToken,
     streams: Streams,
 }
+
+#[derive(Debug)]
+pub(super) struct ServerTls {
+    pub(super) credentials: Arc<Credentials>,
+    /// Whether a client may do without TLS.
+    pub(super) takes_plain_text: bool,
+}
+
+/// An extension of a request: its server takes the cluster's secret as a proof, and the client has given none.
+#[derive(Clone, Copy)]
+pub(crate) struct TakesSecret;
 
 /// The other end of a connection.
 pub(super) struct Client {
@@ -60,7 +71,7 @@ impl Shared {
     pub(super) fn new(
         router: Router,
         peers: PeerRoute,
-        tls: Option<Arc<Credentials>>,
+        tls: Option<ServerTls>,
         limits: watch::Receiver<HttpLimits>,
         has_port_runtime: bool,
     ) -> Arc<Self> {
@@ -91,6 +102,12 @@ impl Shared {
         extensions.insert(ConnectInfo(client.address));
         if let Some(certificate) = &client.certificate {
             extensions.insert(certificate.clone());
+        } else if self
+            .tls
+            .as_ref()
+            .is_some_and(|tls| tls.credentials.has_secret())
+        {
+            extensions.insert(TakesSecret);
         }
     }
 

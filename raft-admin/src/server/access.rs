@@ -20,7 +20,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::watch;
 
 use crate::api::Problem;
-use crate::http::ClientCertificate;
+use crate::http::{ClientCertificate, TakesSecret};
 
 /// Decides who may use the admin API, and the other routes of a service that it [guards](Access::guard).
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ pub enum Access {
     /// every client local.
     Loopback,
     /// Every client with a token may use it, from anywhere. Use this only on a server with TLS, because
-    /// anybody on the way can read a token that is sent in plain text.
+    /// anybody on the way can read a token that is sent in plain text. Nodes send each other the operate token.
     Tokens(Tokens),
     /// Every client with a certificate may use it, from anywhere. This needs an
     /// [`HttpServer`](crate::http::HttpServer) with TLS.
@@ -67,6 +67,7 @@ impl std::fmt::Debug for Tokens {
 }
 
 /// The permissions of client certificates (mTLS). Every certificate that a trusted CA has signed may read.
+/// A holder of the cluster's secret has every permission.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     /// The nodes of this cluster have [`Right::Operate`], because they forward requests to each other.
@@ -88,6 +89,9 @@ pub enum Right {
     /// To change the group, or to copy all its data.
     Operate,
 }
+
+const NO_TOKEN: &str = "no_token";
+const NO_RIGHT: &str = "no_right";
 
 impl Access {
     /// Rejects every request to these routes that lacks the permission. A streamed request or response body fails
@@ -147,6 +151,12 @@ impl Access {
                         Ok(()) => return Ok(()),
                         Err(refusal) => refusals.push(refusal),
                     }
+                }
+
+                // A client that has sent a token needs no advice on the other proofs.
+                let is_of_token = |refusal: &Problem| refusal.code == NO_TOKEN;
+                if proof.authorization.is_some() && refusals.iter().any(is_of_token) {
+                    refusals.retain(|refusal| is_of_token(refusal) || refusal.code == NO_RIGHT);
                 }
                 Err(Problem::of_all(&refusals))
             }
@@ -233,6 +243,7 @@ struct Proof {
     is_proxied: bool,
     authorization: Option<HeaderValue>,
     certificate: Option<ClientCertificate>,
+    server_takes_secret: bool,
 }
 
 impl Proof {
@@ -247,6 +258,7 @@ impl Proof {
             is_proxied: headers.keys().map(HeaderName::as_str).any(is_forwarding),
             authorization: headers.get(AUTHORIZATION).cloned(),
             certificate: extensions.get().cloned(),
+            server_takes_secret: extensions.get::<TakesSecret>().is_some(),
         }
     }
 
@@ -420,7 +432,7 @@ impl Tokens {
                     Some(_) => "the token is not valid: send a token that this node accepts",
                     None => "send a token: Authorization: Bearer TOKEN",
                 };
-                Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", &text))
+                Err(Problem::new(StatusCode::UNAUTHORIZED, NO_TOKEN, &text))
             }
         }
     }
@@ -443,14 +455,18 @@ impl Right {
             Self::Write | Self::Operate => "read and write data",
         };
         let text = format!("permission denied: this {proof} may only {may}");
-        Err(Problem::new(StatusCode::FORBIDDEN, "no_right", &text))
+        Err(Problem::new(StatusCode::FORBIDDEN, NO_RIGHT, &text))
     }
 }
 
 impl Certificates {
     fn check(&self, right: Right, proof: &Proof) -> Result<(), Problem> {
         let Some(shown) = &proof.certificate else {
-            let text = "present a client certificate that the cluster's CA has signed";
+            let text = if proof.server_takes_secret {
+                "prove the cluster's secret, which raftctl takes as --key FILE or RAFT_TLS_SECRET"
+            } else {
+                "present a client certificate that the cluster's CA has signed"
+            };
             return Err(Problem::new(
                 StatusCode::UNAUTHORIZED,
                 "no_certificate",
@@ -460,7 +476,7 @@ impl Certificates {
         let is_node = shown.node.is_some_and(|node| node.is_in(self.cluster));
         let is_among = |names: &[String]| shown.names.iter().any(|name| names.contains(name));
         let granted = match () {
-            () if is_node || is_among(&self.operators) => Right::Operate,
+            () if is_node || shown.holds_secret || is_among(&self.operators) => Right::Operate,
             () if is_among(&self.writers) => Right::Write,
             () => Right::Read,
         };
@@ -800,6 +816,24 @@ mod tests {
         }
         assert_eq!(code(&rule, Right::Read, &Request::default()), UNAUTHORIZED);
         assert_eq!(code_of(Right::Operate, node), None);
+    }
+
+    #[test]
+    fn a_wrong_token_gets_no_advice_on_certificates() {
+        let config = AccessConfig {
+            read_token: "look".into(),
+            ..AccessConfig::default()
+        };
+        let access = config.rule(ClusterId::from_name("orders"), true).unwrap();
+        let advice = |request| access.check(Right::Write, &request).unwrap_err().message;
+
+        let wrong = advice(with_token("wrong"));
+        assert_eq!(
+            wrong,
+            "the token is not valid: send a token that this node accepts"
+        );
+        assert!(advice(with_token("look")).contains("may only read"));
+        assert!(advice(Request::default()).contains("certificate"));
     }
 
     #[test]

@@ -91,6 +91,7 @@ impl Endpoint {
         };
         let mut follows_files = JoinSet::new();
         if let Some(credentials) = &options.credentials {
+            credentials.issue_to(id, cluster);
             follows_files.spawn(boxed(Arc::clone(credentials).follow_files()));
         }
         Self {

@@ -11,6 +11,7 @@ mod tests;
 pub use raft_backends::{
     Address, BackendConfig, InvalidAddress, StoreConfig, StoreKind, TlsSection, TransportKind,
 };
+pub(crate) use server_config::is_of_this_machine;
 pub use server_config::{NodeName, PeerConfig, ServerConfig};
 pub(crate) use service_config::Members;
 pub use service_config::{NoSettings, ServiceConfig};

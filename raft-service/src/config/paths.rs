@@ -56,9 +56,10 @@ pub(super) fn keep_in_working_directory(raft: &mut BackendConfig, base: &Path) {
 fn all(raft: &mut BackendConfig) -> impl Iterator<Item = &mut PathBuf> {
     let paths = [&mut raft.directory].into_iter();
     #[cfg(any(feature = "tls", feature = "quic"))]
-    let paths = paths.chain(raft.tls.iter_mut().flat_map(|tls| {
-        let files = [&mut tls.certificate, &mut tls.key, &mut tls.authorities];
-        files.into_iter().chain(&mut tls.revocations)
-    }));
+    let paths = paths.chain(
+        raft.tls
+            .iter_mut()
+            .flat_map(raft_backends::TlsSection::paths_mut),
+    );
     paths
 }

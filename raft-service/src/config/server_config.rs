@@ -8,7 +8,7 @@ use raft_admin::autopilot::Autopilot;
 use raft_admin::failure::{Failure, OrFail};
 use raft_admin::http::{HttpLimits, TlsConfig};
 use raft_admin::online::ClientProof;
-use raft_admin::server::{Access, AccessConfig, NeedsTls};
+use raft_admin::server::{Access, AccessConfig, Certificates, Tokens};
 use raft_backends::{Address, BackendConfig};
 use raft_core::config::Config;
 use raft_core::id::ClusterId;
@@ -31,10 +31,10 @@ pub struct ServerConfig {
     #[serde(default, skip_serializing_if = "is_no")]
     pub https: bool,
     /// Whether anybody who reaches the address may read and change all data. Otherwise the address must be one
-    /// that only this machine can reach, or `https` must be on.
+    /// that only this machine can reach, or clients must authenticate: by `https`, the secret or tokens.
     #[serde(default, skip_serializing_if = "is_no")]
     pub open: bool,
-    /// The permissions of the clients that use HTTPS. The nodes have every permission.
+    /// The permissions of the clients. They need `https`, a secret, or a transport in plain text. The nodes have every permission.
     #[serde(default, skip_serializing_if = "is_default")]
     pub access: AccessConfig,
     /// Replaces or removes nodes that are dead for long, if its mode is `on`. By default it only advises.
@@ -172,7 +172,7 @@ impl ServerConfig {
         format!("{scheme}://{address}")
     }
 
-    /// The certificate with which this node authenticates. `None` if it has none.
+    /// The certificate or the secret with which this node authenticates. `None` if it has neither.
     #[cfg(any(feature = "tls", feature = "quic"))]
     pub fn certificate_files(&self) -> Option<&TlsConfig> {
         self.raft.tls.as_ref()
@@ -185,21 +185,78 @@ impl ServerConfig {
         None
     }
 
+    /// Whether the cluster has a secret. The HTTP port then takes TLS even without `https`.
+    pub(crate) fn has_secret(&self) -> bool {
+        self.certificate_files().is_some_and(TlsConfig::has_secret)
+    }
+
+    /// Whether a client on a different machine has a way to prove a permission.
+    pub(crate) fn authenticates(&self) -> bool {
+        self.https || self.has_secret() || !is_default(&self.access)
+    }
+
     /// The clients that may use the API.
     pub fn client_access(&self) -> Access {
-        // The file was refused if it gives rights without HTTPS.
+        // The file was refused if it has no rule.
         self.access_rule().unwrap_or(Access::Loopback)
     }
 
-    fn access_rule(&self) -> Result<Access, NeedsTls> {
+    fn access_rule(&self) -> Result<Access, String> {
         let cluster = ClusterId::from_name(&self.cluster);
-        self.access.rule(cluster, self.https)
+        let has_permissions = !is_default(&self.access);
+
+        if !self.https && self.has_secret() && !has_permissions {
+            let holders = Access::Certificates(Certificates {
+                cluster,
+                writers: Vec::new(),
+                operators: Vec::new(),
+            });
+            return Ok(Access::Any(vec![Access::Loopback, holders]));
+        }
+
+        let has_tls = self.https || self.has_secret();
+        if !has_tls && has_permissions && self.may_send_tokens_in_plain_text() {
+            return self.tokens().map(Access::Tokens);
+        }
+        let rule = self.access.rule(cluster, has_tls);
+        rule.map_err(|error| error.to_string())
+    }
+
+    /// Whoever can read the tokens on such a network can forge Raft's messages anyway.
+    fn may_send_tokens_in_plain_text(&self) -> bool {
+        let has_names = !self.access.writers.is_empty() || !self.access.operators.is_empty();
+        let transport = self.raft.transport_provider();
+        !has_names && transport.is_ok_and(|transport| !transport.is_secure())
+    }
+
+    fn tokens(&self) -> Result<Tokens, String> {
+        if self.operate_token().is_none() {
+            return Err("without https or a secret, the nodes authenticate with operate_token of [access]: set it, the \
+                        same on every node"
+                .into());
+        }
+
+        Ok(Tokens {
+            read: self.access.read_token.clone(),
+            write: self.access.write_token.clone(),
+            operate: self.access.operate_token.clone(),
+        })
+    }
+
+    fn operate_token(&self) -> Option<&str> {
+        self.access.operate_token.trim().lines().next()
     }
 
     /// The credentials with which this node, and an operator on its machine, call the API of the other nodes.
     pub fn client_proof(&self) -> ClientProof {
-        let files = self.certificate_files().filter(|_| self.https);
-        files.map(ClientProof::of_node).unwrap_or_default()
+        let files = self.certificate_files();
+        match files.filter(|_| self.https || self.has_secret()) {
+            Some(files) => ClientProof::of_node(files),
+            None => ClientProof {
+                token: self.operate_token().map(str::to_owned),
+                ..ClientProof::default()
+            },
+        }
     }
 
     /// The URL of each listed node for clients, that of this node first.
@@ -240,8 +297,8 @@ impl ServerConfig {
         if self.https && self.certificate_files().is_none() {
             return Err("https = true needs a certificate: add the section [raft.tls]".into());
         }
-        self.access_rule().map_err(|error| error.to_string())?;
-        if !self.https && !self.open && !is_of_this_machine(&self.http) {
+        self.access_rule()?;
+        if !self.authenticates() && !self.open && !is_of_this_machine(&self.http) {
             return Err(format!(
                 "http is {}, where others can reach it and change everything: use 127.0.0.1, or write https = \
                  true, or write open = true if anybody may do that",
@@ -340,7 +397,7 @@ impl Display for ServerConfig {
 }
 
 /// Whether only programs on this machine can reach an address.
-pub(super) fn is_of_this_machine(address: &Address) -> bool {
+pub(crate) fn is_of_this_machine(address: &Address) -> bool {
     address.as_str().starts_with("localhost:") || ip(address).is_some_and(|ip| ip.is_loopback())
 }
 

@@ -137,8 +137,8 @@ impl ServiceConfig {
             Some(_) => {
                 server.join = others;
                 // Files of this form have always served every client that reaches a plain HTTP address. One with
-                // permissions is rejected below, because they need HTTPS.
-                server.open |= !server.https && !is_of_this_machine(&server.http);
+                // permissions or a secret has not, and must say so.
+                server.open |= !server.authenticates() && !is_of_this_machine(&server.http);
                 server.check_server()
             }
         };

@@ -209,6 +209,43 @@ fn a_variable_holds_one_token_or_a_list_of_them() {
 }
 
 #[test]
+fn tokens_without_https_need_a_transport_in_plain_text_and_one_for_the_nodes() {
+    let error =
+        |keys: &str, text: &str| with_variables(&format!("{keys}\n{text}"), &[]).unwrap_err();
+
+    assert!(error("access.write_token = 'w'", GOOD).contains("operate_token"));
+    let names = "access = { operate_token = 'o', operators = ['ann'] }";
+    assert!(error(names, GOOD).contains("write https = true"));
+
+    #[cfg(feature = "tls")]
+    {
+        let tls = "'tls'\ntls = { certificate = 'c', key = 'k', authorities = 'a' }";
+        let secure = GOOD.replace("\"tcp\"", tls);
+        assert!(error("access.operate_token = 'o'", &secure).contains("write https = true"));
+    }
+}
+
+#[cfg(feature = "tls")]
+#[test]
+fn a_secret_comes_from_a_variable_and_does_not_open_the_routes() {
+    use raft_admin::http::TlsConfig;
+
+    let (own, _) = GOOD.split_once("[peers.1]").unwrap();
+    let text = format!("others = []\n{}", own.replace("127.0.0.1", "0.0.0.0"));
+    for (value, expected) in [
+        ("s3cr3t", "s3cr3t"),
+        ("12", "12"),
+        ("['s3cr3t', 'b']", "s3cr3t\nb"),
+    ] {
+        let (config, _) = with_variables(&text, &[("MY_APP__RAFT__TLS__SECRET", value)]).unwrap();
+
+        assert_eq!(config.raft.tls, Some(TlsConfig::from_secret(expected)));
+        assert!(!config.open);
+        assert!(!format!("{config:?}").contains("s3cr3t"));
+    }
+}
+
+#[test]
 fn no_error_in_a_file_quotes_a_token() {
     for line in [
         "access.read_token = s3cr3t",
@@ -284,9 +321,7 @@ fn founders_and_others_take_the_place_of_peers_and_join() {
     assert!(three.open && three.repairs_itself());
     assert!(!read("founders = ['a:1']\nothers = ['b:2']").repairs_itself());
     assert_eq!(read("others = []").membership().unwrap(), None);
-    let guarded = format!("others = []\naccess.write_token = 'x'\n{own}");
-    let guarded = with_variables(&guarded, &[]).unwrap_err();
-    assert!(guarded.contains("write https = true"), "{guarded}");
+    assert!(!read("others = []\naccess.operate_token = 'x'").open);
     let both = with_variables(&format!("others = []\n{GOOD}"), &[]).unwrap_err();
     assert!(both.contains("only one of the two forms"), "{both}");
 }

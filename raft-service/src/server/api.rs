@@ -80,9 +80,10 @@ impl Api {
         let server = HttpServer::new(listener)
             .current_limits(self.limits.subscribe())
             .peers(self.peers.clone());
-        match self.credentials.clone().filter(|_| self.is_https) {
-            Some(credentials) => server.tls(credentials),
-            None => server,
+        match self.credentials.clone() {
+            Some(credentials) if self.is_https => server.tls(credentials),
+            Some(credentials) if credentials.has_secret() => server.tls_or_plain_text(credentials),
+            Some(_) | None => server,
         }
     }
 

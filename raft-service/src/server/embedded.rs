@@ -153,7 +153,8 @@ impl Embedded {
     ///
     /// The permissions need the address or the certificate of each client. [`Embedded::http_server`] gives both.
     /// `axum::serve` gives the address with `into_make_service_with_connect_info::<SocketAddr>()`. With the feature `grpc`, so does tonic's
-    /// `Server` without TLS, which needs `accept_http1(true)` for the admin API.
+    /// `Server` without TLS, which needs `accept_http1(true)` for the admin API. If the cluster has a secret, only
+    /// [`Embedded::http_server`] will do, because the nodes call the admin API with TLS.
     ///
     /// If the transport `grpc` shares the HTTP port, its calls are among these routes. A server of your own must then take HTTP/2,
     /// put no timeout or body limit around them, and run until [`Embedded::shutdown`] has returned.
@@ -167,7 +168,7 @@ impl Embedded {
             .with_state((self.serving.clone(), self.api.peers.clone()))
     }
 
-    /// An HTTP server with `https` and `[limits]` of the file. With a different server, those are your task.
+    /// An HTTP server with `https`, the secret and `[limits]` of the file. With a different server, those are your task.
     ///
     /// If the transport `grpc` shares the port, the server's stop begins with a transfer of the leaderships. The connections of the other
     /// nodes then stay open until the service stops.

@@ -9,7 +9,7 @@ use raft_backends::StoreConfig;
 use raft_core::id::ClusterId;
 
 use super::process::raise_limit;
-use crate::config::ServiceConfig;
+use crate::config::{ServiceConfig, is_of_this_machine};
 use crate::service::Parts;
 use crate::shape::History;
 
@@ -66,9 +66,17 @@ pub(super) fn credentials(
     let Some(files) = config.certificate_files() else {
         return Ok(None);
     };
-    let cannot = || format!("node {} cannot use its certificate", config.id);
+    let proof = if files.has_secret() {
+        "[raft.tls]"
+    } else {
+        "its certificate"
+    };
+    let cannot = || format!("node {} cannot use {proof}", config.id);
     let credentials = Credentials::load(files.clone()).or_fail(cannot)?;
-    let named = credentials.check_node(config.id.into(), ClusterId::from_name(&config.cluster));
+
+    let cluster = ClusterId::from_name(&config.cluster);
+    credentials.issue_to(config.id.into(), cluster);
+    let named = credentials.check_node(config.id.into(), cluster);
     let is_for_peers = config
         .raft
         .transport_provider()
@@ -100,6 +108,17 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
     }
 
     let own = config.own();
+    let has_others = config.other_urls().next().is_some();
+    if has_others
+        && !is_of_this_machine(&own.http)
+        && !config.authenticates()
+        && parts.access.is_none()
+    {
+        tracing::warn!(
+            "the admin API of node {id} admits only its own machine, so nodes on different machines cannot join or \
+             reach it: give the cluster a secret, with secret_file in [raft.tls]"
+        );
+    }
     if config.has_one_port() && own.raft != own.http {
         tracing::warn!(
             "node {id} listens only on {}, but its peers dial {}: remove `raft` from [peers.{id}], unless a proxy forwards that address",
@@ -111,6 +130,7 @@ pub(super) fn warn_of(parts: &Parts, config: &ServiceConfig) {
     let transport = config.raft.transport_provider();
     if parts.transport.is_none() && transport.is_ok_and(|transport| !transport.is_secure()) {
         let unused = match config.raft.tls {
+            Some(_) if config.has_secret() => ", and the secret protects only the admin API",
             Some(_) => ", and [raft.tls] is not used",
             None => "",
         };

@@ -19,6 +19,8 @@ mod openapi;
 mod requests;
 mod rollouts;
 mod round_trips;
+#[cfg(feature = "tls")]
+mod secret;
 
 use std::fs;
 use std::time::Duration;

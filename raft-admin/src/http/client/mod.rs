@@ -152,10 +152,19 @@ impl HttpClient {
     }
 
     /// A client that also uses HTTPS, for requests of one node of a cluster to another. It authenticates with the
-    /// node's certificate.
+    /// node's certificate. If the credentials have a secret, it uses TLS for `http://` too.
     pub fn of_node(credentials: Arc<Credentials>, cluster: ClusterId) -> Self {
         Self {
-            trust: Trust::Node(credentials, cluster),
+            trust: Trust::Current(credentials, Some(cluster)),
+            ..Self::default()
+        }
+    }
+
+    /// A client for operators and programs that have the cluster's [secret](super::TlsConfig::from_secret_file). It has every
+    /// permission, and uses TLS for `http://` too.
+    pub fn of_secret_holder(credentials: Arc<Credentials>) -> Self {
+        Self {
+            trust: Trust::Current(credentials, None),
             ..Self::default()
         }
     }

@@ -7,7 +7,7 @@ mod routes;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -41,7 +41,7 @@ use crate::health::ClusterReport;
 use crate::health::HostsReport;
 use crate::health::overview::Overview;
 use crate::http::watchdog::while_alive;
-use crate::http::{HttpClient, TlsConfig};
+use crate::http::{Credentials, HttpClient, TlsConfig};
 
 /// The nodes to connect to, the client's credentials, and the timeout.
 #[derive(Clone, Debug, Args)]
@@ -73,8 +73,9 @@ pub struct ClientProof {
     /// Your certificate (PEM), if the API requires one.
     #[arg(long, env = "RAFT_CERT", requires_all = ["private_key", "ca"])]
     pub cert: Option<PathBuf>,
-    /// The private key of your certificate (PEM).
-    #[arg(id = "private_key", long = "key", env = "RAFT_KEY", requires = "cert")]
+    /// The private key of your certificate (PEM). Without --cert: the file with the cluster's secret. The variable
+    /// `RAFT_TLS_SECRET` takes the secret itself.
+    #[arg(id = "private_key", long = "key", env = "RAFT_KEY")]
     #[arg(value_name = "KEY")]
     pub key: Option<PathBuf>,
 }
@@ -172,6 +173,8 @@ impl Miss {
 
 pub(super) const NEEDS_GROUP: &str =
     "these nodes are hosts with many groups: choose one with --group ID. `groups` lists them";
+/// The environment variable with the cluster's secret. It has no option, because other users can read a command line.
+const SECRET_VARIABLE: &str = "RAFT_TLS_SECRET";
 /// The time for looking at a node.
 const LOOK_WITHIN: Duration = Duration::from_secs(3);
 /// The time to find a leader.
@@ -258,27 +261,58 @@ impl fmt::Debug for ClientProof {
 }
 
 impl ClientProof {
-    /// Authenticates with a node's certificate.
+    /// Authenticates with the file of a node's secret, or else with its certificate. A secret that is not in a file is left
+    /// out, and [`Self::http`] then needs `RAFT_TLS_SECRET`.
     pub fn of_node(files: &TlsConfig) -> Self {
+        let if_set = |path: &PathBuf| Some(path.clone()).filter(|path| path != Path::new(""));
+        let (cert, key) = match &files.secret_file {
+            Some(secret) => (None, Some(secret.clone())),
+            None => (if_set(&files.certificate), if_set(&files.key)),
+        };
+
         Self {
             token: None,
-            ca: Some(files.authorities.clone()),
-            cert: Some(files.certificate.clone()),
-            key: Some(files.key.clone()),
+            ca: if_set(&files.authorities),
+            cert,
+            key,
         }
     }
 
-    /// A client that presents the certificate, if there is one.
+    /// A client that presents the certificate, if there is one. Otherwise it proves the cluster's secret, if that is in the
+    /// file `key` or in the environment variable `RAFT_TLS_SECRET`.
     ///
     /// # Errors
     /// [`Failure`] names the file that cannot be used.
     pub fn http(&self) -> Result<HttpClient, Failure> {
+        if let Some((source, mut secret)) = self.secret() {
+            secret.authorities = self.ca.clone().unwrap_or_default();
+            let credentials =
+                Credentials::load(secret).or_fail(|| format!("cannot use {source}"))?;
+            return Ok(HttpClient::of_secret_holder(credentials));
+        }
+
         let own = self.cert.as_deref().zip(self.key.as_deref());
         match &self.ca {
             Some(authority) => HttpClient::trusting(authority, own)
                 .or_fail(|| "cannot use the certificates".into()),
             None => Ok(HttpClient::new()),
         }
+    }
+
+    /// The cluster's secret, after the name of its source.
+    fn secret(&self) -> Option<(&'static str, TlsConfig)> {
+        if self.cert.is_some() {
+            return None;
+        }
+        if let Some(file) = &self.key {
+            return Some(("--key without --cert", TlsConfig::from_secret_file(file)));
+        }
+
+        let text = std::env::var_os(SECRET_VARIABLE).filter(|text| !text.is_empty())?;
+        Some((
+            SECRET_VARIABLE,
+            TlsConfig::from_secret(text.to_string_lossy()),
+        ))
     }
 
     /// The value of the header `Authorization`, if there is a token.

@@ -44,6 +44,8 @@ struct Certificate {
     names: Vec<String>,
     node: Option<NodeId>,
     cluster: Option<ClusterId>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    holds_secret: bool,
 }
 
 const VERSIONS: [(Version, &str); 4] = [
@@ -202,6 +204,7 @@ impl Certificate {
             names: certificate.names.clone(),
             node: certificate.node.map(|name| name.node),
             cluster: certificate.node.and_then(|name| name.cluster),
+            holds_secret: certificate.holds_secret,
         }
     }
 
@@ -210,6 +213,7 @@ impl Certificate {
 
         let mut certificate = ClientCertificate::default();
         certificate.names = self.names;
+        certificate.holds_secret = self.holds_secret;
         certificate.node = self.node.map(|node| NodeName { node, cluster });
         certificate
     }
