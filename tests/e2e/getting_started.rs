@@ -48,6 +48,38 @@ fn the_template_runs_on_three_nodes_loses_one_and_is_restored() {
 }
 
 #[test]
+fn a_remote_operator_needs_only_the_secret_of_the_guide() {
+    let place = tempfile::tempdir().unwrap();
+    let guide = blocks("sh");
+    let block = |words| *guide.iter().find(|block| block.contains(words)).unwrap();
+
+    // With a token, the nodes treat their own machine as any other.
+    let commands = [
+        block("/dev/urandom"),
+        "export COUNTER__ACCESS__READ_TOKEN=look RAFT_KEY=secret",
+        block("export RAFT_NODES"),
+        "unset RAFT_KEY
+        RAFT_TLS_SECRET=$(cat secret) counter backup counter.backup
+        counter status 2>&1 || true
+        RAFT_TLS_SECRET=x$(cat secret) counter status 2>&1 || true
+        RAFT_TLS_SECRET=short counter status 2>&1 || true
+        kill $(jobs -pr); wait
+        cat 1.log 2.log 3.log",
+    ];
+    let said = run_page(place.path(), &commands);
+
+    let expected = [
+        "healthy, can lose 1 more node",
+        "prove the cluster's secret",
+        "wrong secret",
+        "is too short",
+    ];
+    mentions(&said, &expected);
+    let secret = std::fs::read_to_string(place.path().join("secret")).unwrap();
+    assert!(!said.contains(secret.trim()));
+}
+
+#[test]
 #[ignore = "starts cargo: scripts/long.sh packages"]
 fn the_guide_builds_and_runs_a_service_outside_the_checkout() {
     let place = tempfile::tempdir().unwrap();
