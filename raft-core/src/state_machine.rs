@@ -14,6 +14,7 @@
 mod capabilities;
 mod digest;
 pub(crate) mod meter;
+pub(crate) mod ownership;
 mod replay;
 pub(crate) mod stamp;
 mod view;

@@ -160,6 +160,7 @@ impl<C: Command> DurableStateMachine for Database<C> {
 
     const COMMAND_VERSION: u16 =
         C::LATEST_VERSION + stamp::latest_format(C::LATEST_VERSION) * STAMP_VERSION;
+    const BEGINS_EMPTY: bool = true;
 
     fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), DurableError> {
         if !batch.is_empty() && self.never_gets_schema() {

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::sessions::{DurableSessions, Sessions};
 use crate::state_machine::{RestoreCheck, StateMachineError};
 use crate::store::ReadOnlySnapshots;
 
@@ -15,6 +16,14 @@ pub fn with_conversion(
 ) -> RestoreCheck {
     check.capabilities.convert_backup = Some(Arc::new(convert));
     check
+}
+
+/// If a smaller state replaces the machine's database while that has no records, its snapshot is first written to `file`, with a number
+/// as the extension.
+pub fn keep_replaced_database<M: DurableSessions>(machine: &Sessions<M>, file: PathBuf) {
+    if let Some(ownership) = machine.machine().ownership() {
+        ownership.keep_copy_in(file);
+    }
 }
 
 /// The state machine's own bytes in a snapshot or a backup.

@@ -537,7 +537,8 @@ pub enum StartError {
     #[error(
         "the state machine has applied entry {machine}, which the log (through {last}) does not \
          hold: the two do not belong together, or the log has lost entries; keep the machine's \
-         files, which may be the only copy of the state"
+         files, which may be the only copy of the state. If this replica is new and other members \
+         have the state, give it an empty database"
     )]
     MachineAhead {
         /// The last entry that the machine has applied.

@@ -1,12 +1,14 @@
 //! For machines that keep their state on disk: they store the session table in the same transactions.
 
 use std::io::Read;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::SessionId;
 use crate::id::LogId;
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::ownership::Ownership;
 use crate::state_machine::stamp::Stamps;
 use crate::state_machine::{Committed, StateMachine, StateMachineError};
 
@@ -18,6 +20,8 @@ use crate::state_machine::{Committed, StateMachine, StateMachineError};
 ///
 /// [`StateMachine::last_applied`] must return the `through` of the last transaction. That entry may have
 /// changed only the table, or nothing.
+///
+/// Without such an entry, the machine [begins from a snapshot](crate::typed::DurableStateMachine#an-existing-database).
 pub trait DurableSessions: StateMachine {
     /// As [`StateMachine::apply`], in one transaction with `through` and with the records that `sessions`
     /// returns for the responses. The batch may be empty.
@@ -52,6 +56,12 @@ pub trait DurableSessions: StateMachine {
     #[doc(hidden)]
     fn set_stamps(&mut self, stamps: Stamps) {
         drop(stamps);
+    }
+
+    /// `None` if the machine is known to begin empty.
+    #[doc(hidden)]
+    fn ownership(&self) -> Option<Arc<Ownership>> {
+        Some(Arc::default())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::Read;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -15,6 +16,7 @@ use crate::id::LogId;
 use crate::membership::Membership;
 use crate::node::SessionMeter;
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::ownership::Ownership;
 use crate::state_machine::stamp::{Envelope, Stamps};
 use crate::state_machine::{
     Capabilities, CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
@@ -40,6 +42,7 @@ pub struct Sessions<M> {
 /// The way in which a machine keeps the table.
 struct Keeping<M> {
     is_on_disk: bool,
+    ownership: Option<Arc<Ownership>>,
     /// `None` for a machine in memory, which gets no stamps.
     set_stamps: Option<fn(&mut M, Stamps)>,
     apply: Apply<M>,
@@ -59,6 +62,7 @@ impl<M: StateMachine> Sessions<M> {
             meter: SessionMeter::default(),
             keeping: Keeping {
                 is_on_disk: false,
+                ownership: None,
                 set_stamps: None,
                 apply: apply_in_memory,
                 restore: |machine, meta, from, _| machine.restore(meta, from),
@@ -120,12 +124,15 @@ impl<M: DurableSessions> Sessions<M> {
         let table = saved::from_records(records)?;
         let meter = SessionMeter::default();
         meter.set(table.reading());
+        let ownership = machine.ownership();
+
         Ok(Self {
             table,
             meter,
             machine,
             keeping: Keeping {
                 is_on_disk: true,
+                ownership,
                 set_stamps: Some(M::set_stamps),
                 apply: apply_durably,
                 restore: restore_durably,
@@ -206,6 +213,7 @@ impl<M: StateMachine> StateMachine for Sessions<M> {
         });
         check.capabilities = Capabilities {
             is_on_disk: self.keeping.is_on_disk,
+            ownership: self.keeping.ownership.clone(),
             replay: Some(super::replay::begin),
             session_meter: Some(self.meter()),
             rewrite_head: saved::without_client_sessions,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::meter::SessionMeter;
+use super::ownership::Ownership;
 use super::replay::BeginReplay;
 use crate::machine_error::StateMachineError;
 
@@ -25,6 +26,8 @@ pub(crate) type RewriteImport =
 pub(crate) struct Capabilities {
     /// Whether the machine is known to keep its state on disk, even while it has applied nothing.
     pub(crate) is_on_disk: bool,
+    /// Set if the machine's database may have data from before its replica.
+    pub(crate) ownership: Option<Arc<Ownership>>,
     /// Set if the machine has sessions.
     pub(crate) replay: Option<BeginReplay>,
     /// Set if the machine has sessions.
@@ -43,6 +46,7 @@ impl Default for Capabilities {
     fn default() -> Self {
         Self {
             is_on_disk: false,
+            ownership: None,
             replay: None,
             session_meter: None,
             rewrite_head: |_| Ok(Vec::new()),

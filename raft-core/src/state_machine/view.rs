@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::checkpoint::stub::Spooled;
 use crate::checkpoint::{Checkpoint, ScratchDirectory};
 use crate::machine_error::StateMachineError;
+use crate::snapshot::{ContentDigest, Digesting};
 
 /// A frozen state. It can be written once, on any thread.
 #[doc(alias("FSMSnapshot", "RaftSnapshotBuilder"))]
@@ -142,6 +143,13 @@ impl SnapshotView {
 
     pub(crate) fn is_placeholder(&self) -> bool {
         matches!(self.body, Body::Placeholder(_))
+    }
+
+    /// The size and the CRC of the bytes that this view writes. May block.
+    pub(crate) fn measure(self) -> Result<ContentDigest, StateMachineError> {
+        let mut out = Digesting::new(std::io::sink());
+        self.write(&mut out)?;
+        Ok(out.digest)
     }
 
     pub(crate) fn scratch_bytes(&self) -> u64 {

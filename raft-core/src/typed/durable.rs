@@ -10,13 +10,15 @@ use serde::de::DeserializeOwned;
 
 use super::node::TypedCommands;
 use super::panic::{naming_async_command, naming_command};
-use super::records::{Records, StoredKeys};
+use super::records::{Position, Records, StoredKeys};
+use super::replaced::keep_if_larger;
 use super::response::encode_response;
 use super::{EntryMeta, command_versions, decode_committed};
 use crate::checkpoint::StateDirectory;
 use crate::id::LogId;
 use crate::sessions::{DurableSessions, RecordsOf, SessionRecord, Sessions};
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::ownership::Ownership;
 use crate::state_machine::stamp::{Stamper, Stamping, Stamps};
 use crate::state_machine::{
     CommandVersions, Committed, DigestView, RestoreCheck, SnapshotView, StateMachine,
@@ -29,8 +31,10 @@ use crate::state_machine::{
 /// applied index and the [sessions](crate::sessions). There is one rule: **the records are written in the same
 /// transaction as the state.** A crash then leaves a state that the node can continue.
 ///
-/// A commit must be atomic, and need not be fsynced. If a crash loses the latest transactions, the node applies
-/// their commands again.
+/// A commit must be atomic. **A database server must also make it durable before it answers,** as PostgreSQL does unless
+/// `synchronous_commit` is off. A server can crash and return while its node runs on, and the node would not notice the lost
+/// transactions. A database within the node's process needs no fsync: it loses transactions only in a crash of the node, which
+/// applies their commands again at its next start.
 ///
 /// A batch has one record for the position, and one for each session or named request that it changes or ends. A session's record
 /// holds the responses that its client has not acknowledged. The library reads all records once at each start. From then on it keeps
@@ -92,6 +96,15 @@ use crate::state_machine::{
 /// }
 /// # raft_core::typed::Durable::open(Till(Database(Transaction::default()))).unwrap();
 /// ```
+///
+/// # An existing database
+///
+/// A database without records may have rows already. So a new replica never replays the log from its start: it waits for a snapshot
+/// of its leader, which replaces its database. A new group begins with the database of its initial voters. If their snapshots differ,
+/// the largest one is taken. Calls wait meanwhile. So [`snapshot`](Self::snapshot) must work on a database without records.
+///
+/// The records name their cluster, group and node. A replica replaces the database that an earlier replica of its node and group
+/// has left. It stops at any other, and changes nothing in it.
 #[doc(alias("IOnDiskStateMachine", "BatchingFSM", "persistent"))]
 pub trait DurableStateMachine: Sized + Send + 'static {
     /// The type of the commands. An encoded command may be as large as an entry.
@@ -101,6 +114,10 @@ pub trait DurableStateMachine: Sized + Send + 'static {
 
     /// See [`TypedStateMachine::COMMAND_VERSION`](super::TypedStateMachine::COMMAND_VERSION).
     const COMMAND_VERSION: u16 = 0;
+
+    /// Only for `raft-sqlite`, whose database has no rows without records, and ends with its replica.
+    #[doc(hidden)]
+    const BEGINS_EMPTY: bool = false;
 
     /// Begins a transaction, [runs](Batch::run) the commands in it, writes the records that this returns, and
     /// commits. A batch may have no commands, and still changes records.
@@ -203,6 +220,8 @@ pub struct Durable<M> {
     machine: M,
     stored: StoredKeys,
     applied: Option<LogId>,
+    /// `None` if the machine begins empty.
+    ownership: Option<Arc<Ownership>>,
     /// Those of the next batch.
     stamps: Stamps,
 }
@@ -268,11 +287,18 @@ impl<M: DurableStateMachine> Durable<M> {
         machine: M,
         records: Vec<(u64, Vec<u8>)>,
     ) -> Result<Sessions<Self>, StateMachineError> {
-        let (stored, applied, sessions) = StoredKeys::read(records)?;
+        let (stored, position, sessions) = StoredKeys::read(records)?;
+        let ownership = || match position {
+            Some(Position { owner: None, .. }) => Ownership::default(),
+            Some(Position { owner, through }) => Ownership::stored(owner, through),
+            None => Ownership::stored(None, LogId::ORIGIN),
+        };
+
         let durable = Self {
             machine,
             stored,
-            applied,
+            applied: position.map(|it| it.through),
+            ownership: (!M::BEGINS_EMPTY).then(|| Arc::new(ownership())),
             stamps: Stamps::Absent,
         };
         Sessions::with_records(durable, sessions)
@@ -281,6 +307,11 @@ impl<M: DurableStateMachine> Durable<M> {
     /// The wrapped machine.
     pub fn machine(&self) -> &M {
         &self.machine
+    }
+
+    fn position(&self, through: LogId) -> Position {
+        let owner = self.ownership.as_ref().and_then(|it| it.current());
+        Position { through, owner }
     }
 }
 
@@ -292,13 +323,14 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         sessions: &mut RecordsOf<'_>,
     ) -> Result<Vec<Bytes>, StateMachineError> {
         let commands = batch.iter().map(decode_committed);
+        let position = self.position(through);
         let mut responses = None;
         let batch = Batch {
             commands: commands.collect::<Result<_, _>>()?,
             entries: batch,
             stamps: mem::take(&mut self.stamps),
             finish: &mut |encoded| {
-                let records = self.stored.change(through, sessions(&encoded)?);
+                let records = self.stored.change(position, sessions(&encoded)?);
                 responses = Some(encoded);
                 Ok(records)
             },
@@ -322,11 +354,22 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
         from: &mut dyn Read,
         sessions: &[SessionRecord],
     ) -> Result<(), StateMachineError> {
+        if self.applied.is_none()
+            && let Some(file) = self.ownership.as_ref().and_then(|it| it.file_for_copy())
+        {
+            keep_if_larger(|| self.snapshot(), meta.size, &file)?;
+        }
+
+        let position = self.position(meta.id());
         self.stored = StoredKeys::default();
-        let records = self.stored.change(meta.id(), sessions.to_vec());
+        let records = self.stored.change(position, sessions.to_vec());
         let restored = self.machine.restore(meta, from, records);
         restored.map_err(StateMachineError::new)?;
+
         self.applied = Some(meta.id());
+        if let Some(ownership) = &self.ownership {
+            ownership.note_replaced();
+        }
         Ok(())
     }
 
@@ -337,6 +380,10 @@ impl<M: DurableStateMachine> DurableSessions for Durable<M> {
 
     fn set_stamps(&mut self, stamps: Stamps) {
         self.stamps = stamps;
+    }
+
+    fn ownership(&self) -> Option<Arc<Ownership>> {
+        self.ownership.clone()
     }
 }
 
@@ -388,7 +435,8 @@ impl<M: DurableStateMachine> StateMachine for Durable<M> {
     }
 
     fn last_applied(&self) -> Option<LogId> {
-        self.applied
+        let is_left_over = self.ownership.as_ref().is_some_and(|it| it.is_left_over());
+        self.applied.filter(|_| !is_left_over)
     }
 }
 

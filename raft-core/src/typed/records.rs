@@ -1,7 +1,8 @@
 //! The records that a durable machine stores for the library. Tests pin the format.
 //!
 //! ```text
-//!  key 0:     | format (1) | term (8) | index (8) | number of other records (8) | crc32c (4) |
+//!  key 0:     | format (1) | term (8) | index (8) | number of other records (8) | owner, only in format 2 | crc32c (4) |
+//!  owner:     | cluster (16) | group (8) | node (8) | incarnation (8) | 0, or 1 and the bootstrap id (8) |
 //!  other key: the record of the session or named request with this id (`sessions/saved.rs`)
 //! ```
 //!
@@ -13,6 +14,7 @@ use crate::codec;
 use crate::id::{LogId, LogIndex, Term};
 use crate::sessions::{SessionId, SessionRecord};
 use crate::state_machine::StateMachineError;
+use crate::state_machine::ownership::Owner;
 
 /// Changes of the library's records, for a [`DurableStateMachine`](super::DurableStateMachine) to write.
 ///
@@ -26,8 +28,17 @@ pub struct Records(Vec<(u64, Option<Vec<u8>>)>);
 #[derive(Debug, Default)]
 pub(super) struct StoredKeys(BTreeSet<u64>);
 
+/// The content of the record [`POSITION`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    /// The last applied entry.
+    pub(super) through: LogId,
+    pub(super) owner: Option<Owner>,
+}
+
 const POSITION: u64 = 0;
-const FORMAT: u8 = 1;
+const WITHOUT_OWNER: u8 = 1;
+const WITH_OWNER: u8 = 2;
 
 impl IntoIterator for Records {
     type Item = (u64, Option<Vec<u8>>);
@@ -39,8 +50,8 @@ impl IntoIterator for Records {
 }
 
 impl StoredKeys {
-    /// The records of a transaction that applies the log `through` an entry, and changes these sessions.
-    pub(super) fn change(&mut self, through: LogId, sessions: Vec<SessionRecord>) -> Records {
+    /// The records of a transaction that reaches this position, and changes these sessions.
+    pub(super) fn change(&mut self, position: Position, sessions: Vec<SessionRecord>) -> Records {
         let mut records = Vec::with_capacity(sessions.len() + 1);
         for SessionRecord { session, state } in sessions {
             let key = session.index().get();
@@ -51,9 +62,8 @@ impl StoredKeys {
             }
             records.push((key, state));
         }
-        let numbers = [through.term.get(), through.index.get(), self.0.len() as u64];
-        let mut position = [&[FORMAT], numbers.map(u64::to_le_bytes).as_flattened()].concat();
-        position.extend(crc32c::crc32c(&position).to_le_bytes());
+
+        let position = encode_position(position, self.0.len() as u64);
         records.push((POSITION, Some(position)));
         Records(records)
     }
@@ -61,7 +71,7 @@ impl StoredKeys {
     /// Splits all stored records into their keys, the position and the sessions.
     pub(super) fn read(
         records: Vec<(u64, Vec<u8>)>,
-    ) -> Result<(Self, Option<LogId>, Vec<SessionRecord>), StateMachineError> {
+    ) -> Result<(Self, Option<Position>, Vec<SessionRecord>), StateMachineError> {
         let (mut keys, mut position, mut sessions) = (BTreeSet::new(), None, Vec::new());
         for (key, value) in records {
             if key == POSITION {
@@ -83,7 +93,7 @@ impl StoredKeys {
                  delete all others. {REBUILD}"
             )));
         }
-        Ok((Self(keys), position.map(|(id, _)| id), sessions))
+        Ok((Self(keys), position.map(|(it, _)| it), sessions))
     }
 }
 
@@ -91,28 +101,53 @@ const REBUILD: &str = "Keep the database, which may be the only copy of the stat
                        rebuilds it from a whole snapshot; with placeholders or checkpoints it needs a different member \
                        or a backup";
 
-fn decode_position(record: &[u8]) -> Result<(LogId, u64), StateMachineError> {
+/// `count` is the number of other records.
+fn encode_position(Position { through, owner }: Position, count: u64) -> Vec<u8> {
+    let format = owner.map_or(WITHOUT_OWNER, |_| WITH_OWNER);
+    let numbers = [through.term.get(), through.index.get(), count];
+    let mut record = [&[format], numbers.map(u64::to_le_bytes).as_flattened()].concat();
+
+    if let Some(owner) = owner {
+        record.extend(codec::encode("owner", &owner).expect("it has only numbers"));
+    }
+    record.extend(crc32c::crc32c(&record).to_le_bytes());
+    record
+}
+
+fn decode_position(record: &[u8]) -> Result<(Position, u64), StateMachineError> {
     let corrupt = || StateMachineError::new(format!("record {POSITION} is corrupt. {REBUILD}"));
     let (bytes, sum) = record.split_last_chunk().ok_or_else(corrupt)?;
-    match bytes.split_first() {
-        _ if crc32c::crc32c(bytes) != u32::from_le_bytes(*sum) => Err(corrupt()),
-        Some((&FORMAT, numbers)) => {
-            let (term, index, count) = codec::decode("position", numbers).map_err(|_| corrupt())?;
-            Ok((LogId::new(Term::new(term), LogIndex::new(index)), count))
-        }
-        Some((later, _)) => Err(StateMachineError::new(format!(
-            "the state machine's records have format {later}, and this build reads {FORMAT}: upgrade \
-             before you start it on this data"
-        ))),
-        None => Err(corrupt()),
+    if crc32c::crc32c(bytes) != u32::from_le_bytes(*sum) {
+        return Err(corrupt());
     }
+
+    let decoded = match bytes.split_first().ok_or_else(corrupt)? {
+        (&WITHOUT_OWNER, rest) => codec::decode("position", rest).map(|numbers| (numbers, None)),
+        (&WITH_OWNER, rest) => {
+            codec::decode("position", rest).map(|(numbers, owner)| (numbers, Some(owner)))
+        }
+        (later, _) => {
+            return Err(StateMachineError::new(format!(
+                "the state machine's records have format {later}, and this build reads {WITHOUT_OWNER} and {WITH_OWNER}: \
+                 upgrade before you start it on this data"
+            )));
+        }
+    };
+
+    let ((term, index, count), owner) = decoded.map_err(|_| corrupt())?;
+    let through = LogId::new(Term::new(term), LogIndex::new(index));
+    Ok((Position { through, owner }, count))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::{ClusterId, FoundingId, GroupId, Incarnation, NodeId};
 
-    const THROUGH: LogId = LogId::new(Term::new(2), LogIndex::new(9));
+    const THROUGH: Position = Position {
+        through: LogId::new(Term::new(2), LogIndex::new(9)),
+        owner: None,
+    };
 
     fn session(index: u64, state: Option<&str>) -> SessionRecord {
         SessionRecord {
@@ -143,6 +178,26 @@ mod tests {
     }
 
     #[test]
+    fn the_format_with_an_owner_is_pinned() {
+        let owner = Some(Owner {
+            cluster: ClusterId::new(3),
+            group: GroupId::new(4),
+            node: NodeId::new(5),
+            incarnation: Incarnation::new(6),
+            founding: Some(FoundingId::new(7)),
+        });
+        let position = Position { owner, ..THROUGH };
+        let numbers = [2, 9, 0, 3, 0, 4, 5, 6].map(u64::to_le_bytes);
+        let bytes = [&[2], numbers.as_flattened(), &[1], &7_u64.to_le_bytes()].concat();
+        let record = [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat();
+
+        let written = StoredKeys::default().change(position, Vec::new());
+        assert_eq!(written.0, [(0, Some(record.clone()))]);
+        let (_, read, _) = StoredKeys::read(vec![(0, record)]).unwrap();
+        assert_eq!(read, Some(position));
+    }
+
+    #[test]
     fn a_missing_and_a_surplus_record_are_noticed() {
         let surplus = [stored(), vec![(5, b"closed".to_vec())]].concat();
         for records in [stored()[..1].to_vec(), stored()[1..].to_vec(), surplus] {
@@ -160,7 +215,7 @@ mod tests {
             assert!(error(vec![(0, altered)]).contains("corrupt"));
             assert!(error(vec![(0, position[..at].to_vec())]).contains("corrupt"));
         }
-        let later = [&[2][..], &crc32c::crc32c(&[2]).to_le_bytes()].concat();
-        assert!(error(vec![(0, later)]).contains("format 2"));
+        let later = [&[3][..], &crc32c::crc32c(&[3]).to_le_bytes()].concat();
+        assert!(error(vec![(0, later)]).contains("format 3"));
     }
 }

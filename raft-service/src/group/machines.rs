@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use raft_core::host::{GroupInfo, StateMachines};
 use raft_core::id::GroupId;
+use raft_core::internal::states::keep_replaced_database;
 use raft_core::sessions::Sessions;
 use raft_core::store::{file_bytes, sync_directory};
 use raft_core::typed::{Durable, DurableError, block_on};
@@ -80,6 +81,8 @@ enum KeptView {
 
 /// The folder in the data directory that has a folder for each group.
 pub(super) const STATES: &str = "states";
+/// The folder in the data directory that has the snapshots of databases which a group's state has replaced.
+const REPLACED: &str = "replaced";
 /// Without the check, every replica would reject a restored backup that has a dropped field.
 const NO_RESTORE_CHECK: &str =
     "the state machine has a StateCodec and no `restore_check`: return that of the codec";
@@ -123,6 +126,11 @@ impl Opening<'_> {
     #[doc(hidden)]
     pub fn states_directory(&self) -> PathBuf {
         self.data_directory.join(STATES)
+    }
+
+    fn file_for_replaced(&self) -> PathBuf {
+        let name = format!("g{}", self.group.id.get());
+        self.data_directory.join(REPLACED).join(name)
     }
 
     fn block_on(
@@ -183,7 +191,9 @@ impl Opener {
     ) -> Self {
         let open: Arc<Open> = Arc::new(move |opening| {
             let (machine, reader) = open(opening).map_err(StateMachineError::new)?;
-            Ok((Box::new(Durable::open(machine)?), Arc::new(reader)))
+            let machine = Durable::open(machine)?;
+            keep_replaced_database(&machine, opening.file_for_replaced());
+            Ok((Box::new(machine), Arc::new(reader)))
         });
         let shape = Shape::of_program::<M::Command, M::Response>(&[]);
 
@@ -219,6 +229,7 @@ impl Opener {
             opening.block_on(async {
                 let (machine, reader) = open(opening).await.map_err(StateMachineError::new)?;
                 let machine = Durable::open_async(machine).await?;
+                keep_replaced_database(&machine, opening.file_for_replaced());
                 Ok::<Opened, _>((Box::new(machine), Arc::new(reader)))
             })
         });

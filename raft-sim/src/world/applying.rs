@@ -227,6 +227,8 @@ impl Todo {
                 Job::End(entry) => todo.entries.push(entry.clone()),
                 Job::Restore(meta) => todo.restored = Some(meta.id()),
                 Job::LocateState
+                | Job::Measure(_)
+                | Job::Adopt
                 | Job::PrepareTrial(_)
                 | Job::TakeSnapshot
                 | Job::FreezeForMember(_)

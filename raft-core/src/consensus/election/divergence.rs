@@ -74,6 +74,11 @@ impl Raft {
         self.set_integrity(Integrity::Outdated);
     }
 
+    /// The machine's database is the state before the first entry. It gets entries when it next reports progress.
+    pub(crate) fn adopt_database(&mut self) {
+        self.set_integrity(Integrity::Intact);
+    }
+
     fn set_integrity(&mut self, integrity: Integrity) {
         self.state.apply.integrity = integrity;
         // A leader learns of it by the reply to a heartbeat, and hands over with one of its own.
@@ -86,7 +91,7 @@ impl Raft {
     #[inline]
     pub fn snapshot_horizon(&self) -> LogIndex {
         let apply = &self.state.apply;
-        if apply.lacks_state() && !apply.is_restoring() {
+        if apply.awaits_snapshot() {
             LogIndex::new(apply.applied.get().saturating_sub(1))
         } else {
             self.state.committed

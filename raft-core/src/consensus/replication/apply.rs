@@ -57,6 +57,15 @@ impl ApplyQueue {
         self.integrity == Integrity::Missing
     }
 
+    pub(crate) fn is_new(&self) -> bool {
+        self.integrity == Integrity::New
+    }
+
+    /// Whether it needs a snapshot even if the log has that snapshot's entries.
+    pub(crate) fn awaits_snapshot(&self) -> bool {
+        (self.lacks_state() || self.is_new()) && !self.is_restoring()
+    }
+
     pub(crate) fn is_outdated(&self) -> bool {
         self.integrity == Integrity::Outdated
     }
@@ -108,7 +117,7 @@ impl NodeState {
     pub(crate) fn pump_apply(&mut self, out: &mut Effects) {
         let through = self.until_jump(self.committed.min(self.log.durable()));
         while !self.apply.is_restoring() && self.apply.handed < through {
-            if self.apply.is_halted() {
+            if self.apply.is_halted() || self.apply.is_new() {
                 return;
             }
 

@@ -23,9 +23,9 @@ impl NodeState {
     #[inline]
     pub(crate) fn has_backlog(&self) -> bool {
         let backlog = self.apply.backlog.0.as_deref();
-        backlog.is_some_and(|it| it.rounds < ROUNDS_MAX)
-            && self.apply.applied < self.heard_commit()
-            && !self.apply.is_halted()
+        let is_behind = backlog.is_some_and(|it| it.rounds < ROUNDS_MAX)
+            && self.apply.applied < self.heard_commit();
+        self.apply.is_new() || (is_behind && !self.apply.is_halted())
     }
 
     /// The index through which everything is committed, also if this log lacks some of it.

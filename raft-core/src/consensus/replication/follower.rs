@@ -288,10 +288,7 @@ impl Follower {
             state.install(meta.clone(), out);
         }
 
-        if state.apply.lacks_state()
-            && !state.apply.is_restoring()
-            && last.id.index >= state.apply.applied
-        {
+        if state.apply.awaits_snapshot() && last.id.index >= state.apply.applied {
             state.regain_state(meta, out);
         }
 

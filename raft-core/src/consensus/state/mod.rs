@@ -184,6 +184,9 @@ pub(crate) enum Integrity {
     Missing,
     /// The program cannot understand an entry. Its state machine gets no further work until the process ends.
     Outdated,
+    /// The state machine has a database, and no state of this group yet. It gets no entries until it has restored a snapshot, or its
+    /// database was adopted. That is no fault: it counts as a backlog.
+    New,
 }
 
 /// The newest snapshot, and whether another is being taken (`snapshot`).

@@ -83,6 +83,7 @@ impl Replica {
         let empty = Recovery::new(config, HardState::default(), None, ChainLink::ORIGIN);
         let empty = empty.expect("nothing is purged");
         let mut recovery = empty.after(Some(FormerIncarnations::of_empty_stores()));
+        recovery.integrity = self.raft.integrity();
         let replayed = recovery.replay(first);
         replayed.expect("the first entry follows the origin");
         Raft::new(

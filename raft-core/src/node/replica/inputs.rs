@@ -241,6 +241,9 @@ impl Replica {
             self.push_event(Event::Responded { to, responses });
         }
 
+        if let Some(measured) = progress.measured {
+            self.on_database_measured(*measured);
+        }
         if progress.restored > 0 {
             self.queues()
                 .follow_ups

@@ -31,6 +31,7 @@ mod builds;
 mod deferred;
 pub(crate) mod dispatch;
 mod execute;
+mod first_state;
 mod hosted;
 mod inputs;
 mod lineage;

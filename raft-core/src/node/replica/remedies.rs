@@ -20,6 +20,7 @@ use crate::id::{LogIndex, NodeId};
 use crate::message::{Body, Message};
 use crate::node::error::{ReadError, SnapshotError, StopReason};
 use crate::node::peer_request::PeerRequest;
+use crate::node::verification::first_state::Offer;
 use crate::node::verification::message::{Need, RemedyMessage};
 use crate::node::verification::remedies::{Remedies, Work};
 use crate::node::verification::report::{Agreement, Verification};
@@ -34,7 +35,7 @@ impl Replica {
         match self.raft.integrity() {
             Integrity::Missing => Some(ReadError::Repairing),
             Integrity::Outdated => Some(ReadError::Outdated),
-            Integrity::Intact | Integrity::InDoubt => {
+            Integrity::Intact | Integrity::InDoubt | Integrity::New => {
                 self.raft.has_diverged().then_some(ReadError::Diverged)
             }
         }
@@ -54,6 +55,9 @@ impl Replica {
         if self.raft.integrity() == Integrity::Missing {
             return Some(SnapshotError::Failed(ReadError::Repairing.to_string()));
         }
+        if self.is_new() {
+            return Some(SnapshotError::NothingApplied);
+        }
         self.raft.has_diverged().then_some(SnapshotError::Diverged)
     }
 
@@ -70,7 +74,8 @@ impl Replica {
             );
         }
         let request = verifying.remedies.requests.get(&node);
-        request.is_some_and(|it| matches!(it.need, Need::Check | Need::Snapshot))
+        request
+            .is_some_and(|it| matches!(it.need, Need::Check | Need::Snapshot) && it.offer.is_none())
     }
 
     /// Tells the readers after the findings or the integrity may have changed.
@@ -140,6 +145,9 @@ impl Replica {
             return true;
         }
 
+        if self.is_new() {
+            return self.seek_first_state();
+        }
         let Some(need) = self.need() else {
             self.remedies().asks_at = None;
             return false;
@@ -151,14 +159,14 @@ impl Replica {
 
         if let Some(leader) = self.raft.leadership().leader {
             let base = self.applied.max(self.committed_foreign_end());
-            self.tell_remedy(leader, RemedyMessage::Needs(need, base));
+            self.tell_remedy(leader, RemedyMessage::Needs(need, base, None));
         }
         true
     }
 
     fn need(&mut self) -> Option<Need> {
         match self.raft.integrity() {
-            Integrity::Missing => Some(Need::Snapshot),
+            Integrity::Missing | Integrity::New => Some(Need::Snapshot),
             Integrity::InDoubt => Some(Need::Check),
             Integrity::Outdated => Some(Need::Upgrade),
             Integrity::Intact if self.remedies().is_compared() => None,
@@ -171,7 +179,9 @@ impl Replica {
 
     pub(super) fn on_remedy_message(&mut self, from: NodeId, message: RemedyMessage) {
         match message {
-            RemedyMessage::Needs(need, applied) if self.leads() => self.help(from, need, applied),
+            RemedyMessage::Needs(need, applied, offer) if self.leads() => {
+                self.help(from, need, applied, offer);
+            }
             RemedyMessage::Needs(..) => {} // The member asks the next leader.
             RemedyMessage::CheckPassed(index) => {
                 // An earlier state may lack the command after which the check fails everywhere.
@@ -187,12 +197,19 @@ impl Replica {
                 }
             }
             RemedyMessage::Findings(findings) => self.hear_findings(from, findings),
-            RemedyMessage::NoSnapshot => self.rebuild_locally(),
+            RemedyMessage::NoSnapshot => {
+                self.measure_database();
+                self.rebuild_locally();
+            }
+            RemedyMessage::Chosen(choice) => self.hear_choice(choice),
         }
     }
 
     /// Serves the request of a member that needs a state from `applied` on, with backoff.
-    fn help(&mut self, member: NodeId, need: Need, applied: LogIndex) {
+    fn help(&mut self, member: NodeId, need: Need, applied: LogIndex, offer: Option<Offer>) {
+        if offer.is_some() {
+            self.measure_database();
+        }
         if need == Need::Snapshot
             && (self.snapshot_refusal().is_some() || self.remedies().keeps_failing(member))
         {
@@ -212,6 +229,7 @@ impl Replica {
         let now = self.now;
         let timeout = self.raft.config().election_timeout;
         let request = self.remedies().hear(member, need, now, timeout);
+        request.offer = offer;
         if !is_able || !request.begin_attempt(now) {
             return;
         }
@@ -244,9 +262,12 @@ impl Replica {
 
     /// The sending of a snapshot has ended, whatever its outcome.
     pub(super) fn note_delivery_end(&mut self, to: NodeId) {
-        if let Some(verifying) = &mut self.verifying
-            && let Some(request) = verifying.remedies.requests.get_mut(&to)
-        {
+        let Some(verifying) = &mut self.verifying else {
+            return;
+        };
+
+        verifying.remedies.first_state.is_only_copy = false;
+        if let Some(request) = verifying.remedies.requests.get_mut(&to) {
             request.work.take_if(|it| matches!(it, Work::Sending));
         }
     }
@@ -292,7 +313,7 @@ impl Replica {
         self.verifying().must_repeat = self.leads();
     }
 
-    fn tell_remedy(&mut self, to: NodeId, message: RemedyMessage) {
+    pub(super) fn tell_remedy(&mut self, to: NodeId, message: RemedyMessage) {
         self.tell_peer(to, PeerRequest::Remedy(message));
     }
 
@@ -300,7 +321,7 @@ impl Replica {
         self.raft.leadership().role == RoleName::Leader
     }
 
-    fn remedies(&mut self) -> &mut Remedies {
+    pub(super) fn remedies(&mut self) -> &mut Remedies {
         &mut self.verifying().remedies
     }
 }

@@ -248,6 +248,8 @@ impl Replica {
         let readiness = match self.restoring.as_ref().and_then(|it| it.trial.as_ref()) {
             Some(own) if own.begin == begin => own.readiness.clone(),
             Some(own) if own.begin > begin => return, // The question is late.
+            // The leader would wait for this member, and may have no snapshot for it before the restore ends.
+            _ if self.is_new() => return,
             _ if self.applied < question.through => Readiness::Staging,
             _ => {
                 self.begin_trial(question);

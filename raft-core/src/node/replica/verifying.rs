@@ -162,6 +162,7 @@ impl Replica {
         let missing = |reason: &str| DigestMessage::Answer(at, Answer::Missing(reason.into()));
         let reply = match self.raft.integrity() {
             Integrity::Missing => missing("its state is being repaired"),
+            Integrity::New => missing("it waits for its first snapshot"),
             Integrity::Outdated => missing("it waits for an upgrade"),
             Integrity::Intact | Integrity::InDoubt => self.verifying().digesting.reply(at, applied),
         };

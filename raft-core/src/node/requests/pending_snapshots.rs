@@ -95,6 +95,11 @@ impl Snapshotting {
         !std::mem::replace(&mut self.in_progress, true)
     }
 
+    /// A whole snapshot begins that nobody has requested. Returns whether none was in progress.
+    pub(crate) fn begin_unasked(&mut self) -> bool {
+        !std::mem::replace(&mut self.in_progress, true)
+    }
+
     /// A caller requests a snapshot that contains everything through `applied`. Returns whether to begin
     /// one.
     ///

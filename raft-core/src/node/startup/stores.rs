@@ -19,7 +19,7 @@
 //! 6. The state machine restores the base, unless its own disk has every command of the base.
 //!
 //! A machine that stands in for a corrupt one (`state_repair`), or has outlived its log (`outlived`), restores nothing. The
-//! node then runs without a state until its leader has sent one.
+//! node then runs without a state until its leader has sent one. So does a user's database that has neither a position nor a base.
 
 use std::sync::Arc;
 
@@ -44,6 +44,7 @@ use crate::node::restore::InitialState;
 use crate::node::workers::applier::{Applier, open};
 use crate::node::workers::jobs::Progress;
 use crate::snapshot::SnapshotMeta;
+use crate::state_machine::ownership::Ownership;
 use crate::state_machine::{CommandVersions, RestoreCheck, StateMachine};
 use crate::store::rng::entropy;
 use crate::store::walk::{LOG, continued};
@@ -160,6 +161,13 @@ pub(crate) fn recover(
     let stable = stores.stable;
     let former = FormerIncarnations::load(stable.as_ref())?;
 
+    let ownership = machine.restore_check();
+    let ownership = ownership.and_then(|check| check.capabilities.ownership);
+    if let Some(ownership) = &ownership {
+        let began_empty = former.as_ref().is_some_and(|it| it.stores_were_empty);
+        ownership.bind(identity, began_empty);
+    }
+
     let mut lacks_state = machine.is_stand_in();
     if let Some(applied) = machine.last_applied()
         && has_outlived_log(applied, identity, list.first(), log.as_ref())?
@@ -203,16 +211,20 @@ pub(crate) fn recover(
     let state = base.as_ref().filter(|_| !lacks_state);
     let spooled = state.map_or(Ok(None), |it| snapshots.spooled(it))?;
     scan.gathering.open = spooled.as_ref().map(|it| it.restore);
-    scan.read_all(reader.as_mut(), &bounds, &log.outline()?)?;
+    let scanned = scan.read_all(reader.as_mut(), &bounds, &log.outline()?);
+    scanned.map_err(|error| name_stranger(error, ownership.as_deref(), identity))?;
     let mut recovery = scan.recovery.of_epoch(identity.epoch);
     if lacks_state {
         recovery.integrity = Integrity::Missing;
+    } else if ownership.is_some() && base.is_none() && kept.or(ahead).is_none() {
+        recovery.integrity = Integrity::New;
     }
 
     let applied = scan.position.last.id.index;
     let begin = (scan.position, scan.gathering);
     let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots) as _, log.reader()?);
     applier.pass_over(ahead);
+    applier.ownership = ownership;
     applier.log_end_at_start = bounds.last.id;
     let base_end = base.as_ref().map(|it| it.id().index);
     applier.spool_into(&snapshots, spooled.zip(base_end));
@@ -252,6 +264,16 @@ pub(crate) fn recover(
         command_versions,
         builds,
     })
+}
+
+/// A machine that does not fit the log may have the database of a different replica. That is the better explanation.
+fn name_stranger(error: StartError, ownership: Option<&Ownership>, own: Identity) -> StartError {
+    match (&error, ownership.and_then(|it| it.stranger(own))) {
+        (StartError::MachineAhead { .. }, Some(stranger)) => {
+            StartError::StateMachine(StopReason::StateMachine(Arc::new(stranger)))
+        }
+        _ => error,
+    }
 }
 
 /// Steps 0 to 2.

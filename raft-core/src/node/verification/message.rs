@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::first_state::{Choice, Offer};
 use crate::entry::Findings;
 use crate::id::{LogId, LogIndex};
 
@@ -17,8 +18,9 @@ pub(crate) enum DigestMessage {
 /// A message between a leader and a member whose state is in doubt. Add variants only at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RemedyMessage {
-    /// A member repeats this in each election timeout, with the index that a snapshot for it must reach.
-    Needs(Need, LogIndex),
+    /// A member repeats this in each election timeout, with the index that a snapshot for it must reach. Only a new replica
+    /// adds an offer, which 0.1.6 ignores.
+    Needs(Need, LogIndex, Option<Offer>),
     /// The leader's state has passed the checks of a snapshot at this index.
     CheckPassed(LogIndex),
     /// A verification has compared the receiver's state.
@@ -27,6 +29,8 @@ pub(crate) enum RemedyMessage {
     Findings(Findings),
     /// The leader cannot send its state at present.
     NoSnapshot,
+    /// No member has a state, and the leader has chosen among their databases.
+    Chosen(Choice),
 }
 
 /// The help that a member needs from its leader. Add variants only at the end.

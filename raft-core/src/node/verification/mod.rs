@@ -13,6 +13,7 @@
 
 mod compare;
 pub(crate) mod digesting;
+pub(crate) mod first_state;
 pub(crate) mod message;
 pub(crate) mod remedies;
 pub(crate) mod report;

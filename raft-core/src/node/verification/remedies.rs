@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::first_state::{FirstState, Offer};
 use super::message::Need;
-use crate::id::{LogIndex, NodeId};
+use crate::id::{LogIndex, NodeId, Term};
 use crate::node::error::SnapshotError;
-use crate::snapshot::SnapshotMeta;
+use crate::snapshot::{ContentDigest, SnapshotMeta};
 use crate::state_machine::StateMachineError;
 use crate::time::Timestamp;
 
@@ -30,11 +31,14 @@ pub(crate) struct Remedies {
     pub(crate) asks_at: Option<Timestamp>,
     /// On a leader: the current request of each member.
     pub(crate) requests: BTreeMap<NodeId, HelpRequest>,
+    pub(crate) first_state: FirstState,
 }
 
 #[derive(Debug)]
 pub(crate) struct HelpRequest {
     pub(crate) need: Need,
+    /// Set if the member is new, and so has no fault.
+    pub(crate) offer: Option<Offer>,
     /// The time at which the request ends, unless the member repeats it.
     pub(crate) expires: Timestamp,
     pub(crate) work: Option<Work>,
@@ -124,6 +128,7 @@ impl Remedies {
             .retain(|id, it| *id != from || it.need == need);
         let request = self.requests.entry(from).or_insert(HelpRequest {
             need,
+            offer: None,
             expires: now,
             work: None,
             retry_at: now,
@@ -132,6 +137,12 @@ impl Remedies {
         });
         request.expires = now + REQUEST_TIMEOUTS * election_timeout;
         request
+    }
+
+    /// The database that a member has offered in this term.
+    pub(crate) fn offer_of(&self, member: NodeId, term: Term) -> Option<ContentDigest> {
+        let offer = self.requests.get(&member)?.offer?;
+        offer.database.filter(|_| offer.term == term)
     }
 
     /// Whether several attempts for this member have ended, and it still needs help.

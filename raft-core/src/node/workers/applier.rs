@@ -22,6 +22,7 @@ use crate::membership::Membership;
 use crate::node::error::{StopReason, panic_message};
 use crate::restoration::{Restoration, Unfinished};
 use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::state_machine::ownership::Ownership;
 use crate::state_machine::{
     CommandVersions, Committed, RestoreCheck, SnapshotView, StateMachine, StateMachineError,
 };
@@ -47,7 +48,11 @@ pub struct Applier {
     /// Whether a requested snapshot has to wait for the end of a restoration.
     pub(crate) is_delayed: bool,
     /// Whether a placeholder is enough for that snapshot.
-    is_for_purge: bool,
+    pub(super) is_for_purge: bool,
+    /// That snapshot also waits until this index is applied.
+    pub(super) first_snapshot: LogIndex,
+    /// Set if the machine's database may be older than the replica.
+    pub(crate) ownership: Option<Arc<Ownership>>,
     /// Whether a later state has replaced a backup in the log. Nothing is applied until that state is
     /// restored.
     pub(crate) is_overtaken: bool,
@@ -137,6 +142,8 @@ impl Applier {
             spooling: None,
             is_delayed: false,
             is_for_purge: false,
+            first_snapshot: LogIndex::ZERO,
+            ownership: None,
             is_overtaken: false,
             batch: Vec::new(),
             kept: None,
@@ -237,6 +244,8 @@ impl Applier {
             Job::LocateState => progress.is_on_disk = Some(self.is_on_disk()?),
             Job::PrepareTrial(request) => self.trial = Some(request),
             Job::FreezeForMember(to) => self.freeze_for_member(*to, progress)?,
+            Job::Measure(founding) => self.measure(founding, progress)?,
+            Job::Adopt => self.adopt()?,
             Job::TakeSnapshot | Job::SnapshotForPurge => {
                 self.is_for_purge = matches!(job, Job::SnapshotForPurge);
                 self.is_delayed = true;
@@ -305,6 +314,7 @@ impl Applier {
     /// The reason to stop: the snapshot or the machine has failed.
     pub fn restore(&mut self, meta: &SnapshotMeta) -> Result<LogId, StopReason> {
         self.must_know(meta.header.command_version, meta.id())?;
+        self.enter_group(&meta.header.membership)?;
         let store = Arc::clone(&self.snapshots);
         let (meta, mut data) = store
             .open(meta.id())
@@ -331,10 +341,19 @@ impl Applier {
         let Some((at, membership)) = self.position.membership.clone() else {
             return Ok(());
         };
+        self.enter_group(&membership)?;
         self.call(|machine| {
             machine.membership_changed(at, &membership);
             Ok(())
         })
+    }
+
+    /// Fails if the machine's database belongs to a different group than this membership.
+    fn enter_group(&self, membership: &Membership) -> Result<(), StopReason> {
+        match &self.ownership {
+            Some(ownership) => ownership.enter(membership.founding()).map_err(failed),
+            None => Ok(()),
+        }
     }
 
     fn take(&mut self, entries: &[Entry], progress: &mut Progress) -> Result<(), StopReason> {
@@ -554,7 +573,10 @@ impl Applier {
 
     /// Takes the requested snapshot, unless it would end within a restoration.
     fn freeze_delayed(&mut self, progress: &mut Progress) -> Result<(), StopReason> {
-        if self.is_delayed && !self.is_overtaken && !self.gathering.is_open() {
+        if self.is_delayed
+            && !self.holds_snapshots_up()
+            && self.position.last.id.index >= self.first_snapshot
+        {
             self.flush(progress)?;
             self.is_delayed = false;
             progress.frozen.push(self.freeze()?);
@@ -662,7 +684,7 @@ fn entry_before(command: &Committed) -> LogId {
     LogId::new(command.id.term, command.id.index.previous())
 }
 
-fn failed(error: StateMachineError) -> StopReason {
+pub(super) fn failed(error: StateMachineError) -> StopReason {
     StopReason::StateMachine(Arc::new(error))
 }
 

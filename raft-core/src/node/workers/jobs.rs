@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use super::trial::{Trial, TrialRequest};
 use crate::entry::{Entries, Entry};
-use crate::id::{LogId, LogIndex, Term};
+use crate::id::{FoundingId, LogId, LogIndex, Term};
 use crate::membership::Peer;
 use crate::node::verification::digesting::AppliedEntries;
 use crate::restoration::{Restoration, Unfinished};
-use crate::snapshot::{SnapshotHeader, SnapshotMeta};
+use crate::snapshot::{ContentDigest, SnapshotHeader, SnapshotMeta};
 use crate::state_machine::SnapshotView;
 use crate::time::ClusterTime;
 
@@ -33,6 +33,10 @@ pub enum Job {
     SnapshotForPurge,
     /// Freeze the state for a member, because the disk has no room for a snapshot.
     FreezeForMember(Box<Delivery>),
+    /// Measure a database that has no state of its group yet. The group has this bootstrap id.
+    Measure(Option<FoundingId>),
+    /// Take that database for the group's first state, and freeze it as soon as the bootstrap is applied.
+    Adopt,
 }
 
 /// The completed work.
@@ -60,6 +64,8 @@ pub struct Progress {
     pub verification: Option<Box<AppliedEntries>>,
     /// The answer to [`Job::LocateState`].
     pub is_on_disk: Option<bool>,
+    /// The answer to [`Job::Measure`], or the reason why there is none.
+    pub measured: Option<Box<Result<ContentDigest, String>>>,
     /// The restore that has begun and not ended.
     pub open_restore: Option<Box<OpenRestore>>,
 }
@@ -92,7 +98,7 @@ impl Job {
 
     /// Whether the job may block, whatever the machine does.
     pub(crate) fn may_block(&self) -> bool {
-        matches!(self, Self::Restore(_) | Self::End(_))
+        matches!(self, Self::Restore(_) | Self::End(_) | Self::Measure(_))
     }
 }
 

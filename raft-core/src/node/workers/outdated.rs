@@ -58,6 +58,8 @@ impl Applier {
             | Job::End(_)
             | Job::Restore(_)
             | Job::LocateState
+            | Job::Measure(_)
+            | Job::Adopt
             | Job::PrepareTrial(_) => {}
         }
     }

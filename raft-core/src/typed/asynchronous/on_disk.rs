@@ -17,7 +17,8 @@ use crate::typed::durable::{Batch, Durable, DurableError, DurableStateMachine};
 use crate::typed::records::Records;
 
 /// A [`DurableStateMachine`] with `async fn`, for a database that has an async client. The contract of that trait holds: **write
-/// the records in the same transaction as the state.** Each replica needs a database of its own. [`Async`] says how the futures run.
+/// the records in the same transaction as the state,** and let a database server make each commit durable. Each replica needs a
+/// database of its own, which [may have data already](DurableStateMachine#an-existing-database). [`Async`] says how the futures run.
 ///
 /// A service takes it in `Group::on_disk_async`, and a node from [`Durable::open_async`].
 ///

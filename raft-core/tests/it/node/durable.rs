@@ -15,19 +15,19 @@ use raft_test_support::{
     Cluster, cluster_test, event, found_if_new, in_memory, known_leader, soon,
 };
 
-#[derive(Clone, Debug, Default)]
-struct Disk {
-    total: u64,
-    records: BTreeMap<u64, Vec<u8>>,
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Disk {
+    pub(super) total: u64,
+    pub(super) records: BTreeMap<u64, Vec<u8>>,
     /// The number of records that the last transaction has changed.
     changed: usize,
-    restores: u32,
-    is_busy: bool,
+    pub(super) restores: u32,
+    pub(super) is_busy: bool,
 }
 
 /// Sums up its commands. Clones share the disk.
 #[derive(Clone, Default)]
-struct Till(Arc<Mutex<Disk>>);
+pub(super) struct Till(Arc<Mutex<Disk>>);
 
 /// The disk fails at this command.
 const FAILS: u64 = 13;
@@ -35,7 +35,7 @@ const FAILS: u64 = 13;
 const IS_SWALLOWED: u64 = 14;
 
 impl Till {
-    fn disk(&self) -> MutexGuard<'_, Disk> {
+    pub(super) fn disk(&self) -> MutexGuard<'_, Disk> {
         self.0.lock().unwrap()
     }
 

@@ -66,7 +66,8 @@ async fn the_log_is_purged_and_the_node_restarts_without_a_snapshot() {
         assert_eq!(add(&node, 1).await, 1);
         soon(node.shutdown()).await.unwrap();
     }
-    assert_eq!(shelf.snapshots_and_restores(), (0, 0));
+    // The only one is the group's first state.
+    assert_eq!(shelf.snapshots_and_restores(), (1, 0));
     let stored = cluster.disks[&1].open_replica().snapshots.list().unwrap();
     assert!(stored.iter().all(|meta| meta.size < 999), "{stored:?}");
 }
@@ -156,6 +157,7 @@ async fn a_new_member_gets_a_snapshot_that_is_taken_for_it() {
         for name in 1..=3 {
             add(&leader, name).await;
         }
+        let (before, _) = shelf.snapshots_and_restores();
         shelf.calls.declines.store(true, Relaxed);
         cluster.disks.insert(2, Disk::default());
         let copy = Shelf::new(receiver_knows);
@@ -169,7 +171,7 @@ async fn a_new_member_gets_a_snapshot_that_is_taken_for_it() {
         let read = ReadMode::AtLeast(last);
         soon(async { while member.read_barrier(read).await.is_err() {} }).await;
         assert_eq!((copy.count(), copy.snapshots_and_restores()), (3, (0, 1)));
-        assert_eq!(shelf.snapshots_and_restores(), (1, 0));
+        assert_eq!(shelf.snapshots_and_restores(), (before + 1, 0));
         soon(member.shutdown()).await.unwrap();
         let member = cluster.builder_that_joins(2, copy.machine());
         member.start().await.unwrap();
@@ -204,11 +206,7 @@ async fn a_database_that_has_outlived_its_log_becomes_the_state_of_a_new_cluster
     add(&node, 1).await;
     add(&node, 2).await;
     soon(node.shutdown()).await.unwrap();
-    let cluster = place();
-    let started = cluster.builder(1, survivor.machine()).start().await;
-    let Err(StartError::MachineAhead { machine, .. }) = started else {
-        panic!("{started:?}");
-    };
+    let machine = survivor.machine().last_applied().unwrap();
     let mut file = Vec::new();
     survivor.snapshot().unwrap().write(&mut file).unwrap();
     let description = BackupDescription::of_raw(file.as_slice(), machine.index).unwrap();

@@ -12,6 +12,7 @@ mod damage;
 mod described_backups;
 mod durable;
 mod events;
+mod existing_database;
 mod failed_start;
 mod failures;
 mod forwarding;

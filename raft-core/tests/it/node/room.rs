@@ -164,11 +164,14 @@ async fn with_purged_log(free: u64) -> (Cluster, Node) {
     cluster.config.snapshots_retained = 1;
 
     let node = start(&cluster, Durable::open(Database(state())).unwrap()).await;
-    until(
-        async || node.status().await.unwrap().raft.purged,
-        |it| it.get() > 0,
-    )
-    .await;
+    // The snapshot at the bootstrap is a whole one, if it fits. A later entry replaces it by a placeholder.
+    let purged = async || {
+        for change in [add_learner(9), raft_test_support::remove(9)] {
+            soon(node.change_membership(change)).await.unwrap();
+        }
+        node.status().await.unwrap().raft.purged
+    };
+    until(purged, |it| it.get() > 2).await;
     (cluster, node)
 }
 

@@ -209,7 +209,8 @@ async fn the_log_is_purged_during_the_restore_and_a_member_restarts_within_it() 
         group.has_backup(rank, restored).await;
     }
     let shelf = &group.shelves[group.place(0)];
-    assert_eq!(shelf.snapshots_and_restores(), (0, 1));
+    // The members have measured their databases, and have stored the group's first state.
+    assert_eq!(shelf.snapshots_and_restores(), (2, 1));
 }
 
 #[cluster_test(start_paused = true)]

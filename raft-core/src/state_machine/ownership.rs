@@ -1,0 +1,180 @@
+//! The replica to which a user's database belongs (rule 408).
+//!
+//! Such a database may be older than its replica, and may outlast it. The machine stores the owner in its records, and the node
+//! decides by it whether the database may be continued or replaced. They share it through the
+//! [`Capabilities`](super::Capabilities).
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+
+use crate::hard_state::Identity;
+use crate::id::{ClusterId, FoundingId, GroupId, Incarnation, LogId, NodeId};
+use crate::machine_error::StateMachineError;
+
+/// The default is that of a machine which stores no owner.
+#[derive(Debug, Default)]
+pub struct Ownership(Mutex<Facts>);
+
+/// A part of the stored records: see `typed/records.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub(crate) cluster: ClusterId,
+    pub(crate) group: GroupId,
+    pub(crate) node: NodeId,
+    pub(crate) incarnation: Incarnation,
+    /// Tells two clusters of one name apart. `None` until the replica has applied the group's bootstrap.
+    pub(crate) founding: Option<FoundingId>,
+}
+
+#[derive(Debug, Default)]
+struct Facts {
+    /// Whether the records name their owner. Those that an earlier release began do not, so that it can still read them.
+    is_stored: bool,
+    /// The owner that the records named when they were read.
+    found: Option<Owner>,
+    /// Their position then.
+    found_at: LogId,
+    /// The owner for the next transaction.
+    current: Option<Owner>,
+    /// Whether the database is that of an earlier replica, and so counts as having no state.
+    is_left_over: bool,
+    /// The file for a copy of a database that a smaller state replaces.
+    copy: Option<PathBuf>,
+}
+
+/// The remedy for a database that the node neither uses nor replaces.
+const NEW_DATABASE: &str = "Nothing in it has changed. Give this replica an empty database. To bootstrap a new group with this data \
+                            instead, delete the library's records from it";
+
+impl Ownership {
+    /// For a database whose records name this owner and position, or for one without records.
+    pub(crate) fn stored(found: Option<Owner>, found_at: LogId) -> Self {
+        Self(Mutex::new(Facts {
+            is_stored: true,
+            found,
+            found_at,
+            current: found,
+            ..Facts::default()
+        }))
+    }
+
+    /// Makes this replica the owner from the next transaction on. `began_empty` is whether its stores did.
+    pub(crate) fn bind(&self, replica: Identity, began_empty: bool) {
+        let mut facts = self.facts();
+        if !facts.is_stored {
+            return;
+        }
+
+        facts.is_left_over = began_empty
+            && facts.found.is_some_and(|found| {
+                found.has_place_of(replica) && found.incarnation != replica.incarnation
+            });
+        facts.current = Some(Owner {
+            cluster: replica.cluster,
+            group: replica.group,
+            node: replica.node,
+            incarnation: replica.incarnation,
+            founding: facts.found.and_then(|found| found.founding),
+        });
+    }
+
+    /// The owner to store.
+    pub(crate) fn current(&self) -> Option<Owner> {
+        self.facts().current
+    }
+
+    /// Whether the database is that of an earlier replica of this node and group. Its position then means nothing.
+    pub(crate) fn is_left_over(&self) -> bool {
+        self.facts().is_left_over
+    }
+
+    /// The error for a database of a different cluster, group or node, if it is one.
+    pub(crate) fn stranger(&self, replica: Identity) -> Option<StateMachineError> {
+        let found = self.facts().found.filter(|it| !it.has_place_of(replica))?;
+        Some(StateMachineError::new(format!(
+            "its database belongs to {found}, and this is node {} in group {} of cluster {}. Each replica needs a database of its \
+             own. {NEW_DATABASE}",
+            replica.node, replica.group, replica.cluster
+        )))
+    }
+
+    /// Fails unless the database may have a state of the group that was bootstrapped as `founding`. That is `None` for a state from
+    /// before the group's first election, which is not enough to replace a database that is left over.
+    pub(crate) fn check(&self, founding: Option<FoundingId>) -> Result<(), StateMachineError> {
+        let facts = self.facts();
+        let Some(found) = facts.found else {
+            return Ok(());
+        };
+
+        let is_foreign = match (found.founding, founding) {
+            (Some(own), Some(founding)) => own != founding,
+            (None, _) | (_, None) => facts.is_left_over,
+        };
+        if is_foreign {
+            return Err(StateMachineError::new(format!(
+                "its database belongs to {found}, which was bootstrapped separately from this replica's group. {NEW_DATABASE}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// As [`Self::check`], and stores `founding` from the next transaction on.
+    pub(crate) fn enter(&self, founding: Option<FoundingId>) -> Result<(), StateMachineError> {
+        self.check(founding)?;
+        if let Some(current) = &mut self.facts().current {
+            current.founding = founding.or(current.founding);
+        }
+        Ok(())
+    }
+
+    /// Fails if the database may not become the first state of its group.
+    pub(crate) fn check_adoption(&self) -> Result<(), StateMachineError> {
+        let facts = self.facts();
+        match facts.found.filter(|_| facts.is_left_over) {
+            Some(found) => Err(StateMachineError::new(format!(
+                "its database has the records of an earlier replica of {found}, through entry {}, and no member has the state of \
+                 the current group. {NEW_DATABASE}",
+                facts.found_at
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// A snapshot has replaced the state and the records.
+    pub(crate) fn note_replaced(&self) {
+        let mut facts = self.facts();
+        facts.found = None;
+        facts.is_left_over = false;
+    }
+
+    pub(crate) fn keep_copy_in(&self, file: PathBuf) {
+        self.facts().copy = Some(file);
+    }
+
+    pub(crate) fn file_for_copy(&self) -> Option<PathBuf> {
+        self.facts().copy.clone()
+    }
+
+    fn facts(&self) -> MutexGuard<'_, Facts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Owner {
+    fn has_place_of(self, replica: Identity) -> bool {
+        (self.cluster, self.group, self.node) == (replica.cluster, replica.group, replica.node)
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "node {} in group {} of cluster {}",
+            self.node, self.group, self.cluster
+        )
+    }
+}
