@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 . scripts/lib.sh
 
-steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits years rolling cluster s3 grpcio complete loom seeds mutations mutants coverage simulation directory fuzz)
+steps=(advisories peers features api plain packages image diagnostics platforms rocksdb versions edits years rolling cluster s3 postgres grpcio complete loom seeds mutations mutants coverage simulation directory fuzz)
 
 usage() {
   cat <<'END'
@@ -27,6 +27,7 @@ usage: scripts/long.sh [STEP...]     without a step, all of them; that takes hou
   rolling      every disk is replaced in turn under load, of lone nodes and of hosts with 500 groups
   cluster      300 tenants under load: 3, 9 and 6 hosts; a zone, the directory and all machines are lost
   s3           scheduled backups to a real S3 server (SeaweedFS) on loopback
+  postgres     state machines on PostgreSQL, on loopback: existing rows, a new disk, a server that crashes alone
   grpcio       Python's gRPC client calls a tonic service on the only port of a node
   complete     every test with all features and without sampling: every disk fault, every flipped byte
   loom         the interleavings of the sequence lock behind published reads
@@ -131,6 +132,17 @@ step_s3() {
   need_nextest
   scripts/with-s3.sh cargo nextest run --profile long "${everything[@]}" --run-ignored all \
     -E 'test(/^scheduled_backups::s3_server::/)'
+}
+
+step_postgres() {
+  local installed='/usr/lib/postgresql/*/bin/initdb'
+  if [ -z "${POSTGRES_BIN:-}" ]; then
+    compgen -G "$installed" >/dev/null || apt_install postgresql ||
+      fail "PostgreSQL is missing: set POSTGRES_BIN to the folder of initdb (Debian: apt-get install postgresql)"
+    POSTGRES_BIN="$(dirname "$(compgen -G "$installed" | sort -V | tail -n 1)")"
+  fi
+  export POSTGRES_BIN
+  run_tests --run-ignored all -E 'test(/^outside_database::postgres::/)'
 }
 
 step_grpcio() {

@@ -10,6 +10,7 @@ mod async_machines;
 mod dev;
 mod edits;
 mod held_back;
+mod outside_database;
 mod overload;
 mod state_codec;
 mod suites;
