@@ -25,7 +25,7 @@ use crate::operator::disaster::lose_quorum;
 use crate::operator::groups::create;
 use crate::plan::Plan;
 use crate::plan::hosting::{Hosting, Layout};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::workload::Write;
 use crate::world::{Cluster, Fault, Happening, MachinePace, Occasion, Work};
 
@@ -64,7 +64,7 @@ impl Driven {
 
     fn with_layout(plan: Plan, layout: Layout) -> Self {
         let disks = Rc::new(Disks::default());
-        let chance = Chance::new(plan.seed, 100);
+        let chance = Chance::new(plan.seed, Stream::Driver);
         let cluster = Cluster::new(
             Plan { spares: 0, ..plan },
             Hosting::plain(layout),
@@ -246,7 +246,7 @@ impl Driven {
 
     /// Kills all nodes, recovers the group from a random minority if that has data, and starts all nodes.
     pub fn recover(&mut self) {
-        let mut chance = Chance::new(self.chance.number(), 100);
+        let mut chance = self.chance.split();
         self.act(|cluster| lose_quorum(cluster, &mut chance).map(drop));
     }
 

@@ -12,13 +12,103 @@ use rand_pcg::Pcg64Mcg;
 const TICK_MILLIS: u64 = 10;
 pub(crate) const TICK: Duration = Duration::from_millis(TICK_MILLIS);
 
+/// The part of the simulator that draws from a stream. Two parts with one stream would make the same choices, so that some
+/// combinations of faults never occur. The numbers determine the runs of all seeds, so they stay as they are.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stream {
+    Plan = 0,
+    Network = 1,
+    Workload = 2,
+    World = 3,
+    TargetedFaults = 6,
+    Adversary = 7,
+    Priorities = 8,
+    Sharpening = 9,
+    Mishaps = 10,
+    Operator = 11,
+    WorkloadModes = 12,
+    SnapshotRequestRate = 13,
+    SnapshotRequests = 14,
+    Connections = 15,
+    TamperingRate = 16,
+    WorkloadWishes = 17,
+    Restores = 18,
+    Repairs = 20,
+    Wipes = 22,
+    Overtaking = 31,
+    SnapshotInterval = 34,
+    Trial = 40,
+    DeposedLeaders = 41,
+    MachineDirectories = 42,
+    DirectoryFaults = 43,
+    ReferenceMachine = 44,
+    Idle = 51,
+    MixedConfigs = 52,
+    Moments = 53,
+    RollingOrder = 54,
+    Bandwidth = 60,
+    BandwidthSettings = 61,
+    OldCopies = 62,
+    Addresses = 63,
+    LastingFault = 64,
+    Settings = 65,
+    LastPhase = 70,
+    LateMessages = 71,
+    CorruptMessages = 72,
+    SlowQuorum = 73,
+    OddSettings = 74,
+    Tampering = 75,
+    Slowdown = 76,
+    Hosting = 80,
+    HostingOfHosts = 81,
+    ServerFaults = 82,
+    Corruption = 83,
+    Groups = 84,
+    Healing = 85,
+    Upgrades = 91,
+    UpgradeWaits = 92,
+    Driver = 100,
+    MistakesPlan = 110,
+    Blunders = 111,
+    OverloadPlan = 112,
+    Overload = 113,
+    Programs = 120,
+    ProgramPhases = 121,
+    Recovery = 147,
+    Bursts = 148,
+    RestoreDistances = 450,
+    // Each of these is the first of a range: see `Chance::numbered`.
+    Server = 1_000,
+    Wal = 2_000,
+    Config = 3_000,
+}
+
 /// A stream of random choices. The same seed always gives the same stream.
 #[derive(Clone, Debug)]
 #[doc(alias = "Rng")]
 pub struct Chance(Pcg64Mcg);
 
 impl Chance {
-    pub(crate) fn new(seed: u64, concern: u64) -> Self {
+    pub(crate) fn new(seed: u64, stream: Stream) -> Self {
+        Self::numbered(seed, stream, 0)
+    }
+
+    /// One of a range of streams, such as that of one server.
+    pub(crate) fn numbered(seed: u64, first: Stream, number: u64) -> Self {
+        Self::mixed(seed, first as u64 + number)
+    }
+
+    /// A further stream, whose seed is drawn from this one.
+    pub(crate) fn split(&mut self) -> Self {
+        Self::mixed(self.number(), 0)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of_test(seed: u64) -> Self {
+        Self::mixed(seed, 0)
+    }
+
+    fn mixed(seed: u64, concern: u64) -> Self {
         // Neighbouring seeds must not give similar streams.
         let mixed = (seed ^ concern.rotate_left(32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self(Pcg64Mcg::seed_from_u64(
@@ -83,8 +173,8 @@ impl Chance {
 pub(crate) struct SharedChance(Rc<RefCell<Chance>>);
 
 impl SharedChance {
-    pub(crate) fn new(seed: u64, concern: u64) -> Self {
-        Self(Rc::new(RefCell::new(Chance::new(seed, concern))))
+    pub(crate) fn new(seed: u64, stream: Stream) -> Self {
+        Self(Rc::new(RefCell::new(Chance::new(seed, stream))))
     }
 
     pub(crate) fn with<T>(&self, draw: impl FnOnce(&mut Chance) -> T) -> T {
@@ -121,5 +211,41 @@ impl SharedChance {
 
     pub(crate) fn pick<'a, T>(&self, from: &'a [T]) -> Option<&'a T> {
         self.with(|chance| chance.pick(from))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::fs;
+    use std::path::PathBuf;
+
+    #[test]
+    fn no_two_places_draw_from_the_same_stream() {
+        let mut paths = vec![PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src")];
+        let mut used = BTreeSet::new();
+
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                paths.extend(fs::read_dir(path).unwrap().map(|it| it.unwrap().path()));
+                continue;
+            }
+            if path.ends_with("rng.rs") {
+                continue;
+            }
+
+            let source = fs::read_to_string(&path).unwrap();
+            for rest in source.split("Stream::").skip(1) {
+                let name = String::from_iter(rest.chars().take_while(|it| it.is_alphanumeric()));
+                let is_variant = name.starts_with(char::is_uppercase);
+                assert!(
+                    !is_variant || used.insert(name.clone()),
+                    "{} reuses the stream {name}: add a variant",
+                    path.display()
+                );
+            }
+        }
+
+        assert!(used.contains("Network"), "{used:?}");
     }
 }

@@ -7,7 +7,7 @@ use raft_core::message::Message;
 use raft_core::wire::{Frame, FrameLimits, OutBuffer};
 
 use crate::check::{Broken, CheckResult, broken};
-use crate::rng::{Chance, SharedChance};
+use crate::rng::{Chance, SharedChance, Stream};
 use crate::world::{Cluster, Fault, OfServer, Work};
 
 /// Corrupts frames, with random numbers of its own.
@@ -21,7 +21,7 @@ const LIMITS: FrameLimits = FrameLimits::of_tail(16 << 20);
 
 impl CorruptMessages {
     pub(crate) fn new(seed: u64) -> Self {
-        let chance = SharedChance::new(seed, 72);
+        let chance = SharedChance::new(seed, Stream::CorruptMessages);
         Self {
             rate: 50_000 >> chance.below(5),
             chance,

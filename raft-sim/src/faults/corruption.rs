@@ -11,7 +11,7 @@ use raft_core::node::StopReason;
 use crate::check::CheckResult;
 use crate::node::stores::corruption;
 use crate::operator::Operator;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault};
 
 /// Active at the rates of the run's [`Hosting`](crate::Hosting), with random numbers of its own.
@@ -23,7 +23,7 @@ pub(super) struct Corruption {
 impl Corruption {
     pub(super) fn new(seed: u64, operator: Rc<Operator>) -> Self {
         Self {
-            chance: SharedChance::new(seed, 83),
+            chance: SharedChance::new(seed, Stream::Corruption),
             operator,
         }
     }

@@ -20,7 +20,7 @@ use super::healing::Healing;
 use crate::check::CheckResult;
 use crate::operator::Operator;
 use crate::report::coverage::Situation;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Happening};
 
 /// Active in one run in three in which disks are lost or damaged. It has random numbers of its own.
@@ -38,7 +38,7 @@ const RATE: u64 = 1_000;
 
 impl DeposedLeaders {
     pub(super) fn new(seed: u64, healing: Rc<Healing>, operator: Rc<Operator>) -> Self {
-        let chance = SharedChance::new(seed, 41);
+        let chance = SharedChance::new(seed, Stream::DeposedLeaders);
         Self {
             happens: chance.below(3) == 0,
             chance,

@@ -4,7 +4,7 @@ use raft_core::id::NodeId;
 
 use super::actions::crash_and_restart;
 use crate::check::{Broken, CheckResult};
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Failure, Fault, Occasion};
 
 /// Active in the runs of [`run_durable`](crate::run_durable). It crashes nodes only if the plan has crashes.
@@ -18,7 +18,7 @@ const BACKUPS: u64 = 4_000;
 impl DirectoryFaults {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            chance: SharedChance::new(seed, 43),
+            chance: SharedChance::new(seed, Stream::DirectoryFaults),
         }
     }
 

@@ -9,7 +9,7 @@ use raft_core::id::NodeId;
 use raft_core::message::Message;
 
 use crate::check::{Broken, CheckResult};
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Occasion, Work};
 
 /// Holds back messages, or copies of them, until what they wait for has happened.
@@ -39,7 +39,7 @@ const HELD_MAX: u64 = 200;
 
 impl LateMessages {
     pub(crate) fn new(seed: u64) -> Self {
-        let chance = SharedChance::new(seed, 71);
+        let chance = SharedChance::new(seed, Stream::LateMessages);
         Self {
             rate: 100_000 >> chance.below(5),
             chance,

@@ -9,7 +9,7 @@ use raft_core::message::Body;
 
 use super::actions::{crash_and_restart, hurry_succession};
 use crate::check::CheckResult;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Happening, Occasion, Work};
 
 /// Active in one run in three, with random numbers of its own.
@@ -21,7 +21,7 @@ pub(super) struct Moments {
 
 impl Moments {
     pub(super) fn new(seed: u64) -> Self {
-        let chance = SharedChance::new(seed, 53);
+        let chance = SharedChance::new(seed, Stream::Moments);
         Self {
             happens: seed % 10 != 9 && chance.below(3) == 0,
             chance,

@@ -12,7 +12,7 @@ use super::actions::{burst_at, on_hardware, reach_only};
 use super::healing::Healing;
 use super::stalled_sync::StalledSync;
 use crate::check::{Broken, CheckResult};
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Occasion};
 
 /// Active in one run in three, with random numbers of its own.
@@ -25,7 +25,7 @@ pub(super) struct Overtaking {
 
 impl Overtaking {
     pub(super) fn new(seed: u64, healing: Rc<Healing>, stalled_sync: Rc<StalledSync>) -> Self {
-        let chance = SharedChance::new(seed, 31);
+        let chance = SharedChance::new(seed, Stream::Overtaking);
         Self {
             happens: chance.below(3) == 0,
             chance,

@@ -5,7 +5,7 @@ use raft_core::transport::Inbound;
 
 use crate::check::CheckResult;
 use crate::operator::tidying::upgrade;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Input};
 
 /// Active at the rates of the run's [`Hosting`](crate::Hosting), with random numbers of its own.
@@ -16,7 +16,7 @@ pub(super) struct ServerFaults {
 impl ServerFaults {
     pub(super) fn new(seed: u64) -> Self {
         Self {
-            chance: SharedChance::new(seed, 82),
+            chance: SharedChance::new(seed, Stream::ServerFaults),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::node::damage::Damaged;
 use crate::operator::{Operator, lose};
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Failure, Fault, Group, Happening};
 
 /// Active at the plan's rate of [tampering](crate::Plan::tampering).
@@ -165,7 +165,7 @@ const REVERTS: u64 = 20_000;
 impl Reverts {
     pub(crate) fn new(plan: &Plan) -> Self {
         Self {
-            chance: SharedChance::new(plan.seed, 75),
+            chance: SharedChance::new(plan.seed, Stream::Tampering),
             operator: Operator::new(plan, false),
             copied: Cell::new(None),
         }

@@ -13,7 +13,7 @@ use super::overtaking::Overtaking;
 use crate::check::{Broken, CheckResult};
 use crate::plan::adversary::Adversary;
 use crate::report::coverage::Situation;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Failure, Fault, Happening, Occasion, Way, Work};
 
 /// Active at the rates of the plan's [`Adversary`], with random numbers of its own.
@@ -26,7 +26,7 @@ pub(super) struct TargetedFaults {
 impl TargetedFaults {
     pub(super) fn new(seed: u64, healing: Rc<Healing>, overtaking: Rc<Overtaking>) -> Self {
         Self {
-            chance: SharedChance::new(seed, 6),
+            chance: SharedChance::new(seed, Stream::TargetedFaults),
             healing,
             overtaking,
         }

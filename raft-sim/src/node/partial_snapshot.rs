@@ -312,7 +312,7 @@ mod tests {
     fn what_a_crash_has_torn_is_gone_on_with_where_it_agrees_with_its_marks() {
         let mut resumed = 0;
         for seed in 0..300 {
-            let (parts, mut chance) = (Parts::default(), Chance::new(seed, 0));
+            let (parts, mut chance) = (Parts::default(), Chance::of_test(seed));
             let mut first = incoming(&parts);
             let arrived = usize::try_from(chance.between(1, DATA.len() as u64 - 1)).unwrap();
             for (at, byte) in DATA.iter().enumerate().take(arrived) {

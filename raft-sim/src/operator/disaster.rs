@@ -13,7 +13,7 @@ use raft_core::store::Stores;
 
 use crate::check::{Broken, CheckResult, compare_logs};
 use crate::node::Condition;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::world::{Cluster, FIRST_GROUP, Happening};
 
 /// The operator tries to add a host this often, at this interval. Both together end before the cluster must be calm.
@@ -110,7 +110,7 @@ fn carry_out(cluster: &mut Cluster, plan: &RecoveryPlan) -> Result<ChainLink, Br
         ),
     );
 
-    let mut chance = Chance::new(cluster.plan.seed, 147);
+    let mut chance = Chance::new(cluster.plan.seed, Stream::Recovery);
     let mut emptied = Vec::new();
     for id in cluster.ids() {
         if id == best {

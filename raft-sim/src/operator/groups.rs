@@ -14,7 +14,7 @@ use raft_core::node::StopReason;
 use super::Operator;
 use super::tidying::{destroy, discard, give_up};
 use crate::check::CheckResult;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, DestroyState, Fault, Occasion};
 
 /// Active in the runs with hosts, with random numbers of its own.
@@ -35,7 +35,7 @@ const CREATION_ROUNDS: u64 = 8;
 impl GroupOperator {
     pub(crate) fn new(seed: u64, operator: Rc<Operator>) -> Self {
         Self {
-            chance: SharedChance::new(seed, 84),
+            chance: SharedChance::new(seed, Stream::Groups),
             operator,
             stale_destructions: RefCell::default(),
         }

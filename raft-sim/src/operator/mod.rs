@@ -27,7 +27,7 @@ use crate::node::Condition;
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
 use crate::report::trace::Mark;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Failure, Fault, Happening};
 
 /// The operator's handling of lost and corrupt disks.
@@ -72,11 +72,11 @@ impl Operator {
     /// If `nodes_move`, the operator also helps members that have moved and that no node can find.
     pub(crate) fn new(plan: &Plan, nodes_move: bool) -> Self {
         let (repairs, wipes) = (
-            SharedChance::new(plan.seed, 20),
-            SharedChance::new(plan.seed, 22),
+            SharedChance::new(plan.seed, Stream::Repairs),
+            SharedChance::new(plan.seed, Stream::Wipes),
         );
         Self {
-            chance: SharedChance::new(plan.seed, 11),
+            chance: SharedChance::new(plan.seed, Stream::Operator),
             is_on_duty: plan.mishaps.do_harm() || nodes_move,
             successors: RefCell::default(),
             reserve: RefCell::new(Self::reserved_ids(plan).rev().collect()),

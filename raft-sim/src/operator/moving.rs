@@ -8,7 +8,7 @@ use raft_core::transport::Inbound;
 
 use crate::check::CheckResult;
 use crate::report::coverage::Situation;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Occasion};
 
 /// Active in one run in four, with random numbers of its own.
@@ -21,7 +21,7 @@ const MOVES: u64 = 400_000;
 
 impl Moves {
     pub(crate) fn new(seed: u64) -> Option<Self> {
-        let chance = SharedChance::new(seed, 60);
+        let chance = SharedChance::new(seed, Stream::Addresses);
         (chance.below(4) == 0).then_some(Self { chance })
     }
 }

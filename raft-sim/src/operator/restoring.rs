@@ -18,7 +18,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::check::{CheckResult, broken};
 use crate::report::coverage::Situation;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Occasion};
 
 /// The caller that restores backups.
@@ -60,8 +60,8 @@ const PROPERTY: &str = "a restore is complete, and ends as its caller was told";
 impl Restorer {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            chance: SharedChance::new(seed, 14),
-            distances: SharedChance::new(seed, 450),
+            chance: SharedChance::new(seed, Stream::Restores),
+            distances: SharedChance::new(seed, Stream::RestoreDistances),
             call: Cell::new(None),
             allowed: RefCell::default(),
             completed: RefCell::default(),

@@ -8,7 +8,7 @@ use raft_core::id::NodeId;
 use crate::check::CheckResult;
 use crate::plan::Plan;
 use crate::report::trace::Mark;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault};
 
 /// Active in half of the runs in which the nodes may have different settings, with random numbers of its own.
@@ -24,7 +24,7 @@ const VARIANTS: u64 = 20;
 
 impl Settings {
     pub(crate) fn new(plan: &Plan) -> Option<Self> {
-        let chance = SharedChance::new(plan.seed, 62);
+        let chance = SharedChance::new(plan.seed, Stream::Settings);
         (plan.mixes_configs && chance.coin()).then_some(Self { chance })
     }
 }
@@ -55,7 +55,7 @@ pub(crate) struct OddSettings {
 impl OddSettings {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            chance: SharedChance::new(seed, 74),
+            chance: SharedChance::new(seed, Stream::OddSettings),
         }
     }
 }

@@ -22,7 +22,7 @@ use raft_core::node::StopReason;
 use crate::check::{Broken, CheckResult};
 use crate::node::SimNode;
 use crate::report::coverage::Situation;
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::workload::Write;
 use crate::world::{Cluster, Failure, Fault, Happening, Occasion};
 
@@ -46,11 +46,11 @@ const LOOKS_PER_UPGRADE: u64 = 30;
 
 impl Upgrades {
     pub(crate) fn new(seed: u64) -> Option<Self> {
-        let chance = SharedChance::new(seed, 91);
+        let chance = SharedChance::new(seed, Stream::Upgrades);
         (chance.below(3) == 0).then(|| Self {
             chance,
             members: RefCell::default(),
-            waits: SharedChance::new(seed, 92).coin(),
+            waits: SharedChance::new(seed, Stream::UpgradeWaits).coin(),
             is_complete: Cell::new(false),
         })
     }

@@ -17,7 +17,7 @@ use crate::check::Broken;
 use crate::node::Condition;
 use crate::plan::Plan;
 use crate::report::coverage::Situation;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::world::{Cluster, FIRST_GROUP, Happening};
 
 impl Operator {
@@ -89,7 +89,7 @@ impl Operator {
     /// The order in which the machines are replaced by empty ones, until no disk remains with which the group
     /// began. That happens in one run in three in which disks are lost, and in each run beyond the contract.
     pub(super) fn rolling_order(plan: &Plan) -> VecDeque<NodeId> {
-        let (mut chance, founders) = (Chance::new(plan.seed, 54), plan.nodes);
+        let (mut chance, founders) = (Chance::new(plan.seed, Stream::RollingOrder), plan.nodes);
         let is_hasty = plan.mishaps.is_beyond_contract;
         let happens = (chance.below(3) == 0 || is_hasty) && founders > 1;
         let first = chance.below(founders);

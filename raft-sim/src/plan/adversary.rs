@@ -1,7 +1,7 @@
 //! The rates of targeted faults. They are drawn from random numbers of their own, so a seed without them always
 //! gives the same run.
 
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// The targeted faults of one run. Rates are per million. All of them are zero in every second run.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ pub struct Adversary {
 impl Adversary {
     /// The targeted faults of a seed.
     pub(crate) fn from_seed(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, 7);
+        let mut chance = Chance::new(seed, Stream::Adversary);
         if seed % 10 == 9 {
             // A quiet seed. The next random number is also used by the nodes.
             return Self {

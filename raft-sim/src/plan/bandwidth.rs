@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// The speed of the links in one run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,7 +18,7 @@ pub struct Bandwidth {
 impl Bandwidth {
     /// One run in three has links with a bandwidth. In half of these a snapshot takes up to a minute.
     pub(crate) fn from_seed(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, 60);
+        let mut chance = Chance::new(seed, Stream::Bandwidth);
         if chance.below(3) > 0 {
             return Self::default();
         }

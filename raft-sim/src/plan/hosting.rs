@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::host::HostLimits;
 
 use super::Plan;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// The hosts and groups of a run. It complements a [`Plan`], whose `nodes` and `spares` together are the number of
 /// servers. The seed also determines how often an operator creates, restarts, discards and destroys replicas.
@@ -73,7 +73,7 @@ pub(crate) struct Rates {
 impl Hosting {
     /// Hosts with up to eight groups. For one seed in four, some of the servers begin as lone nodes.
     pub fn from_seed(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, 80);
+        let mut chance = Chance::new(seed, Stream::Hosting);
         Self {
             layout: match chance.below(4) {
                 0 => Layout::Mixed,
@@ -145,7 +145,7 @@ impl Plan {
     /// The plan of a seed for three to five hosts. Its clients are slower than those of [`Plan::from_seed`], so that groups
     /// are often idle when a fault comes.
     pub fn for_hosts(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, 81);
+        let mut chance = Chance::new(seed, Stream::HostingOfHosts);
         let mut plan = Self::from_seed(seed);
         let servers = chance.between(3, 5);
         plan.nodes = plan.nodes.min(servers);

@@ -1,7 +1,7 @@
 //! The rates of faults of disks, clocks and links. They have random numbers of their own, so adding a fault
 //! does not change the runs of old seeds.
 
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// The rate of each of these faults in one run, in a million. All are zero in half of the runs.
 #[derive(Clone, Debug, Default)]
@@ -29,7 +29,7 @@ pub struct Mishaps {
 
 impl Mishaps {
     pub(crate) fn from_seed(seed: u64, lease_reads: bool) -> Self {
-        let mut chance = Chance::new(seed, 10);
+        let mut chance = Chance::new(seed, Stream::Mishaps);
         // One seed in ten is quiet, and half of the others have none of these faults.
         if seed % 10 == 9 || chance.coin() {
             return Self::default();

@@ -14,7 +14,7 @@ use raft_core::id::NodeId;
 use self::adversary::Adversary;
 use self::bandwidth::Bandwidth;
 use self::mishaps::Mishaps;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// The plan of one simulated run. Rates are per million. Many are zero for many seeds, so that each fault
 /// also occurs without the others (swarm testing).
@@ -89,7 +89,7 @@ pub struct Plan {
 impl Plan {
     /// The plan of a seed.
     pub fn from_seed(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, 0);
+        let mut chance = Chance::new(seed, Stream::Plan);
         let millis = Duration::from_millis;
 
         // One seed in ten has no faults, so that any trouble there is a violation.
@@ -117,7 +117,7 @@ impl Plan {
             transfer,
             length: Duration::from_secs(chance.between(5, 40)),
             config: config(&mut chance),
-            mixes_configs: !adversary.lockstep && Chance::new(seed, 52).coin(),
+            mixes_configs: !adversary.lockstep && Chance::new(seed, Stream::MixedConfigs).coin(),
             loss,
             duplication,
             long_delay,
@@ -133,7 +133,7 @@ impl Plan {
             snapshot_requests: if is_quiet {
                 0
             } else {
-                Chance::new(seed, 13).rate(2_000)
+                Chance::new(seed, Stream::SnapshotRequestRate).rate(2_000)
             },
             snapshot_failure,
             drift,
@@ -142,7 +142,7 @@ impl Plan {
             adversary,
             mishaps: Mishaps::default(),
             tampering: 0,
-            restores_old_copies: Chance::new(seed, 62).coin(),
+            restores_old_copies: Chance::new(seed, Stream::OldCopies).coin(),
         };
 
         plan.config.lease_reads = lease_reads;
@@ -152,14 +152,14 @@ impl Plan {
         // Only now is it known whether leases rely on the clocks.
         plan.mishaps = Mishaps::from_seed(seed, plan.config.lease_reads);
         if plan.mishaps.do_harm() {
-            plan.tampering = Chance::new(seed, 16).rate(4_000);
+            plan.tampering = Chance::new(seed, Stream::TamperingRate).rate(4_000);
         }
         plan
     }
 
     /// Changes the plan of a run as the targeted faults require.
     fn sharpen(&mut self) {
-        let mut chance = Chance::new(self.seed, 9);
+        let mut chance = Chance::new(self.seed, Stream::Sharpening);
         if self.adversary.lockstep {
             let same = Duration::from_millis(1);
             self.latency = (same, same);
@@ -207,7 +207,7 @@ impl Plan {
             self.duplication = 0;
             return;
         }
-        let mut chance = Chance::new(self.seed, 61);
+        let mut chance = Chance::new(self.seed, Stream::BandwidthSettings);
         if chance.coin() {
             self.config.trailing_bytes = chance.below(3_000);
             self.config.catch_up_bytes = chance.below(30_000);
@@ -257,7 +257,7 @@ impl Plan {
             return all.clone();
         }
         // A node keeps its configuration for some starts.
-        let mut chance = Chance::new(self.seed, 3_000 + 100 * node.get() + start / 4);
+        let mut chance = Chance::numbered(self.seed, Stream::Config, 100 * node.get() + start / 4);
         let mut own = match chance.below(4) {
             0 => return all.clone(),
             1 => Config::default(),
@@ -316,7 +316,7 @@ fn config(chance: &mut Chance) -> Config {
 
 /// In one run in six, snapshots are also taken after a certain time.
 fn snapshot_interval(seed: u64, config: &Config) -> Option<Duration> {
-    let mut chance = Chance::new(seed, 34);
+    let mut chance = Chance::new(seed, Stream::SnapshotInterval);
     let is_timed = chance.below(6) == 0;
     let (low, high) = (config.election_timeout, 20 * config.election_timeout);
     is_timed.then(|| chance.duration(low, high))

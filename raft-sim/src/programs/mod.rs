@@ -22,7 +22,7 @@ use self::leader_task::LeaderTask;
 use self::subscriber::Subscriber;
 use self::task::{Task, poll};
 use crate::check::{CheckResult, broken};
-use crate::rng::SharedChance;
+use crate::rng::{SharedChance, Stream};
 use crate::world::{Cluster, Fault, Occasion, Rigor};
 
 pub(crate) struct Programs {
@@ -51,7 +51,7 @@ impl Programs {
     /// Adds the programs to a run that has not begun.
     pub(crate) fn start(cluster: &mut Cluster) -> Rc<Self> {
         let programs = Rc::new(Self {
-            chance: SharedChance::new(cluster.plan.seed, 120),
+            chance: SharedChance::new(cluster.plan.seed, Stream::Programs),
             silent_until: Cell::new(None),
             running: RefCell::default(),
             histories: RefCell::default(),

@@ -12,7 +12,7 @@ use crate::check::{Asked, Broken, CheckResult, broken};
 use crate::operator::groups::create;
 use crate::plan::Plan;
 use crate::plan::hosting::{Hosting, Layout};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::workload::Write;
 use crate::world::{Cluster, MachinePace};
 
@@ -121,7 +121,7 @@ impl Clients {
         }
         cluster.run_until(cluster.now + Duration::from_secs(15))?;
 
-        let mut chance = Chance::new(cluster.plan.seed, 148);
+        let mut chance = Chance::new(cluster.plan.seed, Stream::Bursts);
         let cost = chance.duration(Duration::from_millis(20), Duration::from_millis(80));
         for id in cluster.ids() {
             let pace = MachinePace {

@@ -8,7 +8,7 @@ use raft_core::node::ReadMode;
 
 use super::liveness::time_to_catch_up;
 use crate::check::{Broken, CheckResult, broken};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::workload::Kind;
 use crate::world::{Cluster, Happening};
 
@@ -26,7 +26,7 @@ pub(super) fn be_idle(cluster: &mut Cluster) -> CheckResult {
     }
     cluster.are_clients_silent = true;
     know_all(cluster, "the last write")?;
-    let mut chance = Chance::new(cluster.plan.seed, 51);
+    let mut chance = Chance::new(cluster.plan.seed, Stream::Idle);
     let members = cluster.members();
     let restarts_all = chance.below(4) == 0;
     let one = chance.pick(&members).copied();

@@ -9,7 +9,7 @@ use raft_core::membership::Priority;
 
 use super::serving::{draw_majority, is_served};
 use crate::check::Broken;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::world::Cluster;
 
 /// The number of election timeouts in which the group must find a leader that the majority hears. A node
@@ -27,7 +27,7 @@ const WATCHED_TIMEOUTS: u32 = 150;
 
 /// At the end of one run in three with enough voters. Returns whether this is such a run.
 pub(super) fn bear_a_lasting_fault(cluster: &mut Cluster) -> Result<bool, Broken> {
-    let mut chance = Chance::new(cluster.plan.seed, 60);
+    let mut chance = Chance::new(cluster.plan.seed, Stream::LastingFault);
     let is_apt = !cluster.plan.mishaps.is_beyond_contract && cluster.group.subject.is_none();
     if !is_apt || chance.below(3) > 0 {
         return Ok(false);

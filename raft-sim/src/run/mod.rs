@@ -42,7 +42,7 @@ use crate::plan::hosting::{Hosting, Layout};
 use crate::programs::Programs;
 use crate::report::trace::Story;
 use crate::report::{Report, Violation};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::world::{Cluster, Subjects};
 
 /// A cluster with the faults of its plan.
@@ -186,7 +186,10 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
         .groups()
         .map(|it| (it.id, it.checks.committed()))
         .collect();
-    if !heal(cluster, &mut Chance::new(cluster.plan.seed, 85))? {
+    if !heal(
+        cluster,
+        &mut Chance::new(cluster.plan.seed, Stream::Healing),
+    )? {
         return Ok(());
     }
     let healed = committed.get(&cluster.target).copied().unwrap_or_default();
@@ -196,11 +199,11 @@ fn run_phases(cluster: &mut Cluster) -> CheckResult {
     // The phases below come last and have random numbers of their own, so they do not change what a seed finds in
     // the phases above.
     if let Some(programs) = programs {
-        let mut chance = Chance::new(cluster.plan.seed, 121);
+        let mut chance = Chance::new(cluster.plan.seed, Stream::ProgramPhases);
         wait_without_clients(cluster, &programs, &mut chance)?;
         find_divergence(cluster, &mut chance)?;
     } else if !bear_a_lasting_fault(cluster)? && !cluster.plan.mishaps.is_beyond_contract {
-        let mut chance = Chance::new(cluster.plan.seed, 70);
+        let mut chance = Chance::new(cluster.plan.seed, Stream::LastPhase);
         match chance.below(4) {
             0 if cluster.group.subject.is_none() => serve_during_a_fault(cluster, &mut chance)?,
             // A plan without crashes may be meant to be gentle.

@@ -12,7 +12,7 @@ use crate::check::{CheckResult, broken};
 use crate::operator::groups::create;
 use crate::plan::Plan;
 use crate::plan::hosting::{Hosting, Layout};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::world::{Cluster, Rigor};
 
 /// The steps of a core that a recovery may take for each replica. Most take 10 to 30.
@@ -29,14 +29,14 @@ pub(crate) fn plan(seed: u64) -> (Plan, Hosting) {
     plan.latency = (Duration::from_millis(1), Duration::from_millis(1));
     plan.sync = (Duration::ZERO, Duration::from_millis(3));
     let mut hosting = Hosting::plain(Layout::Hosted);
-    hosting.groups = Chance::new(seed, 112).between(40, 100);
+    hosting.groups = Chance::new(seed, Stream::OverloadPlan).between(40, 100);
     hosting.slice = 8;
     hosting.applies_in_place = true;
     (plan, hosting)
 }
 
 pub(crate) fn run(cluster: &mut Cluster) -> CheckResult {
-    let mut chance = Chance::new(cluster.plan.seed, 113);
+    let mut chance = Chance::new(cluster.plan.seed, Stream::Overload);
     cluster.end_faults()?;
     cluster.run_until(cluster.now + cluster.plan.config.election_timeout)?;
     create_groups(cluster)?;

@@ -11,7 +11,7 @@ use super::lasting::ELECTION_TIMEOUTS;
 use super::serving::write_at_leader;
 use crate::check::{CheckResult, broken};
 use crate::faults::tolerated::Slowness;
-use crate::rng::{Chance, SharedChance};
+use crate::rng::{Chance, SharedChance, Stream};
 use crate::world::Cluster;
 
 const PROPERTY: &str = "a connected quorum elects a leader, however slow its disks are";
@@ -49,7 +49,7 @@ pub(super) fn elect_with_slow_disks(cluster: &mut Cluster, chance: &mut Chance) 
         format_args!("{quorum:?} remain; an fsync of {nodes:?} takes up to {sync:?}"),
     );
     cluster.add_fault(Rc::new(Slowness {
-        chance: SharedChance::new(cluster.plan.seed, 73),
+        chance: SharedChance::new(cluster.plan.seed, Stream::SlowQuorum),
         nodes,
         sync,
         link: Duration::ZERO,
@@ -120,7 +120,7 @@ mod tests {
             cluster.run_until(Timestamp::from_millis(15_000)).unwrap();
             assert!(cluster.any_leader().is_some(), "seed {seed}");
 
-            let elected = elect_with_slow_disks(&mut cluster, &mut Chance::new(seed, 0));
+            let elected = elect_with_slow_disks(&mut cluster, &mut Chance::of_test(seed));
             assert!(elected.is_ok(), "seed {seed}: {elected:?}");
         }
     }

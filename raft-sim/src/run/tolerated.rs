@@ -15,7 +15,7 @@ use super::slow_quorum::elect_with_slow_disks;
 use crate::check::CheckResult;
 use crate::faults::tolerated::{SingleLoss, Slowness};
 use crate::operator::settings::set_config;
-use crate::rng::{Chance, SharedChance};
+use crate::rng::{Chance, SharedChance, Stream};
 use crate::world::Cluster;
 
 /// The number of election timeouts for which a fault is observed.
@@ -68,7 +68,7 @@ fn slow_down(cluster: &mut Cluster, chance: &mut Chance, nodes: BTreeSet<NodeId>
         None,
         format_args!("{nodes:?} are slow: an fsync by {sync:?}, a message by {link:?}"),
     );
-    let chance = SharedChance::new(cluster.plan.seed, 73);
+    let chance = SharedChance::new(cluster.plan.seed, Stream::Slowdown);
     cluster.add_fault(Rc::new(Slowness {
         chance,
         nodes,
@@ -182,7 +182,7 @@ mod tests {
         let leader = cluster.any_leader().unwrap();
         let follower = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
         cluster.network.cut_off(follower, cluster.ids().into_iter());
-        let found = lose_single_messages(&mut cluster, &mut Chance::new(0, 0)).unwrap_err();
+        let found = lose_single_messages(&mut cluster, &mut Chance::of_test(0)).unwrap_err();
         assert_eq!(found.property, "an idle group knows what is committed");
     }
 }

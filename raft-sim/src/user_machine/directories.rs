@@ -16,7 +16,7 @@ use raft_core::internal::sim::make_scratch;
 use tempfile::TempDir;
 
 use super::probe::{Moment, Probe, copy};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// Contains all directories of a run. They are removed with it.
 pub(crate) struct Root {
@@ -88,7 +88,7 @@ impl Directories {
     pub(crate) fn new(seed: u64, root: Rc<Root>) -> Self {
         Self {
             root,
-            chance: Chance::new(seed, 42),
+            chance: Chance::new(seed, Stream::MachineDirectories),
             homes: BTreeMap::new(),
             dated: Duration::ZERO,
         }

@@ -22,7 +22,7 @@ use super::subject::Subject;
 use super::workload::{Asked, Ending, Workload};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::machine::Machine;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// One run of a user's state machine and workload.
 pub(crate) struct Trial<M, F, W> {
@@ -57,10 +57,10 @@ where
 {
     pub(crate) fn new(seed: u64, make: F, workload: W) -> Self {
         Self {
-            reference: Reference::new(&make, Chance::new(seed, 41)),
+            reference: Reference::new(&make, Chance::new(seed, Stream::ReferenceMachine)),
             make,
             workload,
-            chance: Chance::new(seed, 40),
+            chance: Chance::new(seed, Stream::Trial),
             replicas: BTreeMap::new(),
             queries: BTreeMap::new(),
             directories: None,

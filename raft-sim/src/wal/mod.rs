@@ -28,7 +28,7 @@ use self::device::{Hazards, SimDevice};
 use self::opened::{Opened, Replicas};
 use crate::check::{Broken, CheckResult, broken};
 use crate::node::disk::Disk;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 pub(crate) struct Wal {
     opened: Option<Opened>,
@@ -77,10 +77,10 @@ const ONE_REJECTED_OVERWRITE_IN: u64 = 100;
 
 impl Wal {
     pub(crate) fn new(seed: u64, server: NodeId) -> Result<Self, Broken> {
-        let mut chance = Chance::new(seed, 2_000 + server.get());
+        let mut chance = Chance::numbered(seed, Stream::Wal, server.get());
         let scratch = make_scratch(TempDir::new_in).map_err(failed)?;
         let path = scratch.path().join("data");
-        let device = SimDevice::new(path.join("raft.wal"), Chance::new(chance.number(), 0));
+        let device = SimDevice::new(path.join("raft.wal"), chance.split());
         let segment = 16 << 10 << chance.below(3);
         let spares = *chance.pick(&[0, 1, 31]).unwrap_or(&0);
         Ok(Self {

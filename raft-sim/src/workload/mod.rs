@@ -12,7 +12,7 @@ use raft_core::time::Timestamp;
 
 use crate::node::calls::SentProposal;
 use crate::node::machine::{Command, RELAXED_KEY};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// All clients, and the operations that they wait for.
 #[derive(Clone, Debug)]
@@ -136,9 +136,9 @@ impl End {
 impl Clients {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            chance: Chance::new(seed, 2),
-            modes: Chance::new(seed, 12),
-            wishes: has_wishes(seed).then(|| Chance::new(seed, 17)),
+            chance: Chance::new(seed, Stream::Workload),
+            modes: Chance::new(seed, Stream::WorkloadModes),
+            wishes: has_wishes(seed).then(|| Chance::new(seed, Stream::WorkloadWishes)),
             values: 0,
 
             asked: 0,

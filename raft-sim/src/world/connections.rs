@@ -7,7 +7,7 @@ use raft_core::snapshot::{ContentDigest, SnapshotMeta};
 use raft_core::transport::{IncomingSnapshot, OutboundSnapshot, SnapshotPart, SnapshotParts};
 
 use crate::node::machine::Machine;
-use crate::rng::Chance;
+use crate::rng::{self, Chance};
 
 /// All streams.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ pub(crate) struct Stream {
 
 impl Streams {
     pub(crate) fn new(seed: u64) -> Self {
-        let mut chance = Chance::new(seed, 15);
+        let mut chance = Chance::new(seed, rng::Stream::Connections);
         let is_throttled = chance.coin();
         let pace = u32::try_from(chance.between(2, 30)).unwrap_or(1);
         Self {

@@ -9,7 +9,7 @@ use raft_core::membership::{Membership, Priority};
 use super::in_force::Appended;
 use crate::check::{Checks, Futures, GroupTime, SentOnce, Watched};
 use crate::node::SimNode;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::user_machine::Subject;
 use crate::workload::Clients;
 
@@ -159,7 +159,7 @@ pub(super) fn seed_of(group: GroupId, seed: u64) -> u64 {
 
 /// In some runs the members have different priorities.
 fn prioritised(mut membership: Membership, seed: u64) -> Membership {
-    let mut chance = Chance::new(seed, 8);
+    let mut chance = Chance::new(seed, Stream::Priorities);
     if chance.below(3) > 0 {
         return membership;
     }

@@ -77,7 +77,7 @@ use crate::plan::Plan;
 use crate::plan::hosting::{Hosting, Layout};
 use crate::report::Report;
 use crate::report::trace::{Line, Mark, Story};
-use crate::rng::{Chance, TICK};
+use crate::rng::{Chance, Stream, TICK};
 use crate::user_machine::{Directories, Subject};
 use crate::workload::Write;
 
@@ -399,8 +399,8 @@ impl Cluster {
             faults: faults.into(),
             are_clients_silent: false,
             machine_paces: BTreeMap::new(),
-            chance: Chance::new(seed, 3),
-            asks: Chance::new(seed, 14),
+            chance: Chance::new(seed, Stream::World),
+            asks: Chance::new(seed, Stream::SnapshotRequests),
             report: Box::new(Report {
                 nodes: plan.nodes,
                 ..Report::default()

@@ -9,7 +9,7 @@ use raft_core::time::Timestamp;
 
 use super::lanes::Lanes;
 use crate::plan::Plan;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 
 /// Decides whether and when each message arrives.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            chance: Chance::new(seed, 1),
+            chance: Chance::new(seed, Stream::Network),
             cut: BTreeSet::new(),
             victims: BTreeSet::new(),
             flapping: BTreeSet::new(),

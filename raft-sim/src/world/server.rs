@@ -12,7 +12,7 @@ use raft_core::transport::Inbound;
 use crate::node::clock::Clock;
 use crate::node::host_store::Store;
 use crate::plan::Plan;
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::wal::Wal;
 
 /// The hardware that all replicas of one node id share. Their data are in their groups.
@@ -103,7 +103,7 @@ pub(crate) struct Hardware {
 
 impl<D: Driver> Server<D> {
     pub(super) fn new(id: NodeId, plan: &Plan, is_lone: bool) -> Self {
-        let mut chance = Chance::new(plan.seed, 1_000 + id.get());
+        let mut chance = Chance::numbered(plan.seed, Stream::Server, id.get());
         let drift = chance.between(0, 2 * plan.drift).cast_signed() - plan.drift.cast_signed();
         Self {
             is_lone,

@@ -17,7 +17,7 @@ use super::witness::Command;
 use crate::check::{Broken, CheckResult};
 use crate::node::disk::Image;
 use crate::node::stores::corruption;
-use crate::rng::{Chance, SharedChance};
+use crate::rng::{Chance, SharedChance, Stream};
 use crate::workload::Write;
 use crate::world::{Cluster, Failure, Fault, Rigor};
 
@@ -61,7 +61,7 @@ const LABEL: &str = "simulated";
 impl Blunders {
     /// Also enters the groups of the run.
     pub(super) fn new(cluster: &mut Cluster, console: Rc<Console>) -> Self {
-        let chance = SharedChance::new(cluster.plan.seed, 111);
+        let chance = SharedChance::new(cluster.plan.seed, Stream::Blunders);
         let mistakes = MISTAKES.into_iter().filter(|_| chance.below(3) == 0);
         let deeds = ROUTINE.into_iter().chain(mistakes).collect();
         for _ in 1..cluster.hosting.groups {

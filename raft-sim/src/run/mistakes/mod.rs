@@ -24,7 +24,7 @@ use self::witness::{may_be_given_up, status_hides_nothing};
 use crate::check::{CheckResult, broken};
 use crate::plan::Plan;
 use crate::plan::hosting::{Hosting, Layout};
-use crate::rng::Chance;
+use crate::rng::{Chance, Stream};
 use crate::world::Cluster;
 
 /// The election timeouts for which the operator waits before each attempt. A leader repeats an invitation after 10.
@@ -36,7 +36,7 @@ const CLEANUP_ATTEMPTS: u32 = 3;
 
 /// Crashes, partitions and lost messages, and limits that delay no recovery.
 pub(crate) fn plan(seed: u64) -> (Plan, Hosting) {
-    let mut chance = Chance::new(seed, 110);
+    let mut chance = Chance::new(seed, Stream::MistakesPlan);
     let mut plan = Plan::light(seed);
     plan.nodes = chance.between(1, 3);
     plan.spares = chance.between(3, 5) - plan.nodes;
