@@ -19,7 +19,9 @@ use raft_core::recover::{force_membership, plan};
 use raft_test_support::{Disk, cluster_test, is_hosted, succeeds};
 use tokio::task::spawn_blocking;
 
-use crate::common::{Last, fetch, listen, output_of, raftctl, said, says, serve, tokens, until};
+use crate::common::{
+    Last, fetch, listen, output_of, post_json, raftctl, said, says, serve, tokens, until,
+};
 use crate::group::{Group, route};
 
 /// Three voters, each with its admin API on axum's own server. They do not know each other's URLs.
@@ -236,6 +238,25 @@ async fn a_change_that_takes_too_long_is_not_said_to_be_undone() {
     group.fails(late, "may still be carried out").await;
     status_says(&group, "a membership change is in progress").await;
     group.done("abort", "the change is aborted").await;
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn the_leader_leaves_with_a_second_voter_and_does_not_hand_over_to_that_one() {
+    let group = Group::start(5, 0, &Access::Loopback).await;
+    group.done("wait", "healthy").await;
+    // Node 2 is the best successor, and node 1 is its best one.
+    group.done("priority 1 200", "").await;
+    group.done("priority 2 150", "").await;
+    let term = async || succeeds(group.node(3).status()).await.raft.leadership.term;
+    let before = term().await;
+
+    let url = route(&group.urls[2], "/members");
+    let request = post_json(&url, r#"{"remove": [1, 2]}"#);
+    let response = HttpClient::new().send(request).await.unwrap();
+
+    assert_eq!(response.status(), StatusCode::OK);
+    status_says(&group, "healthy").await;
+    assert_eq!(term().await, before.next());
 }
 
 /// The system accepts the connections of a frozen process, and nothing answers them.

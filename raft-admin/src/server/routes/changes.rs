@@ -29,7 +29,6 @@ pub(super) async fn members(
 
     let node = &api.node;
     let own = node.id();
-    let leaves = [&request.remove, &request.demote].map(|nodes| nodes.contains(&own.get()));
     let status = node.status().await?;
     let raft = &status.raft;
     let leads = raft.leadership.leader == Some(own);
@@ -43,10 +42,15 @@ pub(super) async fn members(
         check_removal(&api, &request, &mut reservation).await?;
     }
 
-    // The next leader can tell the caller how the change has ended. This node could not.
+    // The next leader can tell the caller best how the change has ended. But if a further voter leaves, the best successor may
+    // be that one, which would hand back. Then the core chooses one that stays.
+    let mut leaving = request.remove.iter().chain(&request.demote);
+    let leaves = leaving.clone().any(|id| *id == own.get());
+    let takes_others = leaving.any(|id| *id != own.get() && raft.membership.is_voter((*id).into()));
     if leads
         && is_current
-        && leaves.contains(&true)
+        && leaves
+        && !takes_others
         && let Ok(next) = node.transfer_leadership(TransferTarget::Best).await
     {
         reservation.release();
