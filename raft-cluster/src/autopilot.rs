@@ -13,7 +13,8 @@
 //! It makes one change at a time, and only while a majority would remain without the dead voter. It never removes a
 //! node that it is to [keep](Autopilot::keep). Silence counts only while the leader's autopilot is running and
 //! watching, so a paused leader removes nobody when it resumes. A change that is not complete after 30 s is aborted.
-//! So is any change that waits for a dead node, if the autopilot has a change of its own to make.
+//! So is any change that waits for a dead node, if the autopilot has a change of its own to make. A move of a working voter
+//! makes way for the removal of a dead one.
 //!
 //! A [host](raft_core::host) has one autopilot for all groups that it leads. It makes the same decisions, but only about
 //! members whose whole host is dead, and only if a different host confirms that. The silence is counted again if any

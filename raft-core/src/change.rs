@@ -18,10 +18,11 @@ use crate::membership::{Goal, Member, Membership, Priority};
 ///
 /// A voter that can serve does not leave for members that cannot yet. The change waits, without a deadline, until the new voters
 /// and a majority of the goal have [caught up](crate::Node::caught_up). The removal of a dead voter does not wait for that.
+/// The last voter that can serve does not leave at all, for example while the others wait for an upgrade.
 ///
 /// A change is rejected if the running voters could not commit after it. While a change waits for a new voter,
 /// the [membership](Membership::goal) shows its goal. It is aborted when it has made no progress for 1,000
-/// election timeouts, or when a member that does not answer is removed.
+/// election timeouts. It is also aborted by a change that removes a voter that does not answer, or that only removes such members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(alias("ConfChange", "ConfChangeV2", "ChangeMembers"))]
 pub struct MembershipChange {
@@ -225,6 +226,12 @@ impl MembershipChange {
     pub(crate) fn only_removes(&self, is_meant: impl Fn(NodeId) -> bool) -> bool {
         let removes = |step: &Step| matches!(step, Step::Remove(node) if is_meant(*node));
         !self.steps.is_empty() && self.steps.iter().all(removes)
+    }
+
+    /// Whether this change removes a node for which `is_meant` holds.
+    pub(crate) fn removes_any(&self, is_meant: impl Fn(NodeId) -> bool) -> bool {
+        let removes = |step: &Step| matches!(step, Step::Remove(node) if is_meant(*node));
+        self.steps.iter().any(removes)
     }
 
     /// Checks that the change does not make `current` grow beyond `members_max`. The time does not depend on the excess.

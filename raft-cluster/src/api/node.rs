@@ -170,6 +170,13 @@ impl NodeReport {
         (self.recovery_epoch, leads, self.term, self.committed)
     }
 
+    /// The voters at the end of the membership change in progress. `None` if there is none. The released types have only the text.
+    pub(crate) fn voters_of_goal(&self) -> Option<Vec<u64>> {
+        let goal = self.changing_to.as_ref()?.strip_prefix("voters ")?;
+        let voters = goal.split(" learners ").next()?;
+        voters.split(',').map(|id| id.trim().parse().ok()).collect()
+    }
+
     /// Makes the report of a node with this status.
     pub fn of(status: &Status) -> Self {
         let mut report = Self {

@@ -31,8 +31,8 @@ pub struct Pilot {
 pub struct Look {
     /// The leader's report, with the silence that was observed.
     pub(super) report: NodeReport,
-    /// The dead node for which the membership change in progress waits.
-    awaited: Option<u64>,
+    /// Whether a change would supersede the one in progress.
+    supersedes: bool,
 }
 
 /// The consequences of a look.
@@ -73,16 +73,19 @@ impl Pilot {
             }
             _ => false,
         };
-        let awaited = joining.iter().map(|id| id.get()).find(is_dead);
-        let awaited = awaited.filter(|_| self.settings.mode == Mode::On);
-        if awaited.is_some() {
-            report.changing_to = None; // That change is aborted if it is in the way.
+        let waits_for_dead = joining.iter().any(|id| is_dead(&id.get()));
+        let has_dead_voter = self.settings.longest_dead(&verdict, true).is_some();
+        let is_in_the_way = waits_for_dead || (has_dead_voter && verdict.is_moving());
+        let supersedes = is_in_the_way && self.settings.mode == Mode::On;
+        if supersedes {
+            report.changing_to = None; // The removal of a dead member aborts that change.
         }
+
         if self.settings.decide(&report).is_none() {
             self.told.is_new_decision(None);
             return None;
         }
-        Some(Look { report, awaited })
+        Some(Look { report, supersedes })
     }
 
     /// Decides by a look, and by the views of all nodes.
@@ -104,20 +107,18 @@ impl Pilot {
                 ..Action::default()
             };
         };
-        let (mut news, mut dead) = (is_news.then(|| decision.to_string()), Some(decision.dead()));
-        if let Some(id) = look.awaited {
-            let text =
-                format!("{decision}. First the change that waits for dead node {id} is aborted");
-            (news, dead) = (Some(text), None);
-            change = ChangeRequest {
-                abort: true,
-                ..ChangeRequest::default()
-            };
-        }
+        let consequence = if look.supersedes {
+            ". That aborts the membership change in progress"
+        } else {
+            ""
+        };
+        let news = is_news.then(|| format!("{decision}{consequence}"));
+
         unmark_promoted(&mut change, &look.report);
         // Otherwise an operator's change of this moment could be undone.
         change.unchanged_since = Some(look.report.membership_at);
         let change = Some(change);
+        let dead = Some(decision.dead());
         Action { news, change, dead }
     }
 }

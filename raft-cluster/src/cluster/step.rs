@@ -4,9 +4,10 @@
 
 use super::placement::{host, in_zone, is_removed, is_silent, moves_pinned, target, without};
 use crate::api::directory::{GroupRecord, HostRecord, HostState};
+use crate::erased::sort_by_key;
 
 /// The difference between a group's members and its target.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Gap {
     pub(super) target: Vec<u64>,
     /// The hosts that become voters.
@@ -137,6 +138,31 @@ impl Gap {
         }
         Ok(step)
     }
+
+    /// The replacement of a dead voter, if the change towards the voters `goal` is a move that must make way for it.
+    pub(super) fn urgent_step(
+        &self,
+        hosts: &[HostRecord],
+        voters: &[u64],
+        goal: &[u64],
+        unreliable: &[u64],
+    ) -> Option<Step> {
+        // A host that only restarts does not become silent, and must not lose its replica to one that still loads.
+        let is_dead = |id: &u64| is_silent(hosts, *id) && unreliable.contains(id);
+        if without(voters, goal).iter().all(is_dead) {
+            return None;
+        }
+
+        let mut urgent = self.clone();
+        urgent.surplus.clear();
+        urgent.outgoing.retain(is_dead);
+        // The receiver of the move is the quickest successor if it has the log, and otherwise it may never get that.
+        let rank = |id: &u64| (unreliable.contains(id), !goal.contains(id));
+        sort_by_key(&mut urgent.incoming, rank);
+
+        let step = urgent.next_step(hosts, voters, unreliable).ok()?;
+        step.remove.map(|_| step)
+    }
 }
 
 /// The largest number of voters in one zone after a step.
@@ -181,6 +207,36 @@ mod tests {
             };
             assert_eq!(step_with(&[faulty]), Ok(repair));
         }
+    }
+
+    #[test]
+    fn a_move_makes_way_only_for_a_dead_voter_and_its_receiver_takes_that_place() {
+        let step_with = |silent: &[u64], unreliable: &[u64], goal: &[u64]| {
+            let mut hosts = Vec::from_iter((1..=5).map(|id| HostRecord {
+                address: format!("host-{id}"),
+                is_silent: silent.contains(&id),
+                ..HostRecord::active(id, "", 100)
+            }));
+            hosts[0].state = HostState::Leaving;
+            hosts[1].state = HostState::Leaving;
+            let group = GroupRecord {
+                replicas: Some(3),
+                voters: vec![1, 2, 3],
+                ..GroupRecord::default()
+            };
+
+            let gap = Gap::of(&hosts, &group);
+            let step = gap.urgent_step(&hosts, &group.voters, goal, unreliable)?;
+            step.remove.zip(step.add)
+        };
+
+        assert_eq!(step_with(&[2], &[2], &[2, 3, 4]), Some((2, 4)));
+        assert_eq!(step_with(&[2], &[2], &[2, 3, 5]), Some((2, 5)));
+        assert_eq!(step_with(&[2], &[2, 4], &[2, 3, 4]), Some((2, 5)));
+        assert_eq!(step_with(&[], &[2], &[2, 3, 4]), None, "a restart");
+        assert_eq!(step_with(&[2], &[], &[2, 3, 4]), None, "it is heard");
+        assert_eq!(step_with(&[3], &[3], &[2, 3, 4]), None, "it stays");
+        assert_eq!(step_with(&[2], &[2], &[1, 3, 4]), None, "the repair itself");
     }
 
     #[test]

@@ -116,7 +116,8 @@ fn trouble_of(
         return None;
     }
 
-    let may_change = verdict.leader.changing_to.is_none() && verdict.commits(&[]);
+    let is_free = verdict.leader.changing_to.is_none() || (member.voter && verdict.is_moving());
+    let may_change = is_free && verdict.commits(&[]);
     let remedy = match fault {
         Fault::Silent(_) if report.is_some() => {
             "it is running, so check its connection to the leader"
@@ -183,7 +184,7 @@ fn warning(verdict: &Verdict<'_>, group_flag: &str) -> Option<String> {
     })
 }
 
-/// A membership change in progress. It blocks every other one.
+/// A membership change in progress. It blocks every other one, except the removal of a dead member.
 fn pending_change(leader: &NodeReport, group_flag: &str) -> Option<String> {
     let goal = leader.changing_to.as_ref()?;
     let is_joint = leader.voter_sets.len() > 1;
@@ -434,7 +435,7 @@ mod tests {
     use raft_core::internal::cluster::LAG_MAX;
 
     use super::*;
-    use crate::api::samples::{follower, leader, views, views_without_third};
+    use crate::api::samples::{follower, leader, leader_with, views, views_without_third};
     use crate::api::{EventReport, ProgressReport};
     use crate::health::ClusterReport;
     use crate::health::verdict::readiness;
@@ -562,6 +563,38 @@ mod tests {
         for leads in [waiting, uncommitted] {
             let verdict = ClusterReport::new(views(&[leads])).can_stop(2);
             assert!(!verdict.safe && verdict.reason.contains("membership change"));
+        }
+    }
+
+    #[test]
+    fn a_member_that_serves_nobody_may_stop_if_both_ends_of_a_change_keep_their_quorum() {
+        for (goal, states, may_stop) in [
+            (
+                "voters 2,3,4",
+                ["replicate", "replicate", "applying"],
+                [false, false, false, true],
+            ),
+            (
+                "voters 2,3,4",
+                ["replicate", "probe", "applying"],
+                [false; 4],
+            ),
+            (
+                "voters 4 learners 1,2,3",
+                ["replicate", "replicate", "applying"],
+                [false; 4],
+            ),
+            ("voters 2,3,4", ["outdated"; 3], [false, true, true, true]),
+        ] {
+            let mut leads = leader_with(&[(2, true, 0, 0), (3, true, 0, 0), (4, false, 0, 0)]);
+            leads.changing_to = Some(goal.into());
+            for (member, state) in leads.members[1..].iter_mut().zip(states) {
+                member.progress.as_mut().unwrap().state = state.into();
+            }
+
+            let group = ClusterReport::new(views(&[leads]));
+            let is_safe = [1, 2, 3, 4].map(|id| group.can_stop(id).safe);
+            assert_eq!(is_safe, may_stop, "{goal}, {states:?}");
         }
     }
 

@@ -7,7 +7,7 @@ use raft_core::host::{HostStatus, LinkState};
 use raft_core::id::NodeId;
 use tokio::time::Instant;
 
-use super::host_readiness::{Answers, HostReadiness, Observation, unable_to_serve};
+use super::host_readiness::{Answers, HostReadiness, Observation};
 use crate::api::{HostReport, HostVerdict};
 
 /// The pause between two questions to the other hosts, until this one has entered service.
@@ -73,7 +73,7 @@ impl HostProbe {
     ) -> HostVerdict {
         let groups = status.groups;
         let running = groups.leader + groups.follower + groups.leaderless;
-        let unable = unable_to_serve(&groups, &verdict, status.disk_is_full);
+        let unable = status.health.not_serving;
         let ready = running.saturating_sub(unable + fenced_with_leader);
 
         if !self.is_in_service() {

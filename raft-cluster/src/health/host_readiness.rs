@@ -127,29 +127,6 @@ impl HostReadiness {
     }
 }
 
-/// The number of running replicas that cannot serve reads.
-///
-/// A full disk gives every replica the finding `Unready`, although it stops no read. Then the findings for the other causes count.
-pub(super) fn unable_to_serve(
-    groups: &GroupCounts,
-    verdict: &HostVerdict,
-    disk_is_full: bool,
-) -> usize {
-    if !disk_is_full {
-        return verdict.count(Finding::Unready);
-    }
-
-    [
-        Finding::CatchingUp,
-        Finding::OldDisk,
-        Finding::SlowMachine,
-        Finding::Outdated,
-    ]
-    .into_iter()
-    .map(|cause| verdict.count(cause))
-    .fold(groups.leaderless, usize::saturating_add)
-}
-
 /// Checks what a host needs at any time.
 fn serves(host: &Observation) -> Result<(), String> {
     let groups = &host.groups;
@@ -276,27 +253,6 @@ mod tests {
         readiness.check(&repairs, now).unwrap();
         repairs.disk_is_stalled = true;
         readiness.check(&repairs, now).unwrap_err();
-    }
-
-    #[test]
-    fn a_full_disk_hides_no_replica_that_catches_up_or_waits() {
-        for (finding, unable) in [
-            (Finding::Degraded, 0),
-            (Finding::CatchingUp, 1),
-            (Finding::OldDisk, 1),
-            (Finding::SlowMachine, 1),
-            (Finding::Outdated, 1),
-        ] {
-            let mut full = with_finding(finding);
-            full.verdict.findings.insert(name(Finding::Unready), 100);
-            assert_eq!(unable_to_serve(&full.groups, &full.verdict, true), unable);
-
-            full.groups.leaderless = 1;
-            assert_eq!(
-                unable_to_serve(&full.groups, &full.verdict, true),
-                unable + 1
-            );
-        }
     }
 
     #[test]

@@ -12,7 +12,6 @@ use super::destinations;
 use super::host_advice::{
     as_member, counted, faults_of, last_copies, of_machine, troubles_of, warning, without_leader,
 };
-use super::host_readiness::unable_to_serve;
 use super::migrations;
 use super::placement::{Placement, expected_hosts};
 use super::restores;
@@ -131,8 +130,9 @@ impl HostsReport {
             .missing
             .max(host.groups.stopped)
             .max(host.groups.starting);
-        let unready =
-            unable_to_serve(&host.groups, verdict, host.disk_is_full).max(verdict.given_up);
+        let unready = verdict
+            .unable_to_serve(host.disk_is_full)
+            .max(verdict.given_up);
         match &verdict.unready {
             Some(reason) => Some(format!("host {id} is not ready: {reason}")),
             None if not_running > 0 || unready > 0 => {

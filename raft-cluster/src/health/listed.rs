@@ -38,7 +38,7 @@ impl Listed {
 
     /// Whether the group keeps its quorum without the host `id`.
     /// `None` if a host of an older release has listed the group, without a verdict, or if only the group's own verdict
-    /// can tell, because a member votes and does not serve.
+    /// can tell: a member votes and does not serve, or a membership change may wait for the host.
     pub fn can_stop(&self, id: u64) -> Option<bool> {
         let leader = &self.report;
         if leader.state != "leader" {
@@ -53,6 +53,11 @@ impl Listed {
         // A replica knows of its new disk before its leader does, and a host that has just died lists nothing.
         let is_reliable = |host| ready.contains(&host) && !verdict.unreliable.contains(&host);
         let is_changing = verdict.has(Finding::Changing);
+        let is_voter = voters.clone().any(|voter| voter == id);
+        if is_changing && !(is_voter && is_reliable(id)) {
+            return None;
+        }
+
         Some(StopEffect::of(id, &[voters.collect()], is_changing, is_reliable).is_safe())
     }
 

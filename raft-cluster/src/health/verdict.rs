@@ -21,7 +21,7 @@ pub struct Verdict<'a> {
     /// The leader's report.
     pub leader: &'a NodeReport,
     evidence: BTreeMap<u64, Evidence>,
-    /// Only the admin API knows this. It takes a member out of service, and leaves the tolerance as it is.
+    /// The reason for each [`Evidence::is_unmigrated`], for messages.
     unmigrated: BTreeMap<u64, Unmigrated>,
 }
 
@@ -92,13 +92,13 @@ impl<'a> Verdict<'a> {
             .filter(|_| self.fault(id).is_none())
     }
 
-    /// Whether the group can rely on this member, and the member answers clients.
-    pub fn can_serve(&self, id: u64) -> bool {
-        self.fault(id).is_none() && self.unmigrated(id).is_none()
+    /// The facts about a member. Nothing is known against a node that is not a member.
+    pub fn evidence(&self, id: u64) -> Evidence {
+        self.evidence.get(&id).copied().unwrap_or_default()
     }
 
     /// Whether this member answers no clients, but votes and stores entries as any other.
-    fn only_votes(&self, id: u64) -> bool {
+    pub fn only_votes(&self, id: u64) -> bool {
         self.fault(id).is_some_and(Fault::spares_quorum) || self.unmigrated(id).is_some()
     }
 
@@ -121,20 +121,16 @@ impl<'a> Verdict<'a> {
     /// Whether a quorum stores commands, once the nodes `removed` have left the group. Unlike [`Self::tolerance`], it
     /// overlooks the faults that only delay a commit.
     pub fn commits(&self, removed: &[u64]) -> bool {
-        commits(self.voter_sets(removed), |id| self.evidence_of(id))
+        commits(self.voter_sets(removed), |id| self.evidence(id))
     }
 
     /// Whether the leader answers clients, or can hand over to a voter that does.
     pub(super) fn serves(&self) -> bool {
-        // To a client, a program that does not fit its database is as good as one that does not fit the log.
-        let evidence_of = |id| {
-            let mut evidence = self.evidence_of(id);
-            evidence.is_outdated |= self.unmigrated.contains_key(&id);
-            evidence
-        };
-
         let voters = self.voter_sets(&[]).flatten();
-        serves(evidence_of(self.leader.id), voters.map(evidence_of))
+        serves(
+            self.evidence(self.leader.id),
+            voters.map(|id| self.evidence(id)),
+        )
     }
 
     /// The effect of stopping `node`. A member that only answers no clients counts for the quorum, unless `node` is the last
@@ -142,32 +138,49 @@ impl<'a> Verdict<'a> {
     fn effect_of_stop(&self, node: u64) -> StopEffect {
         let leader = self.leader;
         let voters = || self.voter_sets(&[]).flatten();
-        let keeps_serving =
-            self.only_votes(node) || voters().any(|id| id != node && self.can_serve(id));
+        let works = |id| self.fault(id).is_none() && self.evidence(id).can_serve();
+        let keeps_serving = self.only_votes(node) || voters().any(|id| id != node && works(id));
         // State machines that hang alike must not hold up their fix, and a node that cannot serve takes no service away.
         let is_applying = |id| self.fault(id) == Some(Fault::Applying);
         let is_reliable = |id| {
-            self.can_serve(id)
+            works(id)
                 || (keeps_serving && self.only_votes(id))
                 || (is_applying(node) && is_applying(id))
         };
 
         // A change that adds such a learner may be waiting for its upgrade.
-        let is_outdated_learner =
-            self.evidence_of(node).is_outdated && voters().all(|id| id != node);
-        let is_changing =
-            leader.changing_to.is_some() || leader.membership_at.index.get() > leader.committed;
+        let is_learner = voters().all(|id| id != node);
+        if is_learner && self.evidence(node).is_outdated {
+            return StopEffect::Nothing;
+        }
 
-        StopEffect::of(
-            node,
-            &leader.voter_sets,
-            is_changing && !is_outdated_learner,
-            is_reliable,
-        )
+        // A change may wait for the restart of a member that serves nobody. It can end in either membership.
+        let is_committed = leader.membership_at.index.get() <= leader.committed;
+        let may_be_awaited = is_learner || is_applying(node) || self.only_votes(node);
+        if let Some(goal) = leader.voters_of_goal()
+            && is_committed
+            && may_be_awaited
+        {
+            let sets = leader.voter_sets.iter().chain([&goal]);
+            let sets = sets.map(|voters| voters.iter().copied());
+            let spare = spare_voters(sets, |id| id != node && is_reliable(id));
+            return spare.map_or(StopEffect::Uncertain, StopEffect::Tolerance);
+        }
+
+        let is_changing = leader.changing_to.is_some() || !is_committed;
+        StopEffect::of(node, &leader.voter_sets, is_changing, is_reliable)
     }
 
-    fn evidence_of(&self, id: u64) -> Evidence {
-        self.evidence.get(&id).copied().unwrap_or_default()
+    /// Whether the change in progress takes the vote of a member that answers, and can still be superseded by a repair. Such a
+    /// change may wait without a deadline.
+    pub fn is_moving(&self) -> bool {
+        let goal = self.leader.voters_of_goal();
+        let (Some(goal), [voters]) = (goal, self.leader.voter_sets.as_slice()) else {
+            return false;
+        };
+
+        let mut leaving = voters.iter().filter(|id| !goal.contains(id));
+        leaving.any(|id| !matches!(self.fault(*id), Some(Fault::Silent(_))))
     }
 
     fn voter_sets(
@@ -217,6 +230,7 @@ fn evidence_of(
     // The leader learns of the end of a backlog only with its next heartbeat.
     let has_applied = report.is_some_and(|it| it.applied >= leader.committed);
     evidence.has_backlog = progress.state == "applying" && !has_applied;
+    evidence.is_unmigrated = view.and_then(Unmigrated::of).is_some();
     evidence.api_is_silent = view.is_some_and(|view| view.url.is_some()) && report.is_none();
     let heard = progress.incarnation.zip(report);
     evidence.has_new_disk = heard.is_some_and(|(heard, report)| heard != report.incarnation);
@@ -261,11 +275,9 @@ pub fn has_vote(raft: &RaftStatus) -> bool {
 /// Returns the reason why the node is not ready, for people.
 pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), String> {
     let mut evidence = own_evidence(report, epoch);
-    // Such a node still serves reads, and equal disks fill up together.
-    evidence.disk_is_full = false;
 
     // A fault of the node itself explains more than the lack of a leader.
-    if evidence.fault().is_none() {
+    if evidence.can_serve() {
         let obstacle = report.obstacle.as_deref();
         report
             .leader
@@ -275,7 +287,7 @@ pub fn readiness(report: &NodeReport, has_vote: bool, epoch: u64) -> Result<(), 
         evidence.lacks_vote = member.voter && !has_vote;
         evidence.lag = report.heard_commit.saturating_sub(report.applied);
     }
-    match evidence.fault() {
+    match evidence.fault_in_service() {
         Some(fault) => Err(format!("this node {fault}")),
         None => Ok(()),
     }
@@ -322,7 +334,7 @@ impl StopVerdict {
         let effect = verdict.effect_of_stop(node);
         let reason = match effect {
             StopEffect::Uncertain => {
-                "a membership change is in progress, so the voters are not certain".into()
+                "a membership change is in progress, so the voters are not certain: wait for it, or abort it".into()
             }
             StopEffect::Nothing => "it is not a voter".into(),
             StopEffect::Tolerance(spare) => format!("without it, the group {}", can_lose(spare)),

@@ -219,5 +219,5 @@ fn following_the_advice_ends_every_outage() {
 #[test]
 fn advice_that_hides_a_fault_is_found() {
     finds(Layout::Lone, check, Mutation::FullDiskIgnored, HEADLINE, 22);
-    finds(Layout::Lone, check, Mutation::ChangeIgnored, PROPERTY, 159);
+    finds(Layout::Lone, check, Mutation::SilenceIgnored, PROPERTY, 2);
 }

@@ -171,7 +171,7 @@ impl Truth {
             Requester::Operator => "operator",
             Requester::Joiner if change.promote.is_empty() => "join",
             Requester::Joiner => "promotion",
-            Requester::Autopilot if change.abort => "abort",
+            Requester::Autopilot if change.abort || before.goal().is_some() => "abort",
             Requester::Autopilot if change.promote.is_empty() => "removal",
             Requester::Autopilot => "replacement",
         });

@@ -346,7 +346,7 @@ impl Group {
     }
 
     /// The answer of `raftctl can-stop`.
-    pub(super) fn can_stop(&self, id: u64) -> bool {
+    pub(super) fn can_stop(&mut self, id: u64) -> bool {
         if self.layout == Layout::Lone {
             return self.ask_all().can_stop(id).safe;
         }
@@ -355,7 +355,12 @@ impl Group {
             Some((*host, api.groups_with(&self.sim, id)))
         });
         let listed = Listed::merge(lists.collect());
-        listed.values().all(|it| it.can_stop(id) == Some(true))
+        listed.into_iter().all(|(of, listed)| {
+            let ask_group = |group: &mut Self| group.ask_all().can_stop(id).safe;
+            listed
+                .can_stop(id)
+                .unwrap_or_else(|| self.within(GroupId::new(of), ask_group))
+        })
     }
 
     /// `None` unless this is a host that answers.

@@ -95,7 +95,7 @@ fn move_while_busy(group: &mut Group) -> Outcome {
     Ok(())
 }
 
-fn begin_with_a_large_state(group: &mut Group) -> Outcome {
+pub(super) fn begin_with_a_large_state(group: &mut Group) -> Outcome {
     const BATCH: u32 = 20;
 
     group.begin()?;

@@ -17,6 +17,7 @@ mod host_advice;
 mod host_api;
 mod large_state;
 mod ready;
+mod slow_moves;
 mod stop;
 
 use std::collections::BTreeMap;

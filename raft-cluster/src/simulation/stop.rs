@@ -98,6 +98,7 @@ fn stopping_a_node_that_is_called_safe_keeps_the_group_serving() {
 fn a_verdict_that_overlooks_a_fault_is_found() {
     finds(Layout::Lone, check, Mutation::FullDiskIgnored, PROPERTY, 43);
     finds(Layout::Lone, check, Mutation::SilenceIgnored, PROPERTY, 15);
+    finds(Layout::Lone, check, Mutation::ChangeIgnored, PROPERTY, 663);
 }
 
 #[test]

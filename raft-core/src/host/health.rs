@@ -62,6 +62,9 @@ pub struct GroupHealth {
 pub struct HealthSums {
     /// The number of replicas with each finding. Findings that no replica has are left out.
     pub findings: BTreeMap<Finding, usize>,
+    /// The number of running replicas that answer no clients. Unlike [`Finding::Unready`], it leaves out those that only have a
+    /// full disk.
+    pub not_serving: usize,
     /// The least [tolerance](GroupHealth::tolerance) of the groups that this host leads. `None` if it leads none.
     pub tolerance: Option<u64>,
     /// For a member and the name of a [fault](GroupHealth::faults): the number of groups that this host leads, and in which

@@ -185,13 +185,7 @@ impl Goal {
         let health = &cluster.health;
         let has_state = self.state().includes(health.state);
 
-        // A node with a full disk is ready, and that fault would hide a lag.
-        let mut nodes = cluster.nodes.clone();
-        for report in nodes.iter_mut().flat_map(|node| &mut node.report) {
-            report.disk_is_full = false;
-        }
-
-        let verdict = Verdict::of(&nodes);
+        let verdict = Verdict::of(&cluster.nodes);
         let Some(verdict) = verdict.filter(|_| has_state && health.tolerance >= self.tolerance)
         else {
             return Some(health.to_string());
@@ -201,17 +195,19 @@ impl Goal {
         if verdict.leader.members.iter().all(|member| member.id != id) {
             return Some(format!("node {id} is not a member"));
         }
-        if let Some(fault) = verdict.fault(id) {
+        let evidence = verdict.evidence(id);
+        if let Some(fault) = evidence.fault_in_service() {
             return Some(format!("node {id} {fault}"));
         }
-        if !verdict.can_serve(id) {
+        if !evidence.can_serve() {
             return Some(format!(
                 "node {id} serves no client. The status is: {health}"
             ));
         }
 
         // The leader has vouched for the vote, but may not have noticed a restart yet.
-        let own = nodes.iter().find(|node| node.id == id)?.report.as_ref()?;
+        let own = cluster.nodes.iter().find(|node| node.id == id)?;
+        let own = own.report.as_ref()?;
         let reason = readiness(own, true, verdict.leader.recovery_epoch).err()?;
         Some(format!("node {id} is not ready: {reason}"))
     }

@@ -105,8 +105,8 @@ pub(super) async fn check_drop(api: &HostShared, copy: &ReplicaCopy) -> Result<(
     )))
 }
 
-/// Fails if a group that commits would stop doing so without the voters that leave. The leader itself only checks that the
-/// others answer, and not that their disks work. Keep `reservation` until the change has begun.
+/// Fails if a group that commits or serves would stop doing so without the voters that leave. The leader itself does not know
+/// whether the disks of the others work, or their migrations. Keep `reservation` until the change has begun.
 pub(super) async fn check_removal(
     api: &Api,
     change: &ChangeRequest,
@@ -128,10 +128,34 @@ pub(super) async fn check_removal(
         }
     };
 
-    match Verdict::of(&cluster.nodes).and_then(|it| harm_of_removal(&it, &leaving)) {
-        Some(harm) => Err(rejected(&harm)),
+    let Some(verdict) = Verdict::of(&cluster.nodes) else {
+        return Ok(());
+    };
+    if let Some(harm) = harm_of_removal(&verdict, &leaving) {
+        return Err(rejected(&harm));
+    }
+
+    // This does not advise `accept_loss`, with which the leader would still keep the voter.
+    match loss_of_service(&verdict, &leaving) {
+        Some(text) => Err(Problem::new(StatusCode::CONFLICT, "refused", &text)),
         None => Ok(()),
     }
+}
+
+/// The reason to keep the voters that leave, if only they can serve. The leader itself waits for voters that only catch up.
+fn loss_of_service(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
+    let voters = verdict.leader.voter_sets.concat();
+    let (go, stay): (Vec<u64>, Vec<u64>) = voters.iter().partition(|id| leaving.contains(id));
+    let serves = |id: &u64| verdict.evidence(*id).can_serve();
+
+    let last = go.into_iter().find(serves)?;
+    let stops = !stay.iter().any(serves) && stay.iter().any(|id| verdict.only_votes(*id));
+    stops.then(|| {
+        format!(
+            "nothing was done: without node {last}, no voter could serve clients{}. Upgrade or fix one of those first",
+            verdict.other_faults(last)
+        )
+    })
 }
 
 fn harm_of_removal(verdict: &Verdict<'_>, leaving: &[u64]) -> Option<String> {
@@ -227,5 +251,23 @@ mod tests {
         assert!(harm.contains("node 2 has a nearly full disk"), "{harm}");
         assert_eq!(harm_of_removal(&verdict, &[2]), None);
         assert_eq!(harm_of_removal(&verdict, &[2, 3]), None);
+    }
+
+    #[test]
+    fn the_last_voter_that_can_serve_is_not_removed() {
+        let loss = |states: [&str; 2], leaving: &[u64]| {
+            let mut leads = leader([0, 0]);
+            for (member, state) in leads.members[1..].iter_mut().zip(states) {
+                member.progress.as_mut().unwrap().state = state.into();
+            }
+            loss_of_service(&Verdict::new(&leads, &[]), leaving)
+        };
+
+        let text = loss(["outdated", "diverged"], &[1]).unwrap();
+        assert!(text.contains("node 2 waits for an upgrade"), "{text}");
+        assert!(loss(["outdated", "replicate"], &[1, 3]).is_some());
+        assert_eq!(loss(["outdated", "replicate"], &[1]), None);
+        assert_eq!(loss(["outdated", "outdated"], &[2]), None);
+        assert_eq!(loss(["applying", "applying"], &[1]), None);
     }
 }

@@ -1,7 +1,7 @@
 //! Moves the groups that this host leads towards their targets.
 //!
 //! The memberships say which moves are under way, so a new leader carries on. A move has no deadline: it ends when its host is
-//! silent, no longer wanted or too old, or when the core aborts it for lack of progress.
+//! silent, no longer wanted or too old, when a dead voter must be replaced, or when the core aborts it for lack of progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::resume_unwind;
@@ -25,7 +25,7 @@ use crate::cluster::messages::{Answer, Claim, Grant, Question};
 use crate::cluster::placement::{host, is_silent};
 use crate::cluster::report::scan;
 use crate::cluster::state::{Backlog, GroupEntry, Members, Phase, lock};
-use crate::cluster::step::Gap;
+use crate::cluster::step::{Gap, Step};
 use crate::erased::{join_all, sort_by_key};
 
 /// Not every end of an obstacle is signalled, so all unfinished moves are planned again at this interval.
@@ -63,7 +63,7 @@ struct Move {
 enum Stage {
     Blocked(String),
     Ready(MembershipChange),
-    /// A change is under way, and must be aborted.
+    /// A change is under way, and this one aborts or supersedes it.
     Obsolete(MembershipChange),
     Running,
 }
@@ -203,12 +203,13 @@ impl Moves {
                 continue;
             };
 
-            if matches!(planned.stage, Stage::Ready(_)) {
-                if self.changing.contains(&id) {
-                    planned.stage = Stage::Running;
-                } else if let Some(reason) = self.paused.get(&id) {
-                    planned.stage = Stage::Blocked(reason.clone());
-                }
+            if matches!(planned.stage, Stage::Ready(_)) && self.changing.contains(&id) {
+                planned.stage = Stage::Running;
+            }
+            if matches!(planned.stage, Stage::Ready(_) | Stage::Obsolete(_))
+                && let Some(reason) = self.paused.get(&id)
+            {
+                planned.stage = Stage::Blocked(reason.clone());
             }
 
             if let Stage::Blocked(reason) = &planned.stage {
@@ -401,24 +402,35 @@ fn next_move(
         hands_over: false,
     };
 
+    let unreliable = Vec::from_iter(view.unreliable.iter().map(|it| it.get()));
     if membership.goal().is_some() || membership.is_joint() || !view.is_committed {
         let joining = membership.joining().first().map(|it| it.get());
         // The operator may move a pinned group to any host.
         let is_unwanted = |id: u64| {
             is_silent(hosts, id) || gap.surplus.contains(&id) || is_too_old(own, view, id)
         };
-        match joining {
-            Some(id) if is_unwanted(id) && !membership.is_joint() && view.is_committed => {
-                planned.stage = Stage::Obsolete(
-                    MembershipChange::abort().if_unchanged_since(view.membership_at),
-                );
-            }
-            _ => planned.to = joining,
+        let goal = membership
+            .goal()
+            .filter(|_| !membership.is_joint() && view.is_committed);
+        let repair = goal.and_then(|goal| {
+            let goal = Vec::from_iter(goal.voters.iter().map(|it| it.get()));
+            let step = gap.urgent_step(hosts, &group.voters, &goal, &unreliable)?;
+            (!step.add.is_some_and(|id| is_too_old(own, view, id))).then_some(step)
+        });
+
+        if goal.is_some() && joining.is_some_and(is_unwanted) {
+            let abort = MembershipChange::abort().if_unchanged_since(view.membership_at);
+            planned.stage = Stage::Obsolete(abort);
+        } else if let Some(step) = repair {
+            planned.stage = Stage::Obsolete(change_of(step, hosts, view)?);
+            planned.to = step.add;
+            planned.claim.is_repair = true;
+        } else {
+            planned.to = joining;
         }
         return Some(planned);
     }
 
-    let unreliable = Vec::from_iter(view.unreliable.iter().map(|it| it.get()));
     let step = gap
         .next_step(hosts, &group.voters, &unreliable)
         .and_then(
@@ -439,9 +451,19 @@ fn next_move(
         }
     };
 
+    planned.stage = Stage::Ready(change_of(step, hosts, view)?);
+    planned.to = step.add;
+    planned.claim.is_repair = step.is_repair;
+    planned.hands_over = group.replicas.is_some() && step.add == gap.target.first().copied();
+    Some(planned)
+}
+
+/// The membership change for a step. `None` if its receiver is not known.
+fn change_of(step: Step, hosts: &[HostRecord], view: &ReplicaView) -> Option<MembershipChange> {
+    let membership = view.membership.as_ref()?;
     let mut change = MembershipChange::new().if_unchanged_since(view.membership_at);
     match step.add {
-        Some(id) if group.learners.contains(&id) => change = change.promote(id),
+        Some(id) if membership.contains(NodeId::new(id)) => change = change.promote(id),
         Some(id) => change = change.add_voter(id, &host(hosts, id)?.address),
         None => {}
     }
@@ -449,11 +471,7 @@ fn next_move(
         change = change.remove(id);
     }
 
-    planned.stage = Stage::Ready(change);
-    planned.to = step.add;
-    planned.claim.is_repair = step.is_repair;
-    planned.hands_over = group.replicas.is_some() && step.add == gap.target.first().copied();
-    Some(planned)
+    Some(change)
 }
 
 /// Whether a replica of this group could not run on the host `receiver` (rule 308).

@@ -72,7 +72,7 @@ impl Raft {
                 lag: last.saturating_sub(progress.matched.get()),
                 must_catch_up: matches!(progress.state, Replication::Snapshot { .. }),
                 has_diverged: state.has_diverged(*id),
-                has_backlog: !progress.has_caught_up(),
+                has_backlog: !progress.has_caught_up() && !leader.halted.contains(id),
                 ..Evidence::default()
             };
             each(*id, evidence);

@@ -92,6 +92,8 @@ pub struct Evidence {
     pub is_outdated: bool,
     /// Its state machine is not known to have caught up.
     pub has_backlog: bool,
+    /// Its database lacks its migrations. Only the admin API knows this. It is not a fault, and leaves the tolerance as it is.
+    pub is_unmigrated: bool,
 }
 
 impl Evidence {
@@ -119,14 +121,32 @@ impl Evidence {
         })
     }
 
+    /// The most important fault that keeps the member from answering clients. A full disk is none: it stops no read, and
+    /// equal disks fill up together.
+    #[inline]
+    pub fn fault_in_service(&self) -> Option<Fault> {
+        let with_room = Self {
+            disk_is_full: false,
+            ..*self
+        };
+        with_room.fault()
+    }
+
+    /// Whether the member answers clients now.
+    #[inline]
+    pub fn can_serve(&self) -> bool {
+        self.fault_in_service().is_none() && !self.is_unmigrated
+    }
+
     /// Whether its acknowledgements can count for a commit.
     fn counts(&self) -> bool {
         let has_no_vote = self.is_identified && self.lacks_vote;
         !has_no_vote && !matches!(self.fault(), Some(Fault::Silent(_) | Fault::GivenUp))
     }
 
-    fn withholds_state(&self) -> bool {
-        self.lacks_state || self.is_outdated || self.has_diverged
+    /// Whether its state answers no client, however far it catches up.
+    pub fn withholds_state(&self) -> bool {
+        self.lacks_state || self.is_outdated || self.has_diverged || self.is_unmigrated
     }
 }
 

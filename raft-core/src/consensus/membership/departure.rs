@@ -5,48 +5,67 @@
 
 use std::collections::BTreeSet;
 
+use crate::consensus::Raft;
+use crate::consensus::health::verdict::Evidence;
 use crate::consensus::state::NodeState;
-use crate::consensus::state::progress::Progress;
-use crate::consensus::state::role::Leader;
+use crate::consensus::state::role::{Leader, Role};
 use crate::id::NodeId;
 
 impl Leader {
-    /// Whether a change to these voters must wait. It does if it takes the vote of a member that serves, while a new voter has not
-    /// caught up, or while those that still catch up are needed for a majority.
+    /// Whether a change to these voters must wait. It does if it takes the vote of a working member while a new voter cannot
+    /// serve, while no voter of the goal can, or while those that still catch up are needed for a majority.
     pub(super) fn holds_departure(&self, state: &NodeState, goal: &BTreeSet<NodeId>) -> bool {
         let voters = state.membership().voters();
-        if !voters.difference(goal).any(|it| self.may_serve(state, *it)) {
+        // A voter with a backlog counts, because its replay may end long before the load of its successor.
+        let works = |node: &NodeId| self.working(state, *node).is_some();
+        if !voters.difference(goal).any(works) {
             return false;
         }
 
-        let serves = |node: &NodeId| self.may_serve(state, *node) && !self.catches_up(state, *node);
+        let serves = |node: &NodeId| self.working(state, *node).is_some_and(|it| it.can_serve());
         let serving = goal.iter().filter(|node| serves(node)).count();
         let lacks_majority = serving <= goal.len() / 2;
 
-        !goal.difference(voters).all(serves)
+        serving == 0
+            || !goal.difference(voters).all(serves)
             || (lacks_majority && goal.iter().any(|node| self.catches_up(state, *node)))
     }
 
-    /// Whether `node` runs, and has not told yet that it has caught up.
+    /// Whether `node` works, and has not told yet that it has caught up.
     pub(super) fn catches_up(&self, state: &NodeState, node: NodeId) -> bool {
-        if node == state.id {
-            return state.has_backlog();
-        }
-        self.running(state, node)
-            .is_some_and(|it| !it.has_caught_up())
+        self.working(state, node).is_some_and(|it| it.has_backlog)
     }
 
-    /// Whether `node` runs, and is not known to have a backlog.
-    fn may_serve(&self, state: &NodeState, node: NodeId) -> bool {
-        if node == state.id {
-            return !state.has_backlog();
-        }
-        self.running(state, node)
-            .is_some_and(|it| it.has_backlog.0 != Some(true))
+    /// Whether `node` is a peer that does not answer.
+    pub(super) fn is_dead(&self, state: &NodeState, node: NodeId) -> bool {
+        let progress = self.peers.get(&node);
+        progress.is_some_and(|it| !state.has_heard(it) || state.is_down(node))
     }
 
-    fn running(&self, state: &NodeState, node: NodeId) -> Option<&Progress> {
-        let progress = self.peers.get(&node)?;
-        (state.has_heard(progress) && !state.is_down(node)).then_some(progress)
+    /// The facts about the state machine of `node`. `None` if the node is dead, or needs help before it serves again.
+    fn working(&self, state: &NodeState, node: NodeId) -> Option<Evidence> {
+        let (is_halted, has_backlog) = if node == state.id {
+            (state.apply.is_halted(), state.has_backlog())
+        } else {
+            let has_caught_up = self.peers.get(&node)?.has_caught_up();
+            (self.halted.contains(&node), !has_caught_up)
+        };
+        let evidence = Evidence {
+            lacks_state: is_halted,
+            has_diverged: state.has_diverged(node),
+            has_backlog,
+            ..Evidence::default()
+        };
+
+        (!self.is_dead(state, node) && !evidence.withholds_state()).then_some(evidence)
+    }
+}
+
+impl Raft {
+    /// Tells a leader which peers wait for an upgrade or lack their state. They report that outside the protocol.
+    pub(crate) fn set_halted_peers(&mut self, peers: Vec<NodeId>) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.halted = peers;
+        }
     }
 }

@@ -60,10 +60,12 @@ impl Leader {
             return Err(ChangeRefusal::NotReady);
         }
 
-        // The removal of dead nodes replaces a change that waits, perhaps for these very nodes.
-        let is_dead = |node| self.peers.get(&node).is_some_and(|it| !state.has_heard(it));
-        let may_replace = !state.membership().is_being_destroyed();
-        let current = match may_replace && change.only_removes(is_dead) {
+        // A repair replaces a change that waits, perhaps for a long load, or for the dead nodes themselves.
+        // A new learner has an election timeout to answer, even if its link is still down.
+        let is_silent = |node| self.peers.get(&node).is_some_and(|it| !state.has_heard(it));
+        let is_dead_voter = |node| self.is_dead(state, node) && state.membership().is_voter(node);
+        let is_repair = change.only_removes(is_silent) || change.removes_any(is_dead_voter);
+        let current = match is_repair && !state.membership().is_being_destroyed() {
             true => &state.membership().without_goal(),
             false => &**state.membership(),
         };

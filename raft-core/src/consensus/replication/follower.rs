@@ -230,7 +230,9 @@ impl Follower {
         let may_lead = may_lead && state.apply.integrity == Integrity::Intact;
 
         state.review_backlog(commit.id);
-        let lost_after = lost_after.or(state.has_backlog().then_some(HAS_BACKLOG));
+        // A new leader learns only later why a state machine has halted, and must not count on it meanwhile.
+        let is_behind = state.has_backlog() || state.apply.is_halted();
+        let lost_after = lost_after.or(is_behind.then_some(HAS_BACKLOG));
 
         if round == Round::RELAYED && self.is_delegated {
             let has_news = lost_after.is_some()

@@ -112,6 +112,8 @@ pub(crate) struct Leader {
     pub(crate) change_waits_since: Timestamp,
     /// The peers whose last reply to a heartbeat reported a full disk.
     pub(crate) full_disks: Vec<NodeId>,
+    /// The peers whose state machines are known to have halted (`departure`).
+    pub(crate) halted: Vec<NodeId>,
     /// The nodes that have forwarded proposals, each with the last entry that was made from them, and the nodes
     /// whose reads wait for an entry. A node is told as soon as that entry is committed.
     pub(crate) commit_notices: BTreeMap<NodeId, LogIndex>,

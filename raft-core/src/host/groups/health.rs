@@ -68,7 +68,9 @@ impl<D: Driver> Groups<D> {
         };
 
         let catches_up = own.must_catch_up || (needs_repair && !own.has_old_disk);
-        judged.note(Finding::Unready, own.fault().is_some() || lags);
+        own.has_backlog = lags;
+        judged.can_serve = own.can_serve();
+        judged.note(Finding::Unready, own.fault().is_some());
         // A slow machine may hang, and must not keep the whole host out of service.
         judged.note(Finding::CatchingUp, catches_up || (lags && !is_slow));
         judged.note(Finding::OldDisk, own.has_old_disk);

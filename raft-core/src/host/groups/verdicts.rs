@@ -18,12 +18,15 @@ pub(super) struct Judged {
     pub(super) tolerance: Option<u8>,
     /// Whether the replica has had its leader's committed entries at any time since it started.
     pub(super) has_the_log: bool,
+    /// Whether the replica answers clients.
+    pub(super) can_serve: bool,
 }
 
 /// The sums, and the details of the groups that have a problem. A healthy group needs no memory here.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
     known: usize,
+    serving: usize,
     findings: BTreeMap<Finding, usize>,
     tolerances: BTreeMap<u8, usize>,
     fault_sums: BTreeMap<(NodeId, &'static str), usize>,
@@ -57,6 +60,7 @@ impl Verdicts {
     /// Replaces a replica's share of the sums. A replica that stops has the default verdict.
     pub(super) fn replace(&mut self, group: GroupId, former: Judged, now: Judged) {
         self.known = self.known + usize::from(now.is_known) - usize::from(former.is_known);
+        self.serving = self.serving + usize::from(now.can_serve) - usize::from(former.can_serve);
         recount(&mut self.findings, former.findings(), now.findings());
         recount(&mut self.tolerances, former.tolerance, now.tolerance);
         if !now.has(Finding::Degraded) {
@@ -111,6 +115,7 @@ impl Verdicts {
         let expected = expected.map(|(peer, it)| (*peer, it.shared_groups as usize));
         HealthSums {
             findings,
+            not_serving: running.saturating_sub(self.serving),
             tolerance: self.tolerances.keys().next().copied().map(u64::from),
             faults: self.fault_sums.clone(),
             expected: expected.collect(),

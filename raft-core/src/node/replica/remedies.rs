@@ -138,6 +138,9 @@ impl Replica {
         self.remedies()
             .requests
             .retain(|_, it| leads && now < it.expires);
+        let halted = self.remedies().halted_members();
+        self.raft.set_halted_peers(halted);
+
         if let Some((member, result)) = self.remedies().take_check() {
             if let Ok(snapshot) = result {
                 self.tell_remedy(member, RemedyMessage::CheckPassed(snapshot.id().index));

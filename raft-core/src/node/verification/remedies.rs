@@ -145,6 +145,16 @@ impl Remedies {
         offer.database.filter(|_| offer.term == term)
     }
 
+    /// The members whose requests show that their state machines have halted. A new member only catches up.
+    pub(crate) fn halted_members(&self) -> Vec<NodeId> {
+        self.requests
+            .iter()
+            .filter(|(_, it)| matches!(it.need, Need::Upgrade | Need::Snapshot))
+            .filter(|(_, it)| it.offer.is_none())
+            .map(|(member, _)| *member)
+            .collect()
+    }
+
     /// Whether several attempts for this member have ended, and it still needs help.
     pub(crate) fn keeps_failing(&self, member: NodeId) -> bool {
         self.requests.get(&member).is_some_and(|request| {

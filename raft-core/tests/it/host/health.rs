@@ -127,6 +127,7 @@ async fn a_replica_that_has_entries_to_apply_is_not_ready_and_takes_no_leadershi
     hosts.write(1..=1, 3..4).await;
     finds(&hosts, 3, Finding::SlowMachine, 1).await;
     finds(&hosts, 3, Finding::Unready, 1).await;
+    assert_eq!(sums(&hosts, 3).await.not_serving, 1);
     assert!(!hosts.node(3, 1).is_fit_to_serve());
     fails(hand_over()).await;
 

@@ -238,3 +238,39 @@ async fn a_node_without_a_service_stops_at_such_an_entry() {
     succeeds(cluster.node(1).propose(RELAXED)).await;
     assert_says(soon(cluster.node(3).stopped()).await, "is too long");
 }
+
+/// Node 1 leads, and is the only one that serves.
+async fn cluster_with_one_new_member() -> Cluster {
+    let cluster = cluster_of([Release::New, Release::Old, Release::Old]).await;
+    lead(&cluster, 1).await;
+
+    succeeds(cluster.node(1).propose(RELAXED)).await;
+    succeeds(cluster.node(1).wait_for(|it| it.outdated == [id(2), id(3)])).await;
+    cluster
+}
+
+#[cluster_test(start_paused = true)]
+async fn the_last_voter_that_serves_stays_until_a_different_one_does() {
+    let mut cluster = cluster_with_one_new_member().await;
+    let node = cluster.node(1).clone();
+
+    let long = 20 * node.config().election_timeout;
+    let removal = node.change_membership(MembershipChange::new().remove(1));
+    assert!(timeout(long, removal).await.is_err());
+    cluster.write(1, 3..5).await;
+
+    restart(&mut cluster, 2, Release::New).await;
+    let upgraded = cluster.node(2);
+    succeeds(upgraded.wait_for(|it| !it.raft.membership.contains(id(1)))).await;
+    restart(&mut cluster, 3, Release::New).await;
+    cluster.write_at_leader(5..6).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_voter_that_waits_for_an_upgrade_holds_up_no_removal() {
+    let cluster = cluster_with_one_new_member().await;
+
+    let removal = MembershipChange::new().remove(2);
+    succeeds(cluster.node(1).change_membership(removal)).await;
+    cluster.write(1, 3..5).await;
+}

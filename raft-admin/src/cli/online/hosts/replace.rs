@@ -24,6 +24,7 @@ use crate::cli::online::client::{Miss, Session, for_node};
 use crate::cli::terminal::{complain, thousands};
 use crate::cluster::{DirectoryState, GroupRecord, NewHost, RecordState};
 use crate::erased::sort_by_key;
+use crate::health::{Fault, Verdict};
 
 /// A rejection may be due to a change of the leader or the membership, and then does not repeat itself.
 const REJECTIONS_MAX: usize = 3;
@@ -219,7 +220,8 @@ impl Replacement<'_> {
     async fn attempt(&self, fleet: &Fleet, job: &Move) -> Attempt {
         let Leader { report, url } = job.group.leader(self.session, fleet).await?;
         let new = report.members.iter().find(|it| it.id == self.new.id);
-        let change = match is_changing(&report) {
+        let must_wait = is_changing(&report) && !is_urgent(&report, self.old, self.new.id);
+        let change = match must_wait {
             true => None,
             false => {
                 match change_for(&job.group, &report, self.old, &self.new).map_err(Miss::Refused)? {
@@ -399,6 +401,16 @@ fn is_changing(leader: &NodeReport) -> bool {
     leader.changing_to.is_some()
         || leader.voter_sets.len() > 1
         || leader.membership_at.index.get() > leader.committed
+}
+
+/// Whether `old` is a dead voter whose replacement supersedes the change in progress, and is not that change itself.
+fn is_urgent(leader: &NodeReport, old: u64, new: u64) -> bool {
+    let verdict = Verdict::new(leader, &[]);
+    let is_dead = matches!(verdict.fault(old), Some(Fault::Silent(_)));
+    let is_voter = matches!(leader.voter_sets.as_slice(), [voters] if voters.contains(&old));
+    let is_member = leader.members.iter().any(|it| it.id == new);
+
+    is_dead && is_voter && (!is_member || verdict.is_moving())
 }
 
 /// The change that gives `new` the role of `old`. `None` if `old` is not a member.

@@ -148,6 +148,43 @@ fn a_move_says_why_it_waits_and_goes_on_when_that_is_fixed() {
 }
 
 #[test]
+fn a_move_that_waits_makes_way_for_the_repair_of_a_dead_host() {
+    simulate(0, async |world| {
+        world.grow(5).await;
+        create_pinned(world, 7, &[1, 2, 3]).await;
+        let set_broken = |id, is_broken| {
+            world.server(id, |it| {
+                it.machines.fail_to_open.store(is_broken, Ordering::Relaxed);
+            });
+        };
+        let members = async || {
+            let node = world.host(3).unwrap().node(GroupId::new(7)).unwrap();
+            node.status().await.unwrap().raft.membership
+        };
+
+        set_broken(4, true);
+        set_broken(5, true);
+        world.at(3).remove_host(1.into(), true).await.unwrap();
+        sleep(30 * SECOND).await;
+        let receiver = members().await.joining()[0].get();
+        let other = world.others(&[1, 2, 3, receiver])[0];
+        set_broken(other, false);
+
+        world.lose(2);
+        sleep(10 * SECOND).await;
+        world.at(3).remove_host(2.into(), true).await.unwrap();
+        sleep(30 * SECOND).await;
+
+        let voters = Vec::from_iter(members().await.voters().iter().map(|it| it.get()));
+        assert_eq!(voters, [1, 3, other]);
+        world.restart(receiver, |it| {
+            it.machines.fail_to_open.store(false, Ordering::Relaxed);
+        });
+        world.calm().await;
+    });
+}
+
+#[test]
 fn a_new_host_takes_the_address_of_a_dead_one() {
     simulate(0, async |world| {
         world.grow(3).await;
