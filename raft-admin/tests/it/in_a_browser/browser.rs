@@ -128,7 +128,7 @@ impl Browser {
         let script = "
             await driver.click(`button[data-member='${arguments[0]}']`);
             await driver.click(`#fields button[value=${arguments[1]}]`)";
-        self.run(script, &json!([member, choice]));
+        self.run(script, &json!([member.to_string(), choice]));
     }
 
     /// Checks both themes, on a phone and on a wide screen, which stays selected.

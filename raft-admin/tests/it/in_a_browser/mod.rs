@@ -29,6 +29,7 @@ fn an_operator_watches_a_group_and_changes_it() {
     events_have_the_time_of_their_first_report(browser);
     routine_events_do_not_bury_an_outage(browser);
     charts_have_axes_and_gaps(browser);
+    large_ids_name_their_nodes(browser);
     hosts::groups_are_searched_and_opened(browser);
 
     let mut group = wait(Group::start(3, 2, &tokens("look", "change")));
@@ -130,6 +131,41 @@ fn charts_have_axes_and_gaps(browser: &Browser) {
         ["0 ms, 2 ms, 4 ms, 6 ms, 8 ms, 09:00, 09:01, 09:02", "MLM"],
     ]);
     assert_eq!(browser.run(script, &history), charts);
+}
+
+/// A number of JavaScript cannot tell these two ids apart.
+fn large_ids_name_their_nodes(browser: &Browser) {
+    let (large, next) = (u64::MAX - 2, u64::MAX - 1);
+    let group = wait(Group::start(2, 0, &Access::Loopback));
+    let members = || wait(group.node(1).status()).unwrap().raft.membership;
+    browser.open(&group.urls[0]);
+    browser.sees("#health", "healthy");
+
+    browser.click("button[data-action=add]");
+    browser.click("#fields input[name=learner]");
+    browser.answer(&[("id", &large.to_string()), ("address", "large:1")]);
+    browser.sees("#result", &format!("Node {large} is a member."));
+    browser.sees(&format!("#members [data-member='{large}']"), "");
+
+    // The dialog suggests the id.
+    browser.click("button[data-action=add]");
+    browser.click("#fields input[name=learner]");
+    browser.answer(&[("address", "next:1")]);
+    browser.sees("#result", &format!("Node {next} is a member."));
+    browser.sees(
+        &format!("#members tr:has([data-member='{next}'])"),
+        "next:1",
+    );
+
+    browser.change(next, "prioritize");
+    browser.answer(&[("priority", "7")]);
+    browser.sees("#result", &format!("Node {next} has priority 7."));
+    assert_eq!(members().priority(next.into()), Priority::new(7));
+
+    browser.change(large, "remove");
+    browser.answer(&[]);
+    browser.sees("#result", &format!("Node {large} is removed."));
+    assert!(!members().contains(large.into()) && members().contains(next.into()));
 }
 
 fn a_token_grants_only_its_permission(browser: &Browser) {

@@ -2,7 +2,7 @@
 
 /** @import { Cluster, History } from "./ui/types.js" */
 import { act, askForToken, follow } from "./ui/actions.js";
-import { Problem, messageOf, poll, sleep, token } from "./ui/api.js";
+import { Problem, idOf, messageOf, poll, sleep, token } from "./ui/api.js";
 import { showCharts } from "./ui/charts.js";
 import { $, fill, make, offerOthers, timeOfDay } from "./ui/dom.js";
 import { showEvents } from "./ui/events.js";
@@ -101,11 +101,11 @@ async function pollHistory() {
 }
 
 document.addEventListener("click", (event) => {
-  const { action, member } = /** @type {HTMLElement} */ (event.target).dataset;
+  const { action, member = "" } = /** @type {HTMLElement} */ (event.target).dataset;
   // The link stores a large backup piece by piece, but cannot send a token.
   if (!action || (action === "backup" && !token.get())) return;
   event.preventDefault();
-  act(action, Number(member));
+  act(action, idOf(member));
 });
 $("filter").addEventListener("change", () => showEvents(last?.cluster.nodes ?? []));
 pollCluster();

@@ -1,8 +1,8 @@
 // What the buttons do.
 
 /** @import { Field } from "./dialog.js" */
-/** @import { Cluster, Effect, LogId, Setting, StopVerdict } from "./types.js" */
-import { TIMEOUT, call, messageOf, poll, send, sleep, token } from "./api.js";
+/** @import { Cluster, Effect, LogId, NodeId, Setting, StopVerdict } from "./types.js" */
+import { ID_MAX, TIMEOUT, call, messageOf, poll, send, sleep, token } from "./api.js";
 import { ask, choose, showEffect, tell } from "./dialog.js";
 import { make } from "./dom.js";
 
@@ -38,7 +38,7 @@ function learn(entry) {
 /**
  * Carries out the action of a button, and tells its result.
  * @param {string} name
- * @param {number} member The node of the button's row.
+ * @param {NodeId} member The node of the button's row.
  */
 export async function act(name, member) {
   seen = newest;
@@ -58,13 +58,22 @@ export async function askForToken(question) {
 
 /** @type {(name: string, label: string, value?: string) => Field} */
 const text = (name, label, value = "") => ({ name, label, type: "text", value });
-/** @type {(label: string) => Field} */
-const newId = (label) => ({ name: "id", label, type: "number", min: "1", value: String(1 + Math.max(0, ...(cluster?.nodes ?? []).map((node) => node.id))) });
+/** @type {(label: string) => Field} A field of the type "number" would round a large id. */
+const newId = (label) => ({ ...text("id", label, nextId()), inputMode: "numeric", pattern: "[1-9][0-9]*" });
+/** @type {(asked: Record<string, HTMLInputElement>) => {id: bigint, address: string}} */
+const newMember = (asked) => ({ id: BigInt(asked.id.value), address: asked.address.value });
 /** @type {(text: string) => () => Effect} */
 const warning = (text) => () => ({ allowed: true, tolerance: 0, text });
 const UNKNOWN = warning("no leader answers, so the effect on the fault tolerance is not known");
-/** @type {(id: number, change: "if_removed" | "if_replaced") => () => Effect} */
+/** @type {(id: NodeId, change: "if_removed" | "if_replaced") => () => Effect} */
 const effect = (id, change) => () => cluster?.nodes.find((node) => node.id === id)?.[change] ?? UNKNOWN();
+
+/** The id after the greatest one in use. Empty if there is none. */
+function nextId() {
+  const ids = (cluster?.nodes ?? []).map((node) => BigInt(node.id));
+  const greatest = ids.reduce((one, other) => (one > other ? one : other), 0n);
+  return greatest < ID_MAX ? String(greatest + 1n) : "";
+}
 
 /**
  * @param {string} path
@@ -81,13 +90,14 @@ function request(path, body) {
  * @param {string} done
  */
 async function change(body, done) {
-  learn(await request("members", { ...body, unchanged_since: seen }));
+  const unchanged_since = seen && { index: BigInt(seen.index), term: BigInt(seen.term) };
+  learn(await request("members", { ...body, unchanged_since }));
   return done;
 }
 
 /**
  * Each action returns its result in words, or nothing if the operator has cancelled it.
- * @type {Record<string, (id: number) => Promise<string | null | void>>}
+ * @type {Record<string, (id: NodeId) => Promise<string | null | void>>}
  */
 const actions = {
   async add() {
@@ -95,7 +105,7 @@ const actions = {
     const fields = [newId("Node id"), text("address", "The address at which the other nodes reach it"), learner];
     const asked = await ask("Add a member", { fields });
     if (!asked) return;
-    const member = { id: Number(asked.id.value), address: asked.address.value };
+    const member = newMember(asked);
     return change({ [asked.learner.checked ? "add_learners" : "add"]: [member] }, `Node ${member.id} is a member.`);
   },
   snapshot: async () => `The snapshot ends with entry ${(await request("snapshot", {})).last}.`,
@@ -146,9 +156,9 @@ const actions = {
     );
     return actions[choice]?.(id);
   },
-  lead: async (id) => `Node ${(await request("transfer", { to: id })).leader} leads.`,
+  lead: async (id) => `Node ${(await request("transfer", { to: BigInt(id) })).leader} leads.`,
   async drain(id) {
-    await change({ set_priority: [[id, 0]] }, "");
+    await change({ set_priority: [[BigInt(id), 0]] }, "");
     if ((await poll("cluster")).leader === id) await request("transfer", {});
     // A new leader first has to hear its followers.
     const end = performance.now() + TIMEOUT;
@@ -159,11 +169,11 @@ const actions = {
       await sleep(200);
     }
   },
-  promote: (id) => change({ promote: [id] }, `Node ${id} votes.`),
+  promote: (id) => change({ promote: [BigInt(id)] }, `Node ${id} votes.`),
   async prioritize(id) {
     const fields = [{ name: "priority", label: "From 0, the lowest, to 255", type: "number", min: "0", max: "255", value: "100" }];
     const asked = await ask(`The priority of node ${id}`, { fields });
-    return asked && change({ set_priority: [[id, Number(asked.priority.value)]] }, `Node ${id} has priority ${asked.priority.value}.`);
+    return asked && change({ set_priority: [[BigInt(id), Number(asked.priority.value)]] }, `Node ${id} has priority ${asked.priority.value}.`);
   },
   async configure(id) {
     /** @type {{settings: Setting[]}} */
@@ -184,27 +194,27 @@ const actions = {
     const danger = warning(`a wrong address cuts node ${id} off as if it were stopped: ${(await stopVerdict(id)).reason}`);
     const asked = await ask(`Node ${id} has moved`, { fields: [text("address", "Its new address")], confirm: "Change the address", danger });
     const address = asked?.address.value;
-    return address && change({ set_address: [{ id, address }] }, `Node ${id} is reached at ${address}.`);
+    return address && change({ set_address: [{ id: BigInt(id), address }] }, `Node ${id} is reached at ${address}.`);
   },
   async demote(id) {
     const asked = await ask(`Demote node ${id} to a learner?`, { confirm: "Demote", danger: effect(id, "if_removed") });
-    return asked && change({ demote: [id] }, `Node ${id} is a learner.`);
+    return asked && change({ demote: [BigInt(id)] }, `Node ${id} is a learner.`);
   },
   async replace(id) {
     const fields = [newId("The id of the new node"), text("address", "Its address")];
     const asked = await ask(`Replace node ${id}`, { fields, confirm: "Replace", danger: effect(id, "if_replaced") });
     if (!asked) return;
-    const member = { id: Number(asked.id.value), address: asked.address.value };
-    return change({ remove: [id], add: [member] }, `Node ${member.id} has replaced node ${id}.`);
+    const member = newMember(asked);
+    return change({ remove: [BigInt(id)], add: [member] }, `Node ${member.id} has replaced node ${id}.`);
   },
   async remove(id) {
     const asked = await ask(`Remove node ${id} from the group?`, { confirm: "Remove", danger: effect(id, "if_removed") });
-    return asked && change({ remove: [id] }, `Node ${id} is removed.`);
+    return asked && change({ remove: [BigInt(id)] }, `Node ${id} is removed.`);
   },
 };
 
 /**
- * @param {number} id
+ * @param {NodeId} id
  * @returns {Promise<StopVerdict>}
  */
 const stopVerdict = (id) => poll(`can-stop?node=${id}`).catch((failure) => ({ safe: false, reason: messageOf(failure) }));

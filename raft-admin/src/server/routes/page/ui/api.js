@@ -3,6 +3,8 @@
 /** The time for a response to a poll, in milliseconds. */
 export const TIMEOUT = 5000;
 
+export const ID_MAX = 2n ** 64n - 1n;
+
 export const token = {
   get: () => sessionStorage.getItem("raft-token") ?? "",
   /** @param {string} value */
@@ -30,14 +32,14 @@ export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 /**
  * Returns the response, or fails with a `Problem`.
  * @param {string} path
- * @param {object} [body] Makes it a POST request. A file is sent as it is, and anything else as JSON.
+ * @param {object} [body] Makes it a POST request. A file is sent as it is, and anything else as JSON. Give each id as a BigInt.
  * @param {AbortSignal} [signal]
  */
 export async function send(path, body, signal) {
   const headers = new Headers(token.get() ? { Authorization: `Bearer ${token.get()}` } : {});
   const isFile = body instanceof File;
   if (body && !isFile) headers.set("Content-Type", "application/json");
-  const response = await fetch(path, { headers, signal, method: body ? "POST" : "GET", body: isFile ? body : JSON.stringify(body) });
+  const response = await fetch(path, { headers, signal, method: body ? "POST" : "GET", body: isFile ? body : body && toJson(body) });
   if (response.ok) return response;
   throw new Problem(response.status, await response.json().catch(() => ({})));
 }
@@ -47,18 +49,7 @@ export async function send(path, body, signal) {
  * @param {string} path
  */
 export async function poll(path) {
-  return (await send(path, undefined, AbortSignal.timeout(TIMEOUT))).json();
-}
-
-/**
- * As `poll`. A number cannot hold every id of a group, so larger integers are read as strings.
- * @param {string} path
- */
-export async function pollExactly(path) {
-  const text = await (await send(path, undefined, AbortSignal.timeout(TIMEOUT))).text();
-  /** @param {string} literal */
-  const exact = (literal) => (/^\d+$/.test(literal) && !Number.isSafeInteger(Number(literal)) ? `"${literal}"` : literal);
-  return JSON.parse(text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, exact));
+  return fromJson(await send(path, undefined, AbortSignal.timeout(TIMEOUT)));
 }
 
 /**
@@ -67,5 +58,36 @@ export async function pollExactly(path) {
  * @param {object} [body]
  */
 export async function call(path, body) {
-  return (await send(path, body)).json();
+  return fromJson(await send(path, body));
+}
+
+/**
+ * Reads an id. It has 64 bits and a number holds only 53, so a larger one stays a string.
+ * @param {string} digits
+ */
+export const idOf = (digits) => (Number.isSafeInteger(Number(digits)) ? Number(digits) : digits);
+
+/**
+ * As `response.json()`, but reads each integer as `idOf` does.
+ * @param {Response} response
+ */
+async function fromJson(response) {
+  /** @param {string} literal */
+  const exact = (literal) => (/^\d+$/.test(literal) ? JSON.stringify(idOf(literal)) : literal);
+  const text = await response.text();
+  return JSON.parse(text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, exact));
+}
+
+/**
+ * As `JSON.stringify`, and writes a BigInt as a number with all its digits.
+ * @param {unknown} value
+ * @returns {string}
+ */
+function toJson(value) {
+  if (typeof value === "bigint") return String(value);
+  if (Array.isArray(value)) return `[${value.map(toJson).join()}]`;
+  if (value === null || typeof value !== "object") return JSON.stringify(value);
+
+  const fields = Object.entries(value).filter(([, field]) => field !== undefined);
+  return `{${fields.map(([name, field]) => `${JSON.stringify(name)}:${toJson(field)}`).join()}}`;
 }

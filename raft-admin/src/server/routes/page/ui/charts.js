@@ -1,6 +1,6 @@
 // The charts of throughput and commit latency.
 
-/** @import { History, Sample } from "./types.js" */
+/** @import { History, NodeId, Sample } from "./types.js" */
 import { $, compact, duration, fill, timeOfDay } from "./dom.js";
 
 /** @typedef {"entries_per_second" | "commit_p50" | "commit_p99"} Measure */
@@ -15,7 +15,7 @@ const [HEIGHT, TOP, RIGHT, BOTTOM, LEFT] = [150, 10, 18, 22, 58];
 
 /**
  * The last history of each node. Only a leader measures commits, so that of a failed leader is kept.
- * @type {Map<number, History>}
+ * @type {Map<NodeId, History>}
  */
 const histories = new Map();
 /** @type {History | undefined} */
@@ -23,7 +23,7 @@ let own;
 
 /**
  * @param {History} history The history of the node that serves the web UI.
- * @param {[id: number, history: History][]} all Those of all nodes that have answered.
+ * @param {[id: NodeId, history: History][]} all Those of all nodes that have answered.
  */
 export function showCharts(history, all) {
   own = history;

@@ -1,5 +1,7 @@
 // Finds and makes elements, and formats their texts.
 
+/** @import { NodeId } from "./types.js" */
+
 /**
  * An element of the page.
  * @param {string} id
@@ -89,7 +91,7 @@ export const counted = (count, noun) => `${count.toLocaleString()} ${noun}${coun
 
 /**
  * For example "host 4", because a bare id in a table looks like a count. Empty without hosts.
- * @param {number[]} ids
+ * @param {NodeId[]} ids
  */
 export const namedHosts = (ids) => (ids.length ? `host${ids.length === 1 ? "" : "s"} ${ids.join(", ")}` : "");
 
@@ -124,7 +126,7 @@ export function actionButton(content, data, className = "") {
 
 /**
  * Links to the other nodes, for when the one that serves the web UI has failed.
- * @param {{id: number, url: string | null}[]} nodes
+ * @param {{id: NodeId, url: string | null}[]} nodes
  * @param {string} noun
  */
 export function offerOthers(nodes, noun) {

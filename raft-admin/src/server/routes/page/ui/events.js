@@ -1,6 +1,6 @@
 // The list of events.
 
-/** @import { NodeEvent, NodeView } from "./types.js" */
+/** @import { NodeEvent, NodeId, NodeView } from "./types.js" */
 import { $, fill, make, timeOfDay } from "./dom.js";
 import { message } from "./message.js";
 
@@ -31,7 +31,7 @@ const LINES_MAX = 200;
  * @param {NodeEvent[]} events
  */
 function merged(events) {
-  /** @type {(NodeEvent & {nodes: Set<number>})[]} */
+  /** @type {(NodeEvent & {nodes: Set<NodeId>})[]} */
   const lines = [];
   for (const event of events.sort((a, b) => a.at - b.at)) {
     const same = lines.findLast((line) => line.text === event.text && line.kind === event.kind);
@@ -77,7 +77,7 @@ export function showEvents(nodes, noun = "node") {
       "li",
       { className: isFault(line) ? "fault" : "" },
       time(line.at),
-      make("span", { className: "node" }, `${noun} ${[...line.nodes].sort((a, b) => a - b).join(", ")}`),
+      make("span", { className: "node" }, `${noun} ${[...line.nodes].sort((a, b) => Number(BigInt(a) - BigInt(b))).join(", ")}`),
       make("span", { className: "text" }, ...message(NEEDS_KIND.test(line.kind) ? `${line.kind.replaceAll("_", " ")}: ${line.text}` : line.text)),
     ),
   );

@@ -1,13 +1,12 @@
 // The searchable list of the groups on all hosts. The hosts filter them, so the browser never has more than one page.
 
-/** @import { Group, GroupId, GroupList, HostView } from "./types.js" */
-import { messageOf, pollExactly } from "./api.js";
+/** @import { Group, GroupId, GroupList, HostView, NodeId } from "./types.js" */
+import { ID_MAX, messageOf, poll } from "./api.js";
 import { $, actionButton, fill, fillTable, linkToNode, make, namedHosts } from "./dom.js";
 import { condition } from "./message.js";
 
 const COLUMNS = ["Name", "State", "Leader", "Voters", "Learners", "Behind", "Term", "Committed", "ID"];
 const PAGE_SIZE = 20;
-const ID_MAX = 2n ** 64n - 1n;
 
 const search = /** @type {HTMLInputElement} */ ($("text"));
 const [host, state] = ["host", "state"].map((id) => /** @type {HTMLSelectElement} */ ($(id)));
@@ -32,7 +31,7 @@ let asked = 0;
 
 /**
  * @param {HostView[]} all
- * @param {number} serving
+ * @param {NodeId} serving
  */
 export function offerHosts(all, serving) {
   hosts = all;
@@ -73,7 +72,7 @@ function turnTo(pages) {
  * @returns {Promise<GroupList>}
  */
 function list(query) {
-  return pollExactly(`search?${query}&${state.value}${host.value ? `&host=${host.value}` : ""}`);
+  return poll(`search?${query}&${state.value}${host.value ? `&host=${host.value}` : ""}`);
 }
 
 /**

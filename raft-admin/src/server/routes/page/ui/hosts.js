@@ -1,6 +1,6 @@
 // The web UI of a cluster of hosts: polls the host that serves it, and shows the responses.
 
-/** @import { Directory, Hosts, HostView } from "./types.js" */
+/** @import { Directory, Hosts, HostView, NodeId } from "./types.js" */
 import { askForToken } from "./actions.js";
 import { Problem, call, messageOf, poll, sleep, token } from "./api.js";
 import { ask, tell } from "./dialog.js";
@@ -62,7 +62,7 @@ function showFailure(failure) {
 
 /**
  * Links to the groups in which a host is behind, if there are any. Their leaders count them, so a host that is down has them too.
- * @param {number} id
+ * @param {NodeId} id
  */
 function lag(id) {
   const faults = hosts.flatMap(({ report }) => report?.verdict?.faults ?? []);
@@ -142,11 +142,11 @@ const actions = {
 };
 
 async function pollHosts() {
-  /** @type {number | undefined} */
+  /** @type {NodeId | undefined} */
   let own;
   for (;;) {
     try {
-      own ??= Number((await poll("host")).id);
+      own ??= /** @type {NodeId} */ ((await poll("host")).id);
       /** @type {Hosts} */
       const all = await poll("hosts");
       const isFirst = !answeredAt;

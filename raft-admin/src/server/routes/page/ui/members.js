@@ -1,6 +1,6 @@
 // The table of the members. The server judges their condition.
 
-/** @import { Histogram, Latencies, NodeView, Report } from "./types.js" */
+/** @import { Histogram, Latencies, NodeId, NodeView, Report } from "./types.js" */
 import { $, bytes, duration, fill, linkToNode, make } from "./dom.js";
 
 const COLUMNS = ["Node", "Role", "State", "Address", "Version", "Behind", "Applied", "Round trip p99", "Fsync p99", "Disk free", ""];
@@ -9,12 +9,12 @@ const RECENT = 30;
 
 /**
  * Rows are kept from one poll to the next, so that a click never hits a replaced button.
- * @type {Map<number, HTMLTableRowElement>}
+ * @type {Map<NodeId, HTMLTableRowElement>}
  */
 const rows = new Map();
 /**
  * The latencies of each node at the last polls. Their difference is what was measured since.
- * @type {Map<number, Latencies[]>}
+ * @type {Map<NodeId, Latencies[]>}
  */
 const measured = new Map();
 
@@ -36,7 +36,7 @@ export function showMembers(nodes, leader) {
   if (old.length !== shown.length || shown.some((row, index) => row !== old[index])) $("members").replaceChildren(...shown);
 }
 
-/** @param {number} id */
+/** @param {NodeId} id */
 function newRow(id) {
   const row = make("tr", {});
   for (const head of COLUMNS) row.insertCell().dataset.head = head;
@@ -70,7 +70,7 @@ function describe({ id, url, address, version, report, condition, fault }, leade
 }
 
 /**
- * @param {number} id
+ * @param {NodeId} id
  * @param {Report | null} report The report that has the membership.
  * @param {boolean} leads
  */
@@ -96,7 +96,7 @@ function remember({ id, latencies }) {
 
 /**
  * The time that 99 of 100 recent durations did not exceed, in words. The buckets double from 64 microseconds on.
- * @param {number} node
+ * @param {NodeId} node
  * @param {(latencies: Latencies) => Histogram | undefined} pick
  */
 function p99(node, pick) {

@@ -1,7 +1,7 @@
 // The headline of a cluster of hosts, its counts of groups, its zones, and its moves.
 
 /** @import { Directory, HostReport, Hosts, MoveList, Zone } from "./types.js" */
-import { messageOf, pollExactly } from "./api.js";
+import { messageOf, poll } from "./api.js";
 import { $, age, counted, fill, fillTable, make, namedHosts } from "./dom.js";
 import { searchButton } from "./groups.js";
 import { condition } from "./message.js";
@@ -111,7 +111,7 @@ export async function refreshMoves(count) {
   if (count === 0) return;
   try {
     /** @type {MoveList} */
-    const { moves } = await pollExactly(`directory/moves?limit=${MOVES_SHOWN}`);
+    const { moves } = await poll(`directory/moves?limit=${MOVES_SHOWN}`);
     fill($("moves-left"), count > MOVES_SHOWN ? `The first ${moves.length} of ${count.toLocaleString()}` : `${moves.length} left`);
     const rows = moves.map(({ group, label, from, to, waits }) => ({
       className: waits ? "faulty" : "up",

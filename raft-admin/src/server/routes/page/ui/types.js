@@ -1,11 +1,12 @@
 // The JSON of the admin API, as far as the web UI reads it. Only the type checker loads this file.
 
+/** @typedef {number | string} NodeId A string if a number cannot hold it: see `idOf`. */
 /** @typedef {{index: number, term: number}} LogId */
 /** @typedef {{counts: number[]}} Histogram */
-/** @typedef {{log_sync: Histogram, commit: Histogram, round_trips: Record<number, Histogram>}} Latencies */
+/** @typedef {{log_sync: Histogram, commit: Histogram, round_trips: Record<NodeId, Histogram>}} Latencies */
 /** @typedef {{matched: number, vote_counts: boolean}} Progress */
-/** @typedef {{id: number, voter: boolean, progress: Progress | null}} Member */
-/** @typedef {{at: number, node: number, kind: string, text: string}} NodeEvent */
+/** @typedef {{id: NodeId, voter: boolean, progress: Progress | null}} Member */
+/** @typedef {{at: number, node: NodeId, kind: string, text: string}} NodeEvent */
 /** @typedef {{allowed: boolean, tolerance: number, text: string}} Effect */
 /** @typedef {{safe: boolean, reason: string}} StopVerdict */
 /** @typedef {{name: string, value: string | number | boolean | null, needs_restart: boolean}} Setting */
@@ -14,7 +15,7 @@
 
 /**
  * @typedef {object} Report
- * @property {number} id
+ * @property {NodeId} id
  * @property {string} cluster
  * @property {number} term
  * @property {number} last
@@ -29,7 +30,7 @@
 
 /**
  * @typedef {object} NodeView
- * @property {number} id
+ * @property {NodeId} id
  * @property {string} address
  * @property {string | null} url
  * @property {string | null} version
@@ -45,20 +46,20 @@
 /**
  * @typedef {object} Cluster
  * @property {string | null} cluster_name
- * @property {number | null} leader
+ * @property {NodeId | null} leader
  * @property {{state: string, summary: string, troubles: string[]}} health
  * @property {NodeView[]} nodes
  */
 
 /** @typedef {Record<"starting" | "leader" | "follower" | "leaderless" | "stopped" | "deleting" | "behind", number>} GroupCounts */
-/** @typedef {{id: number, url: string | null, report: HostReport | null}} HostView */
+/** @typedef {{id: NodeId, url: string | null, report: HostReport | null}} HostView */
 /** @typedef {{health: HostHealth, hosts: HostView[], directory: Directory | null}} Hosts */
 /** @typedef {number | string} GroupId */
-/** @typedef {{groups: Group[], next: GroupId | null, silent: number[]}} GroupList */
-/** @typedef {{id: GroupId, label: string, leader: number, size_bytes: number, entries_per_second: number}} GroupUsage */
-/** @typedef {{node: number, stored_bytes: number | null, largest: GroupUsage[], busiest: GroupUsage[]}} Usage */
-/** @typedef {{name: string, hosts: number[], at_risk: {count: number}, holds_directory: boolean}} Zone */
-/** @typedef {{moves: {group: GroupId, label: string, from: number[], to: number[], waits: string | null}[]}} MoveList */
+/** @typedef {{groups: Group[], next: GroupId | null, silent: NodeId[]}} GroupList */
+/** @typedef {{id: GroupId, label: string, leader: NodeId, size_bytes: number, entries_per_second: number}} GroupUsage */
+/** @typedef {{node: NodeId, stored_bytes: number | null, largest: GroupUsage[], busiest: GroupUsage[]}} Usage */
+/** @typedef {{name: string, hosts: NodeId[], at_risk: {count: number}, holds_directory: boolean}} Zone */
+/** @typedef {{moves: {group: GroupId, label: string, from: NodeId[], to: NodeId[], waits: string | null}[]}} MoveList */
 
 /**
  * @typedef {object} HostHealth
@@ -74,9 +75,9 @@
 
 /**
  * @typedef {object} Directory
- * @property {number[]} voters
- * @property {{id: number, zone: string, state: string}[]} hosts
- * @property {{id: number, replicas: number, target: number}[]} shares
+ * @property {NodeId[]} voters
+ * @property {{id: NodeId, zone: string, state: string}[]} hosts
+ * @property {{id: NodeId, replicas: number, target: number}[]} shares
  * @property {Zone[]} zones
  * @property {number} groups
  * @property {number} moves
@@ -87,7 +88,7 @@
  * @property {string | null} unready
  * @property {number | null} tolerance
  * @property {Record<string, number | undefined>} findings
- * @property {{member: number, fault: string, groups: number}[]} faults
+ * @property {{member: NodeId, fault: string, groups: number}[]} faults
  * @property {number | null} without_backup
  * @property {number | null} backup_age
  */
@@ -99,7 +100,7 @@
  * @property {string} version
  * @property {GroupCounts} groups
  * @property {HostVerdict | null} [verdict]
- * @property {{id: number, link: string}[]} peers
+ * @property {{id: NodeId, link: string}[]} peers
  * @property {boolean} is_draining
  * @property {number | null} disk_free
  * @property {boolean} disk_is_full
@@ -110,16 +111,16 @@
 /**
  * @typedef {object} Group
  * @property {GroupId} id
- * @property {number | null} host
+ * @property {NodeId | null} host
  * @property {string} label
  * @property {string} state
  * @property {string | null} problem
  * @property {string | null} changing_to
- * @property {number | null} leader
+ * @property {NodeId | null} leader
  * @property {number} term
  * @property {number} committed
- * @property {{id: number, voter: boolean}[]} members
- * @property {number[]} behind
+ * @property {{id: NodeId, voter: boolean}[]} members
+ * @property {NodeId[]} behind
  * @property {boolean} is_restoring
  * @property {{findings: string[]} | null} [verdict]
  */

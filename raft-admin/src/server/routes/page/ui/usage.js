@@ -1,7 +1,7 @@
 // The charts of a cluster of hosts, and its largest and busiest groups. Each host measures the groups that it leads.
 
-/** @import { GroupUsage, History, Sample, Usage } from "./types.js" */
-import { pollExactly } from "./api.js";
+/** @import { GroupUsage, History, NodeId, Sample, Usage } from "./types.js" */
+import { poll } from "./api.js";
 import { showCharts } from "./charts.js";
 import { $, bar, bytes, compact, fill, fillTable } from "./dom.js";
 import { searchButton } from "./groups.js";
@@ -10,16 +10,16 @@ const GROUPS_SHOWN = 5;
 
 /**
  * The last history of each host, and the time at which it arrived. That of a failed host is kept.
- * @type {Map<number, {history: History, received: number}>}
+ * @type {Map<NodeId, {history: History, received: number}>}
  */
 const histories = new Map();
 /**
  * The size of each host's files, in bytes.
- * @type {Map<number, number | null>}
+ * @type {Map<NodeId, number | null>}
  */
 export const storedBytes = new Map();
 
-/** @param {number[]} hosts Those that answer. */
+/** @param {NodeId[]} hosts Those that answer. */
 export async function refreshUsage(hosts) {
   await Promise.all([refreshCharts(hosts), refreshRankings(hosts)]);
 }
@@ -27,11 +27,11 @@ export async function refreshUsage(hosts) {
 /**
  * The header reports failures, and a host of an older release lacks these routes.
  * @param {string} path
- * @param {number} host
+ * @param {NodeId} host
  */
-const ask = (path, host) => pollExactly(`${path}?node=${host}`).catch(() => null);
+const ask = (path, host) => poll(`${path}?node=${host}`).catch(() => null);
 
-/** @param {number[]} hosts */
+/** @param {NodeId[]} hosts */
 async function refreshCharts(hosts) {
   const each = hosts.map(async (host) => {
     const history = await ask("history", host);
@@ -72,7 +72,7 @@ export function combine(all, now) {
   return { now, interval, samples: [...sums.values()].sort((a, b) => a.at - b.at) };
 }
 
-/** @param {number[]} hosts */
+/** @param {NodeId[]} hosts */
 async function refreshRankings(hosts) {
   /** @type {Usage[]} */
   const all = (await Promise.all(hosts.map((host) => ask("usage", host)))).filter(Boolean);
