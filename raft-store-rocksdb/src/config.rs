@@ -1,8 +1,14 @@
 //! The settings of the store, and the fixed options of RocksDB.
 
 use raft_core::units::ByteSize;
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options};
+use rocksdb::{
+    BlockBasedOptions, Cache, ChecksumType, DBCompressionType, DBRecoveryMode, LogLevel, Options,
+};
 use serde::{Deserialize, Serialize};
+
+/// The format version of the table files. RocksDB raises its default from time to time, and calls a newer version corrupt. So a
+/// node that was rolled back would give up its intact data.
+const TABLE_FORMAT: i32 = 7;
 
 /// How the store uses RocksDB. Every field has a default, and an unknown one is an error.
 ///
@@ -73,6 +79,8 @@ impl RocksdbConfig {
     /// Options of one column family. All share `cache`.
     pub(crate) fn family_options(&self, cache: &Cache) -> Options {
         let mut blocks = BlockBasedOptions::default();
+        blocks.set_format_version(TABLE_FORMAT);
+        blocks.set_checksum_type(ChecksumType::XXH3);
         blocks.set_block_cache(cache);
         // Outside the cache they would grow with the log, without a limit.
         blocks.set_cache_index_and_filter_blocks(true);

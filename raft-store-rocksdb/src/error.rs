@@ -51,12 +51,21 @@ pub(crate) fn guarded<T>(
 }
 
 /// RocksDB distinguishes errors only partly by their kinds. The rest is in the text, which names the file.
+///
+/// Corruption starts a repair, which gives up the node's data. So an error counts as corruption only if it tells of the files' contents.
 fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> StoreError {
     use rocksdb::ErrorKind as Kind;
     let text: &str = error.as_ref();
     let says = |words: &str| text.contains(words);
 
-    match error.kind() {
+    // RocksDB reports each failure to open a table file as corruption, and quotes the system's error in that.
+    let kind = if says("IO error: ") {
+        Kind::IOError
+    } else {
+        error.kind()
+    };
+
+    match kind {
         Kind::IOError if says("lock hold by current process") || says("While lock file") => {
             StoreError::InUse {
                 place: place.to_owned(),
@@ -72,7 +81,9 @@ fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> St
         Kind::Corruption => StoreError::damaged(place, "the files", &text),
         Kind::NotSupported => other_format(place, text),
         Kind::InvalidArgument if says("Column families not opened") => other_format(place, text),
-        Kind::InvalidArgument => StoreError::damaged(place, "the files", &text),
+        Kind::InvalidArgument if MISSING_PARTS.into_iter().any(says) => {
+            StoreError::damaged(place, "the files", &text)
+        }
         Kind::IOError
             if says("No space left") || says("quota exceeded") || says("Quota exceeded") =>
         {
@@ -82,6 +93,10 @@ fn translate(error: &rocksdb::Error, place: &str, operation: &'static str) -> St
         _ => StoreError::io(place, operation)(io::Error::other(text)),
     }
 }
+
+/// The words with which RocksDB reports a database without the file `CURRENT`, or without a column family. It also says the first
+/// if it may not look for that file, but [`verify`](crate::verified::verify) has failed by then.
+const MISSING_PARTS: [&str; 2] = ["(create_if_missing is false)", "Column family not found"];
 
 /// The words with which RocksDB reports a failed read.
 const READS: [&str; 2] = ["While pread", "While reading file"];

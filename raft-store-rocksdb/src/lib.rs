@@ -94,6 +94,9 @@
 //! - a directory with a watermark or a snapshot but without a database is corrupt, and never gets a new
 //!   log.
 //!
+//! An error of the system, such as a denied permission or too many open files, is not corruption, although RocksDB may call it so.
+//! The exceptions are a missing file, and a read that the disk fails.
+//!
 //! One gap remains. After a power failure, the watermark on the disk may not count the newest commits yet.
 //! If the disk has lost them although it had synced them, the loss is not noticed. A flipped bit is
 //! overlooked only in the very last commit.
@@ -120,6 +123,7 @@
 //! | a write buffer of 64 MiB | most entries are purged before they leave the buffer, and are written once |
 //! | one mark for each purged range, then whole tables are dropped | no entry is read or merged to remove it |
 //! | tables of a buffer's size, merged when there are four | tables of a log do not overlap: a merge moves them as they are |
+//! | table format 7, with XXH3 checksums | a later RocksDB with different defaults writes tables that this one still reads |
 //! | no compression | left to the program that knows the commands; no codec is compiled in |
 //! | both families leave the buffer together | the rare writes of one do not keep the write-ahead log of the other |
 //! | indexes in the block cache, 256 open tables | the memory is bounded, whatever the log's size |

@@ -32,7 +32,7 @@ use raft_core::store::{StoreError, create_directory, publish};
 /// # Errors
 /// [`StoreError::Damaged`] if an intact record follows a broken one, [`StoreError::Io`].
 pub(crate) fn verify(directory: &Path) -> Result<(), StoreError> {
-    let tables = manifest(directory).into_iter();
+    let tables = manifest(directory)?;
     let mut torn = verify_files(tables, "read the manifest")?;
     torn.extend(verify_files(logs(directory)?, "read the write-ahead log")?);
     cut_off(directory, &torn)
@@ -166,11 +166,17 @@ fn cut(torn: &Broken) -> io::Result<()> {
 }
 
 /// The current list of tables. If there is none, RocksDB reports it.
-fn manifest(directory: &Path) -> Option<PathBuf> {
-    let name = fs::read_to_string(directory.join("CURRENT")).ok()?;
-    let path = directory.join(name.trim_end());
+fn manifest(directory: &Path) -> Result<Option<PathBuf>, StoreError> {
+    let current = directory.join("CURRENT");
+    let name = match fs::read(&current) {
+        Ok(name) => name,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(StoreError::reading(current.display().to_string())(error)),
+    };
+
+    let path = directory.join(String::from_utf8_lossy(&name).trim_end());
     let is_here = path.parent() == Some(directory) && path.is_file();
-    is_here.then_some(path)
+    Ok(is_here.then_some(path))
 }
 
 /// The write-ahead logs, in the order in which they were written. RocksDB notices a missing one.

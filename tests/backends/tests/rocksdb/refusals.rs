@@ -63,6 +63,23 @@ fn a_file_of_the_database_that_is_cut_short_or_missing_is_damage() {
     filled.verify().expect("it is intact");
 }
 
+/// A different format ends the rollback to earlier releases.
+#[test]
+fn table_files_have_the_format_that_every_release_reads() {
+    const FOOTER_BYTES: usize = 53;
+    const XXH3: u8 = 4;
+
+    let mut tables = contents(&used_twice().main());
+    tables.retain(|name, _| name.ends_with(".sst"));
+    assert!(!tables.is_empty());
+
+    for (name, bytes) in tables {
+        let footer = bytes.last_chunk::<FOOTER_BYTES>().expect("a footer");
+        assert_eq!(footer[0], XXH3, "{name}");
+        assert_eq!(footer[41..45], 7_u32.to_le_bytes(), "{name}");
+    }
+}
+
 /// RocksDB's own notes hold no data of the store.
 #[test]
 fn a_store_without_rocksdbs_notes_holds_everything() {

@@ -5,6 +5,8 @@
 
 #[cfg(target_os = "linux")]
 mod commits;
+#[cfg(target_os = "linux")]
+mod denied;
 pub(crate) mod files;
 pub(crate) mod opening;
 mod read_only;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use raft_core::store::{ReadOnlyStores, StoreError, Stores};
+use raft_core::store::{HostStore, ReadOnlyStores, StoreError, Stores};
 
 use crate::shared::files::{change, remove};
 use crate::shared::rebuild::Corruption;
@@ -37,6 +37,11 @@ fn overwrite_every_segment(filled: &Filled) {
 fn replace_the_log_by_a_file(filled: &Filled) {
     remove(&filled.main());
     fs::write(filled.main(), "my notes").expect("write");
+}
+
+pub(crate) fn open_host_or_rebuild(directory: &Path) -> Result<Box<dyn HostStore>, StoreError> {
+    let store = raft_store_wal::open_host_or_rebuild(directory, &small())?;
+    Ok(Box::new(store))
 }
 
 pub(crate) fn open_read_only(directory: &Path) -> Result<ReadOnlyStores, StoreError> {
