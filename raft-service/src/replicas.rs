@@ -14,7 +14,7 @@ use raft_core::membership::Membership;
 use raft_core::sessions::{Proposer as _, SessionLimits};
 
 use crate::replica::Replica;
-use crate::request::{note_lookup, take_lookups};
+use crate::request::{Lookup, note_lookup, take_lookups};
 
 /// The replicas of the local host, with commands as bytes. [`Groups`](crate::Groups) is the typed handle. A clone is a handle
 /// to the same host and sessions.
@@ -85,21 +85,33 @@ impl Replicas {
     }
 
     /// The id of the group with this name in this host's copy of the directory, which may lag.
-    pub(crate) fn cached_id(&self, name: &str) -> Option<GroupId> {
+    fn cached_id(&self, name: &str) -> Option<GroupId> {
         let id = self.directory().cached_id(name)?;
-        note_lookup(name, id);
+        let lookup = Lookup {
+            group: id,
+            creates: false,
+        };
+        note_lookup(name, lookup);
         Some(id)
     }
 
-    /// Fails if the current request has got a former group for a name that exists. Its 404 would deny that name.
+    /// Fails if the current request has got a former group for a name that exists, or that it was to create. Its 404 would deny
+    /// that name.
     pub(crate) async fn check_lookups(&self) -> Result<(), Problem> {
-        for (name, used) in take_lookups() {
-            let current = self.directory().find(&name).await?;
-            if current.is_some_and(|it| it.id != used.get()) {
-                return Err(Problem::unavailable(&format!(
-                    "the name {name:?} has just passed from group {used} to a new group: try again"
-                )));
-            }
+        for (name, lookup) in take_lookups() {
+            let used = lookup.group;
+            let change = match self.directory().find(&name).await? {
+                Some(current) if current.id != used.get() => {
+                    format!("has just passed from group {used} to a new group")
+                }
+                None if lookup.creates => {
+                    format!("was that of group {used}, which has just been destroyed")
+                }
+                Some(_) | None => continue,
+            };
+            return Err(Problem::unavailable(&format!(
+                "the name {name:?} {change}: try again"
+            )));
         }
         Ok(())
     }

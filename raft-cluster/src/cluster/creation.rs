@@ -11,6 +11,7 @@ use raft_core::internal::cluster::Holding;
 use raft_core::membership::Membership;
 use tokio::time::Instant;
 
+use super::destruction::is_being_destroyed;
 use super::eligibility::check_sole_cluster;
 use super::local::{ANSWER_WITHIN, Current, Local, invalid, rejected};
 use super::messages::{Answer, Question};
@@ -93,7 +94,13 @@ impl<'a> Creation<'a> {
             return Err(unfinished(reason));
         };
         if entry.phase == Phase::Live {
-            return Ok(entry.record(id));
+            let group = entry.record(id);
+            if is_being_destroyed(self.local, &group).await? {
+                return Err(unfinished(&format!(
+                    "group {id} is being destroyed, which needs a quorum of its voters"
+                )));
+            }
+            return Ok(group);
         }
 
         self.attempt.take_if(|attempt| attempt.id != id);

@@ -5,8 +5,11 @@
 
 use std::time::Duration;
 
+use raft_core::Node;
+use raft_core::host::GroupState;
 use raft_core::id::{FoundingId, GroupId};
-use tokio::time::{Instant, sleep};
+use raft_core::internal::cluster::Holding;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::local::{ANSWER_WITHIN, Local, no_group, rejected};
 use super::messages::{Answer, Question};
@@ -14,6 +17,8 @@ use super::placement::{is_silent, without};
 use super::report::is_reachable;
 use super::state::{Command, GroupChange, GroupEntry, Phase};
 use crate::api::Problem;
+use crate::api::directory::{GroupRecord, HostState};
+use crate::erased::join_all;
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
@@ -129,6 +134,69 @@ pub(super) async fn commit_destruction(local: &Local, group: GroupId) -> Result<
         if local.host.node(group).is_some() {
             local.layer.propose_destruction(group).await?;
         }
+        sleep(pause).await;
+        pause = PAUSE_MAX.min(2 * pause);
+    }
+}
+
+/// Whether this host knows more than the record of a live group: that the group has committed its destruction, or may do so.
+///
+/// A replica with a leader is not asked. It is deleted at the commit, and a destruction that it has not heard of has not returned yet.
+pub(super) async fn is_being_destroyed(
+    local: &Local,
+    group: &GroupRecord,
+) -> Result<bool, Problem> {
+    let id = GroupId::new(group.id);
+    let is_member = group.voters.contains(&local.id) || group.learners.contains(&local.id);
+    let is_led = |node: Node| node.leadership().leader.is_some();
+    if !is_member || local.host.node(id).is_some_and(is_led) {
+        return Ok(false);
+    }
+
+    Ok(match local.holdings(&[group.id]).await?.pop() {
+        Some(Holding::Replica(view)) if view.state == GroupState::Deleting => {
+            let destroyed = local.host.destroyed(id).await?;
+            destroyed.is_some_and(|it| it.is_committed)
+        }
+        Some(Holding::Replica(view)) => {
+            // A stopped replica never learns whether its entry was overwritten.
+            let counts = view.state != GroupState::Stopped && !view.is_revived;
+            counts && view.membership.is_some_and(|it| it.is_being_destroyed())
+        }
+        Some(holding) => GroupChange::of_tombstone(&holding)
+            .is_some_and(|report| ends_record(local, group.id, &report)),
+        None => false,
+    })
+}
+
+/// Whether the record has accepted this report of a tombstone, or will. It does not if an operator has brought the group back.
+fn ends_record(local: &Local, id: u64, report: &GroupChange) -> bool {
+    local.copy().is_none_or(|copy| {
+        let revised = copy.read().revised_group(id, report);
+        revised.is_ok_and(|it| it.phase != Phase::Live)
+    })
+}
+
+/// Waits until no host that is heard gives `name` to the destroyed group any more. Hosts find names in their own copies, so a client
+/// could otherwise get that group at the next host. A host that does not answer in time delays the caller, and fails nothing.
+pub(super) async fn await_other_copies(local: &Local, id: u64, name: &str) {
+    let mut hosts = local.roster();
+    hosts.retain(|it| it.id != local.id && !it.is_silent && it.state != HostState::Retired);
+
+    let all = join_all(hosts.iter().map(|it| await_copy(local, it.id, id, name)));
+    drop(timeout(ANSWER_WITHIN, all).await);
+}
+
+async fn await_copy(local: &Local, host: u64, id: u64, name: &str) {
+    let mut pause = PAUSE_MIN;
+
+    loop {
+        let question = Question::Find(name.to_owned());
+        let answer = local.ask(host, question, ANSWER_WITHIN).await;
+        if !matches!(answer, Answer::Found(Some(group)) if group.id == id) {
+            return;
+        }
+
         sleep(pause).await;
         pause = PAUSE_MAX.min(2 * pause);
     }

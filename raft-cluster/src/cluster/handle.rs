@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::answer::answer;
 use super::creation::{Creation, check_label};
-use super::destruction::{commit_destruction, destroy};
+use super::destruction::{await_other_copies, commit_destruction, destroy, is_being_destroyed};
 use super::eligibility::{
     check_sole_cluster, expects_directory, must_not_serve, outsider_reason, recorded_bootstrap,
 };
@@ -31,7 +31,7 @@ use super::report::{self, Sums, is_reachable};
 use super::reserved;
 use super::restore::Restores;
 use super::search::{Shortfall, select};
-use super::startup::await_formation;
+use super::startup::{await_first_refresh, await_formation};
 use super::state::{Command, GroupChange, lock};
 use super::{tasks, verdict};
 use crate::api::directory::{
@@ -122,15 +122,19 @@ impl Directory {
     /// The live group with this name, which is created and placed if there is none. All callers get the same group. A name has
     /// 1 to 256 bytes and no control characters, and is the group's label.
     ///
-    /// A known name needs no I/O and no quorum. So for a moment after its destruction, a different host may still return a group.
+    /// A known name needs no I/O and no quorum, except that a host which has just started waits a few seconds for its copy to catch
+    /// up. If this host knows that the group is being destroyed, the call waits for the outcome. A host that is cut off while a
+    /// group is destroyed still returns that group until it has caught up.
     ///
     /// # Errors
     /// As [`Directory::create`].
     pub async fn get_or_create(&self, name: &str) -> Result<GroupRecord, Problem> {
+        await_first_refresh(&self.local).await;
+
         match self.find(name).await {
-            Ok(Some(group)) => Ok(group),
+            Ok(Some(group)) if !is_being_destroyed(&self.local, &group).await? => Ok(group),
             Err(problem) if self.restores().has_name(name) => Err(problem),
-            Ok(None) | Err(_) => self.create(NewPlacedGroup::named(name)).await,
+            Ok(_) | Err(_) => self.create(NewPlacedGroup::named(name)).await,
         }
     }
 
@@ -271,7 +275,8 @@ impl Directory {
         })
     }
 
-    /// **Deletes a group with all its data, permanently.** Returns when the group has committed that, and its name is free.
+    /// **Deletes a group with all its data, permanently.** Returns when the group has committed that, and its name is free on
+    /// every host that answers.
     ///
     /// If the hosts have a backup schedule, one of them first tries to back the group up.
     ///
@@ -292,12 +297,18 @@ impl Directory {
         self.in_time(within, Box::pin(is_ready)).await?;
         let bootstrap = recorded_bootstrap(&self.local, id);
 
-        if let Some(group) = self.cached(id) {
-            let backup: BoxFuture<'_, _> = Box::pin(back_up(&self.local, &group));
+        let group = self.cached(id);
+        if let Some(group) = &group {
+            let backup: BoxFuture<'_, _> = Box::pin(back_up(&self.local, group));
             backup.await;
         }
         self.in_time(within, Box::pin(self.destroy_unsaved(id, bootstrap)))
-            .await
+            .await?;
+
+        if let Some(name) = group.and_then(|it| it.name) {
+            await_other_copies(&self.local, id.get(), &name).await;
+        }
+        Ok(())
     }
 
     /// Limits the time of a call. The error then has the directory's own problem, if it has one.

@@ -45,6 +45,9 @@ pub(super) struct Local {
     pub(super) has_told_groups: AtomicBool,
     /// The file whose existence shows that the host has done so since its store lost unknown groups. `None` without such a loss.
     pub(super) loss_marker: Option<PathBuf>,
+    pub(super) started: Instant,
+    /// Whether calls no longer wait for the copy to catch up after the start.
+    pub(super) is_past_start: AtomicBool,
     pub(super) inboxes: Inboxes,
 }
 
@@ -110,6 +113,8 @@ impl Local {
             loading: Mutex::default(),
             forgotten: Mutex::default(),
             has_told_groups: AtomicBool::new(false),
+            started: Instant::now(),
+            is_past_start: AtomicBool::new(false),
             inboxes: Inboxes::default(),
         }
     }

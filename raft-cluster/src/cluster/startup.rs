@@ -1,14 +1,17 @@
-//! Lets a call wait for a directory that is forming or taking its census, so that hosts which have just started do not fail it.
+//! Lets a call wait for a directory that is forming or taking its census, so that hosts which have just started neither fail it
+//! nor answer it from an outdated copy.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft_core::host::GroupState;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::directory_id::is_rebuilt;
 use super::local::Local;
 use super::messages::Hello;
 use super::state::lock;
+use crate::erased::boxed;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// A host that has just started counts as missing until the next greetings.
@@ -30,6 +33,24 @@ pub(super) async fn await_formation(local: &Local) {
 
         sleep(LOOK_EVERY).await;
     }
+}
+
+/// Returns when this host's copy has caught up once, or when the host has run for long enough to expect that. Until then the copy
+/// may have groups that were destroyed while the host was down.
+pub(super) async fn await_first_refresh(local: &Local) {
+    if local.is_past_start.load(Ordering::Relaxed) {
+        return;
+    }
+
+    let refresh = async {
+        while local.refreshed().await.is_err() {
+            sleep(LOOK_EVERY).await;
+        }
+    };
+    let deadline = local.started + local.quorum_within();
+    drop(timeout_at(deadline, boxed(refresh)).await);
+
+    local.is_past_start.store(true, Ordering::Relaxed);
 }
 
 /// Whether the directory is yet to begin, to reach this host, or to end its census.

@@ -12,7 +12,7 @@ use raft_core::id::GroupId;
 use super::link::Link;
 use crate::boxed::Boxed;
 use crate::replicas::Replicas;
-use crate::request::note_failure;
+use crate::request::{Lookup, note_failure, note_lookup};
 
 /// [`Groups`](super::Groups) without its types.
 #[derive(Clone)]
@@ -42,13 +42,14 @@ impl Names {
         Box::pin(async move {
             let replicas = self.replicas().await?;
             let directory = replicas.directory();
-            let id = match replicas.cached_id(name) {
-                Some(id) => id,
-                None => {
-                    let created = self.in_time(directory, Box::pin(directory.get_or_create(name)));
-                    GroupId::new(created.await?.id)
-                }
+            let group = self.in_time(directory, Box::pin(directory.get_or_create(name)));
+            let id = GroupId::new(group.await?.id);
+
+            let lookup = Lookup {
+                group: id,
+                creates: true,
             };
+            note_lookup(name, lookup);
             Ok(id)
         })
     }

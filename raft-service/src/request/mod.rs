@@ -29,11 +29,18 @@ pub(crate) struct RequestRecord {
     asker: Option<u64>,
     used_keys: BTreeSet<(GroupId, u128)>,
     /// The group that each name had in this host's copy of the directory, which may lag.
-    lookups: BTreeMap<String, GroupId>,
+    lookups: BTreeMap<String, Lookup>,
     /// Whether a command was applied, or may have been.
     pub(crate) has_effect: bool,
     /// The last error of a call after such a command. It is true of that call, and not of the whole request.
     pub(crate) later_failure: Option<Problem>,
+}
+
+/// The result of a look-up by name.
+pub(crate) struct Lookup {
+    pub(crate) group: GroupId,
+    /// Whether the request would have created the group, had it found none.
+    pub(crate) creates: bool,
 }
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -80,12 +87,12 @@ pub(crate) fn name_for_key(group: GroupId, key: u128) -> Name {
 }
 
 /// Records the group that the request has got for a name without asking a quorum.
-pub(crate) fn note_lookup(name: &str, group: GroupId) {
-    with_current(|record| record.lookups.insert(name.to_owned(), group));
+pub(crate) fn note_lookup(name: &str, lookup: Lookup) {
+    with_current(|record| record.lookups.insert(name.to_owned(), lookup));
 }
 
 /// Takes all that [`note_lookup`] has recorded.
-pub(crate) fn take_lookups() -> BTreeMap<String, GroupId> {
+pub(crate) fn take_lookups() -> BTreeMap<String, Lookup> {
     with_current(|record| std::mem::take(&mut record.lookups)).unwrap_or_default()
 }
 

@@ -119,6 +119,11 @@ async fn a_request_that_has_got_the_former_group_of_a_name_does_not_deny_the_new
     }
     assert_eq!(first.execute(1).await.unwrap_err().status(), 404);
     assert_eq!(cluster.send(1, "GET", "/destroy/read").await.0, 404);
+
+    // This request was to create the group, and its retry does.
+    let (status, text) = cluster.send(1, "GET", "/destroy/execute").await;
+    assert_eq!(status, 503, "{text}");
+    assert!(text.contains("has just been destroyed"), "{text}");
 }
 
 #[tokio::test]
