@@ -155,6 +155,12 @@ impl Replica {
         if let Some(last) = entries.last() {
             self.latency.given_to_machine(last.index(), count, self.now);
         }
+
+        // A member that catches up knows as committed only the entries that it has.
+        let committed = self.raft.term_and_commit().1;
+        let committed = committed.max(self.history_end.unwrap_or_default());
+        self.replay.begin(committed, self.now);
+
         Job::apply(entries, |job| {
             if let Job::End(end) = &job {
                 self.restore_end = end.index();

@@ -235,6 +235,8 @@ impl Replica {
         self.pending.progressed(&mut progress);
         if let Some(through) = progress.through {
             self.latency.applied(through.index, self.now);
+            self.replay
+                .advance(self.identity.group, through.index, self.now);
             self.push_event(Event::Applied(through.index));
         }
         for (to, responses) in self.pending.owed.take_ready() {

@@ -81,6 +81,7 @@ use super::results::ReadPoint;
 use super::status::Counters;
 use super::verification::Verifying;
 use super::watched::Watched;
+use super::workers::load_progress::ReplayProgress;
 use super::workers::log_reader::LogRead;
 use crate::consensus::{
     Effects, Event, Integrity, Leadership, LeadershipReason, Raft, Recovery, RoleName, Sequence,
@@ -104,6 +105,7 @@ pub struct Replica {
     queues: Option<Box<Queues>>,
     proposals: Proposals,
     pace: MachinePace,
+    replay: ReplayProgress,
     /// `None` until a proposal has to wait for room.
     held: Option<Box<HeldProposals>>,
     reads: Option<Box<Reads>>,
@@ -210,6 +212,7 @@ impl Replica {
             queues: None,
             proposals: Proposals::default(),
             pace: MachinePace::default(),
+            replay: ReplayProgress::default(),
             held: None,
             reads: None,
             pending,

@@ -225,6 +225,7 @@ pub(crate) fn recover(
     let mut applier = Applier::new(machine, begin, Arc::clone(&snapshots) as _, log.reader()?);
     applier.pass_over(ahead);
     applier.ownership = ownership;
+    applier.group = spec.group;
     applier.log_end_at_start = bounds.last.id;
     let base_end = base.as_ref().map(|it| it.id().index);
     applier.spool_into(&snapshots, spooled.zip(base_end));

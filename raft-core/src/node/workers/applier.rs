@@ -8,6 +8,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 
 use super::jobs::{Frozen, Job, OpenRestore, Progress, Replaced};
+use super::load_progress::SnapshotLoad;
 use super::replacing::make_snapshot;
 use super::spooling::Spooling;
 use super::trial::{SharedLog, Staged, Trial, TrialRequest};
@@ -17,7 +18,7 @@ use crate::checkpoint::stub::{Spooled, store_error};
 use crate::consensus::{Backup, Fault, Gathered, Gathering};
 use crate::entry::kind::EntryKind;
 use crate::entry::{Entry, Payload};
-use crate::id::{ChainLink, LogId, LogIndex};
+use crate::id::{ChainLink, GroupId, LogId, LogIndex};
 use crate::membership::Membership;
 use crate::node::error::{StopReason, panic_message};
 use crate::restoration::{Restoration, Unfinished};
@@ -32,6 +33,8 @@ use crate::time::ClusterTime;
 /// The state machine, with its position in the log.
 pub struct Applier {
     machine: Box<dyn StateMachine>,
+    /// Names the machine in the log of a host.
+    pub(crate) group: GroupId,
     /// How far the machine is.
     pub position: Position,
     pub(crate) snapshots: Arc<dyn SnapshotStore>,
@@ -131,6 +134,7 @@ impl Applier {
     ) -> Self {
         Self {
             machine,
+            group: GroupId::default(),
             changed_at: position.last.id.index,
             position,
             snapshots,
@@ -316,15 +320,19 @@ impl Applier {
         self.must_know(meta.header.command_version, meta.id())?;
         self.enter_group(&meta.header.membership)?;
         let store = Arc::clone(&self.snapshots);
-        let (meta, mut data) = store
+        let (meta, data) = store
             .open(meta.id())
             .map_err(|error| StopReason::Store(Arc::new(error)))?;
+
+        let mut data = SnapshotLoad::begin(self.group, &meta, data);
         let restored = self.call(|machine| machine.restore(&meta, &mut data));
         // The machine may have failed because its snapshot is damaged.
         restored.map_err(|reason| match open(store.as_ref(), &meta, true) {
             Err(error) if error.is_damage() => StopReason::Store(Arc::new(error)),
             Ok(()) | Err(_) => reason,
         })?;
+        data.end();
+
         self.kept = None;
         self.changed_at = meta.id().index;
         self.position = Position::after(&meta.header);

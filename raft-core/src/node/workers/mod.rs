@@ -6,6 +6,7 @@ pub(crate) mod checking;
 pub(crate) mod completion;
 pub(crate) mod first_state;
 pub(crate) mod jobs;
+pub(crate) mod load_progress;
 pub(crate) mod loan;
 pub(crate) mod log_reader;
 pub(crate) mod log_writer;
