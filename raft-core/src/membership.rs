@@ -569,17 +569,37 @@ fn write_members<'a>(
     write!(f, " learners {learners}")
 }
 
+/// The facts in which two memberships with the same voters may differ, such as the two steps of a repair.
+fn write_details(f: &mut fmt::Formatter<'_>, membership: &Membership) -> fmt::Result {
+    if !membership.is_founding() {
+        for node in membership.unrecorded() {
+            write!(f, " (node {node} has no vote yet)")?;
+        }
+    }
+
+    for (node, member) in &membership.members {
+        if member.priority != Priority::default() {
+            write!(f, " (node {node} has priority {})", member.priority.get())?;
+        }
+    }
+    Ok(())
+}
+
 fn list<'a>(ids: impl Iterator<Item = &'a NodeId>) -> String {
     let ids: Vec<String> = ids.map(NodeId::to_string).collect();
     ids.join(",")
 }
 
+/// The alternate form, `{:#}`, also names the voters that have no vote yet, and the priorities that differ from the default.
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let learners = self.members.keys().filter(|id| !self.is_voter(**id));
         write_members(f, &self.voters, learners)?;
         if self.is_joint() {
             write!(f, " outgoing {}", list(self.outgoing.iter()))?;
+        }
+        if f.alternate() {
+            write_details(f, self)?;
         }
         match &self.goal {
             Some(_) if self.is_being_destroyed() => f.write_str(" destroyed"),
@@ -599,6 +619,25 @@ mod tests {
         let bytes = codec::encode("membership", &membership).unwrap();
         assert_eq!(Membership::decode(&bytes).unwrap(), membership);
         assert_eq!(membership.to_string(), "voters 1,2 learners 7");
+    }
+
+    #[test]
+    fn the_alternate_form_tells_the_steps_of_a_repair_and_priorities_apart() {
+        let initial = Membership::of_voters([(1, "a"), (2, "b")]).unwrap();
+        assert_eq!(format!("{initial:#}"), "voters 1,2");
+
+        let whole = initial.with_incarnations([(1, 7), (2, 8)]);
+        assert_eq!(format!("{whole:#}"), "voters 1,2");
+
+        let repairing = whole.without_incarnation_of(NodeId::new(2));
+        assert_eq!(
+            format!("{repairing:#}"),
+            "voters 1,2 (node 2 has no vote yet)"
+        );
+        assert_eq!(repairing.to_string(), "voters 1,2");
+
+        let drained = whole.with_priority(1, Priority::LEAST).unwrap();
+        assert_eq!(format!("{drained:#}"), "voters 1,2 (node 1 has priority 0)");
     }
 
     #[test]

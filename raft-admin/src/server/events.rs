@@ -218,9 +218,10 @@ fn told(event: &NodeEvent) -> (&'static str, String) {
             let text = format!("no leader for {} ms: {reason}", lasts.as_millis());
             ("leaderless", text)
         }
-        MembershipChanged { at, membership } => {
-            ("membership_changed", format!("{membership}, by entry {at}"))
-        }
+        MembershipChanged { at, membership } => (
+            "membership_changed",
+            format!("{membership:#}, by entry {at}"),
+        ),
         IncarnationSuperseded { by } => {
             let text = format!("incarnation {by} holds this node's vote: an old disk was put back");
             ("incarnation_superseded", text)

@@ -14,9 +14,9 @@ use raft_admin::server::{Access, AdminOptions, Problem};
 use raft_core::host::GroupError;
 use raft_core::id::GroupId;
 use raft_core::memory::Network;
-use raft_core::node::ReadMode;
+use raft_core::node::{NodeEvent, ReadMode};
 use raft_core::recover::{force_membership, plan};
-use raft_test_support::{Disk, cluster_test, is_hosted, succeeds};
+use raft_test_support::{Disk, cluster_test, event, is_hosted, succeeds};
 use tokio::task::spawn_blocking;
 
 use crate::common::{
@@ -210,6 +210,44 @@ async fn a_group_without_a_majority_is_called_unavailable() {
     group
         .fails("remove 2 --within 5s", "none of these nodes leads")
         .await;
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn a_dead_node_has_one_row_in_the_status() {
+    let mut group = Group::start(3, 0, &Access::Loopback).await;
+    let dead_url = group.urls[2].clone();
+    serves(&group, 0, "/cluster", &dead_url).await;
+
+    group.stop_node(3).await;
+    group.close_api(3);
+    let status = async || said(&group.raftctl("status").await);
+    let status = until(status, |said| said.contains("\n3     ?")).await;
+    assert!(!status.contains("\n?"), "{status}");
+}
+
+#[cluster_test(worker_threads = 2)]
+async fn the_two_changes_of_a_repair_have_different_texts() {
+    let mut group = three(&Access::Loopback).await;
+    group.done("transfer 1", "node 1 leads").await;
+    let mut events = group.node(1).events();
+
+    group.stop_node(3).await;
+    start(&mut group, 3).await;
+
+    let mut next_text = async || {
+        let text = |event: &NodeEvent| match event {
+            NodeEvent::MembershipChanged { membership, .. } => Some(format!("{membership:#}")),
+            _ => None,
+        };
+        event(&mut events, text).await
+    };
+    assert_eq!(next_text().await, "voters 1,2,3 (node 3 has no vote yet)");
+    assert_eq!(next_text().await, "voters 1,2,3");
+
+    if !is_hosted() {
+        let reported = "voters 1,2,3 (node 3 has no vote yet), by entry";
+        serves(&group, 0, "/cluster", reported).await;
+    }
 }
 
 #[cluster_test(worker_threads = 2)]

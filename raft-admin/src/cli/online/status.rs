@@ -94,7 +94,7 @@ fn restores(survey: &Survey<'_>) -> String {
     text
 }
 
-/// The nodes of the group, and the URLs that were asked in vain.
+/// The nodes of the group, and the other URLs that were asked in vain.
 fn nodes(survey: &Survey<'_>) -> Table {
     let mut table = Table::new([
         "node",
@@ -129,10 +129,21 @@ fn nodes(survey: &Survey<'_>) -> Table {
         }
     }
 
-    for (_, failure) in &survey.failures {
-        table.row(["?", "", "", "", "", "", "", &failure.to_string()]);
+    for (url, failure) in &survey.failures {
+        if !is_of_silent_node(survey, url) {
+            table.row(["?", "", "", "", "", "", "", &failure.to_string()]);
+        }
     }
     table
+}
+
+/// Whether the other nodes know this URL as that of a node which does not answer them either. Its row tells of the failure already.
+fn is_of_silent_node(survey: &Survey<'_>, url: &str) -> bool {
+    let nodes = survey.report.nodes.iter();
+    nodes
+        .filter(|node| node.report.is_none())
+        .filter_map(|node| node.url.as_deref())
+        .any(|known| known.trim_end_matches('/') == url.trim_end_matches('/'))
 }
 
 /// The members as this node knows them. The leader knows most about them.

@@ -225,7 +225,7 @@ impl Replica {
     }
 
     fn membership_changed(&mut self, at: LogId, membership: Arc<Membership>) {
-        log!(self, info, %at, %membership, "membership changed");
+        log!(self, info, %at, membership = %format_args!("{membership:#}"), "membership changed");
         let members = peers_of(&membership);
         self.peers.learn(&members);
         self.output(Output::Members(members));
