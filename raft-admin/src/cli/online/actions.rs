@@ -120,7 +120,7 @@ pub(super) async fn drain(session: &Session<'_>, id: u64) -> Result<(), Failure>
     // After an earlier drain, the former priority is not known any more.
     let undo = match Priority::new(member.priority) {
         Priority::LEAST => format!(
-            "It was drained already. For the default priority: priority {id} {}",
+            "Its priority was 0 already: it was drained before, or is a tie-breaker. For the default priority: priority {id} {}",
             Priority::default()
         ),
         former => format!("To undo this: priority {id} {former}"),

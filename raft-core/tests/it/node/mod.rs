@@ -49,6 +49,7 @@ mod stalls;
 mod start;
 mod subscriptions;
 mod threads;
+mod tie_breaker;
 mod typed;
 mod verification;
 mod versions;
