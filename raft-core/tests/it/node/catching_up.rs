@@ -4,7 +4,8 @@ use std::pin::pin;
 
 use raft_core::node::{Status, StopReason};
 use raft_test_support::{
-    Altered, Book, Cluster, Gate, assert_matches, cluster_test, fails, id, lines, succeeds,
+    Altered, Book, Cluster, Disk, Gate, add_learner, assert_matches, cluster_test, fails, id,
+    lines, succeeds,
 };
 
 #[cluster_test(start_paused = true)]
@@ -17,6 +18,35 @@ async fn a_restarted_node_has_caught_up_only_with_the_commands_that_it_has_misse
     cluster.start_node(follower).await;
     succeeds(cluster.node(follower).caught_up()).await;
     assert_eq!(cluster.book(follower).lines(), lines(0..50));
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_voter_on_a_new_disk_has_caught_up_only_with_its_vote() {
+    let (mut cluster, _) = Cluster::with_lines(3, 0..5).await;
+
+    for emptied in [1, 2, 3, 1, 2, 3] {
+        cluster.stop_node(emptied).await;
+        cluster.disks.insert(emptied, Disk::default());
+        cluster.start_node(emptied).await;
+
+        let node = cluster.members[&emptied].replica().await;
+        succeeds(node.caught_up()).await;
+        let raft = succeeds(node.status()).await.raft;
+        assert_eq!(raft.membership.incarnation(raft.id), Some(raft.incarnation));
+    }
+
+    cluster.write_at_leader(5..9).await;
+    cluster.all_reach(&lines(0..9)).await;
+}
+
+#[cluster_test(start_paused = true)]
+async fn a_learner_catches_up_without_a_vote() {
+    let (mut cluster, leader) = Cluster::with_lines(3, 0..5).await;
+    cluster.join(4).await;
+    succeeds(cluster.node(leader).change_membership(add_learner(4))).await;
+
+    succeeds(cluster.members[&4].replica().await.caught_up()).await;
+    assert_eq!(cluster.book(4).lines(), lines(0..5));
 }
 
 #[cluster_test]
