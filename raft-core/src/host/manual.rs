@@ -34,6 +34,7 @@ impl ManualNode {
         let host = Arc::new(Surroundings {
             address: None,
             transport: None,
+            is_new_to_network: false,
             replies: ReplyQueues::without_runtime(),
             hooks: HookSlot::default(),
             loss_hook: LossHookSlot::default(),

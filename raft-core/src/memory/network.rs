@@ -65,6 +65,8 @@ struct Switch {
 #[derive(Default)]
 struct State {
     attached: BTreeMap<NodeId, Attached>,
+    /// The nodes that have ever been attached.
+    seen: BTreeSet<NodeId>,
     /// Links that lose everything, each in one direction.
     cut: BTreeSet<(NodeId, NodeId)>,
     loses: Option<Loses>,
@@ -236,7 +238,13 @@ impl NetworkTransport {
             inbox,
             runtime,
         };
+
         let mut state = self.switch.write();
+        let is_first_start = state.seen.insert(self.id);
+        if is_first_start || state.seen.len() == 1 {
+            attached.inbox.mark_new_to_network();
+        }
+
         if state.attached.insert(self.id, attached).is_some() {
             state.say_unreachable(self.id);
         }

@@ -11,8 +11,7 @@ use tokio::sync::{oneshot, watch};
 use super::backup::{BackupDescription, BackupMeta};
 use super::clock::Clock;
 use super::error::{
-    ChangeMembershipError, FoundError, ReadError, SnapshotError, StopReason,
-    TransferLeadershipError,
+    ChangeMembershipError, ReadError, SnapshotError, StopReason, TransferLeadershipError,
 };
 use super::events::{EVENTS_MAX, EventStream, NodeEvent, Signals};
 use super::program::HookSlot;
@@ -31,7 +30,7 @@ use crate::change::MembershipChange;
 use crate::config::{Config, SettingChange};
 use crate::consensus::{Leadership, TransferTarget};
 use crate::hard_state::Identity;
-use crate::id::{FoundingId, LogId, LogIndex, NodeId, RecoveryEpoch, Term};
+use crate::id::{FoundingId, LogId, LogIndex, NodeId, RecoveryEpoch};
 use crate::snapshot::SnapshotMeta;
 use crate::state_machine::CommandVersions;
 use crate::state_machine::meter::SessionMeter;
@@ -58,6 +57,8 @@ pub(crate) struct Surroundings {
     pub(crate) address: Option<String>,
     /// A handle must not keep the transport of a stopped node. `None` in the simulator.
     pub(crate) transport: Option<Weak<dyn Transport>>,
+    /// Whether the transport knows that no other node can have this one as a member.
+    pub(crate) is_new_to_network: bool,
     pub(crate) replies: ReplyQueues,
     pub(crate) hooks: HookSlot,
     pub(crate) loss_hook: LossHookSlot,
@@ -405,39 +406,6 @@ impl Node {
         self.ask(Request::Transfer(to, reply), answer)
             .await
             .unwrap_or_else(|reason| Err(TransferLeadershipError::Stopped(reason)))
-    }
-
-    /// Bootstraps a group whose only initial voter is this node, and returns when the node leads and accepts
-    /// membership changes.
-    ///
-    /// A group of several members bootstraps automatically, when all of them are up and report that they have no
-    /// data of it. A single member cannot ask others whether the group exists, so an operator has to decide
-    /// that it is new. Never call this automatically when a program starts: after the loss of the disk, a
-    /// restart would begin an empty group under the old name.
-    ///
-    /// # Errors
-    /// [`FoundError`]; nothing has changed then.
-    #[doc(alias("BootstrapCluster", "initialize"))]
-    pub async fn found(&self) -> Result<(), FoundError> {
-        let status = self.status().await?.raft;
-        if status.membership.founding().is_some() || status.last.term > Term::ZERO.next() {
-            return Err(FoundError::Exists);
-        }
-        let voters = status.membership.voters();
-        if voters.len() != 1 || !voters.contains(&self.id()) {
-            let membership = status.membership.to_string();
-            return Err(FoundError::NotAlone { membership });
-        }
-        // If the node has stopped, the wait below ends.
-        self.send(Request::Found);
-        let (mut leadership, own) = (self.watch(), Some(self.id()));
-        while leadership.wait_for(|now| now.leader == own).await.is_ok() {
-            // A read is served when the leader's first entry is committed, which a change waits for too.
-            if self.read_point(ReadMode::Linearizable).await.is_ok() {
-                return Ok(());
-            }
-        }
-        Err(self.stopped().await.into())
     }
 
     /// Starts an election now, as if no leader had been heard. For operators and tests. Ignored by a

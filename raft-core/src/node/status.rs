@@ -28,6 +28,8 @@ pub struct Status {
     pub proposals_waiting: usize,
     /// The arrival of the oldest proposal that waits before the log.
     pub(crate) held_since: Option<Timestamp>,
+    /// Whether this node has only its initial membership, and has recently heard a member that has data.
+    pub(crate) has_heard_group: bool,
     /// The free space on the disk of the node, in bytes, if it is known. Measured once in a second.
     pub disk_free: Option<u64>,
     /// The time from the last entry of the newest snapshot to [`RaftStatus::time`]. `None` if there is no snapshot.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -34,6 +34,7 @@ struct Lanes {
     bulk_bytes: Arc<Semaphore>,
     bulk_bytes_max: AtomicU32,
     groups: RwLock<Recipients>,
+    is_new_to_network: AtomicBool,
 }
 
 type Recipients = BTreeMap<GroupId, Arc<Recipient>>;
@@ -184,6 +185,7 @@ impl Inbox {
             bulk_bytes: Arc::new(Semaphore::new(bytes_max as usize)),
             bulk_bytes_max: AtomicU32::new(bytes_max),
             groups: RwLock::default(),
+            is_new_to_network: AtomicBool::new(false),
         });
         let receiver = InboxReceiver {
             control: control_receiver,
@@ -364,6 +366,15 @@ impl Inbox {
         if let Some(replica) = &self.replica {
             replica.term_and_commit.set(term, committed);
         }
+    }
+
+    /// Records that no other node can have this one as a member. Only a network in memory can know that.
+    pub(crate) fn mark_new_to_network(&self) {
+        self.lanes.is_new_to_network.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_new_to_network(&self) -> bool {
+        self.lanes.is_new_to_network.load(Ordering::Relaxed)
     }
 
     /// Lets only the snapshots with this bootstrap id arrive. `None` rejects all.

@@ -152,7 +152,7 @@ pub enum OnlineCommand {
     /// Bootstrap a group of one node.
     ///
     /// A larger group bootstraps itself when all initial members are up; a single node has no peer to ask whether the group
-    /// already exists.
+    /// already exists. It listens for two election timeouts and 1.5 s, and the command fails if a member reaches it.
     #[doc(alias = "bootstrap")]
     #[command(visible_alias = "bootstrap")]
     #[command(arg = ExtraFlags::of_group())]

@@ -180,6 +180,11 @@ impl NodeState {
 }
 
 impl Raft {
+    /// Whether this node has only its initial membership, and has recently heard a member that has data.
+    pub(crate) fn has_heard_group(&self) -> bool {
+        self.state.founded_group().is_some()
+    }
+
     /// A message of a separately bootstrapped group was dropped. A heartbeat still gets a reply, which its sender drops too. So a
     /// leader learns why a new member never catches up (rule 381).
     #[cold]

@@ -237,7 +237,7 @@ impl Raft {
         let group = state.founded_group();
         let group = group.map(|member| Obstacle::GroupExists { member });
         let found = match &self.role {
-            _ if state.waits_to_found_alone() => Some(Obstacle::FoundsAlone),
+            _ if state.waits_to_found_alone() && group.is_none() => Some(Obstacle::FoundsAlone),
             _ if state.refuses_foundings() => Some(Obstacle::DamagedFounder),
             _ if group.is_some() => group,
             Role::PreCandidate(tally) | Role::Candidate(tally) => tally.obstacle(state),

@@ -277,7 +277,7 @@ fn assemble(
         None => start_transport(&launch)?,
     };
     let clock = Clock::start_for_reads(timer.is_of_system());
-    let (common, transport) = (common(&launch), launch.transport);
+    let (common, transport) = (common(&launch, &reception), launch.transport);
     let (pools, disk) =
         start_threads(&launch.contents, &launch.config, threads).map_err(StartError::Thread)?;
 
@@ -403,7 +403,7 @@ fn start_transport(launch: &Launch) -> Result<Reception, StartError> {
     Ok(reception)
 }
 
-fn common(launch: &Launch) -> Arc<Common> {
+fn common(launch: &Launch, reception: &Reception) -> Arc<Common> {
     let transport = &launch.transport;
     let (limits, directory, ledger) = match &launch.contents {
         Contents::Lone { .. } => (HostLimits::default(), None, None),
@@ -428,6 +428,7 @@ fn common(launch: &Launch) -> Arc<Common> {
         surroundings: Arc::new(Surroundings {
             address: transport.local_address(),
             transport: Some(Arc::downgrade(transport)),
+            is_new_to_network: reception.inbox.is_new_to_network(),
             replies: ReplyQueues::new(),
             hooks,
             loss_hook: LossHookSlot::default(),

@@ -50,6 +50,8 @@ impl Replica {
             Request::Turn => {} // The rest of the turn does the work.
             // The core takes a request for an election as the permission to bootstrap a group of one.
             Request::Campaign if self.raft.waits_to_be_founded() => {}
+            // That permission would outlast the memory of the member that was heard.
+            Request::Found if self.raft.has_heard_group() => {}
             Request::Campaign | Request::Found => self.push_event(Event::CampaignRequested),
             Request::Shutdown => self.shut_down(),
             Request::StartReplay(start) => return Some(ForDriver::StartReplay(start)),

@@ -154,6 +154,7 @@ impl Replica {
             latencies: self.latency.measured.lock().clone(),
             proposals_waiting: self.pending.proposals() + held.map_or(0, HeldProposals::count),
             held_since: held.and_then(HeldProposals::since),
+            has_heard_group: self.raft.has_heard_group(),
             peer_connections: None,
             sessions: None,
             diverged: self.suspects(true),

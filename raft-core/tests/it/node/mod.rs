@@ -17,6 +17,7 @@ mod failed_start;
 mod failures;
 mod forwarding;
 mod full_disk;
+mod growth;
 mod identifiers;
 mod joining;
 mod jumps;

@@ -42,6 +42,8 @@ const MISSING_FIELD: &str = "missing field `paused`";
 async fn start<S: TypedState>(cluster: &Cluster, group: Group<S>) -> (Application, Group<S>) {
     let group = group.with_timeout(DEADLINE);
     let service = Service::one_group("test-queue", group.clone(), Router::new());
+    let network = cluster.network.clone();
+    let service = service.transport(move |config| Ok(Box::new(network.transport(config.id))));
     let is_new = !cluster.place.path().join("data-1").exists();
     let application = cluster.embed(1, service).await;
 
